@@ -6,16 +6,18 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::audit_server::Audit;
+use portcullis_model::auth::Timestamp;
 use tokio::time::MissedTickBehavior;
 use tonic::Request;
 
-use super::convert::{RpcResult, timestamp, with_caller};
+use super::convert::{MessageStream, RpcResult, timestamp, with_caller};
 use super::guard::while_key_works;
-use super::user_files::ResponseStream;
 use crate::admin::{Admin, WholeCluster, op};
 
 /// How often a watch asks the nodes.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+/// The clock of another node may be behind by this many milliseconds.
+const CLOCK_TOLERANCE_MS: u64 = 60_000;
 
 #[tonic::async_trait]
 impl Audit for Admin {
@@ -25,17 +27,19 @@ impl Audit for Admin {
         Ok(self.audit_events(&call, &filter).await.into())
     }
 
-    type WatchStream = ResponseStream<pb::AuditEvents>;
+    type WatchStream = MessageStream<pb::AuditEvents>;
 
     async fn watch(&self, request: Request<pb::AuditFilter>) -> RpcResult<Self::WatchStream> {
-        let ((caller, mut filter), mut cursor) = (with_caller(request)?, BTreeMap::new());
+        let (caller, mut filter) = with_caller(request)?;
         let call = self.call(op::ReadAudit, caller.clone(), WholeCluster)?;
-        // A node that answers only later has no cursor, and must not send all its old events. Its clock can differ a little.
-        filter.since = Some(timestamp(portcullis_model::auth::Timestamp(
-            self.clock.now().0.saturating_sub(60_000),
-        )));
+        // A node that answers only later has no cursor, and must not send all its old events.
+        let Timestamp(now) = self.clock.now();
+        filter.since = Some(timestamp(Timestamp(now.saturating_sub(CLOCK_TOLERANCE_MS))));
+        // The first read only moves the cursor behind the events that exist.
+        let mut cursor = BTreeMap::new();
         let mut first = self.audit_events_after(&call, &filter, &mut cursor).await;
         first.events.clear();
+
         let mut ticks = tokio::time::interval(WATCH_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let later = stream::try_unfold((self.clone(), call, filter, cursor, ticks), async |mut state| {
@@ -43,9 +47,8 @@ impl Audit for Admin {
             ticks.tick().await;
             Ok(Some((admin.audit_events_after(call, filter, cursor).await, state)))
         });
-        Ok(while_key_works(self, &caller, stream::iter([Ok(first)]).chain(later))
-            .boxed()
-            .into())
+        let messages = while_key_works(self, &caller, stream::iter([Ok(first)]).chain(later));
+        Ok(messages.boxed().into())
     }
 
     async fn verify(&self, request: Request<pb::VerifyAuditRequest>) -> RpcResult<pb::VerifyAuditResponse> {
@@ -58,10 +61,10 @@ impl Audit for Admin {
     async fn list_changes(&self, request: Request<pb::AuditFilter>) -> RpcResult<pb::AuditEvents> {
         let (caller, filter) = with_caller(request)?;
         let call = self.call(op::ListChanges, caller, WholeCluster)?;
-        Ok(pb::AuditEvents {
+        let response = pb::AuditEvents {
             events: self.list_changes(&call, &filter).await?,
             ..Default::default()
-        }
-        .into())
+        };
+        Ok(response.into())
     }
 }

@@ -12,8 +12,8 @@ use tonic::Request;
 
 use super::backend_status::{authenticator_status, node_test};
 use super::convert::{
-    RpcResult, call_by_id, duration_from, json_to_struct, key_of, known_timestamp, named_authenticator, required,
-    revision_from, struct_to_json, with_caller,
+    RpcResult, call_by_id, duration_from, json_to_struct, key_of, known_timestamp, named_authenticator,
+    optional_duration, or_collect, required, revision_from, struct_to_json, with_caller,
 };
 use super::mask::UpdateMask;
 use crate::admin::{
@@ -97,7 +97,9 @@ impl Authenticators for Admin {
     async fn get_rules(&self, request: Request<pb::GetRulesRequest>) -> RpcResult<pb::ChainRules> {
         let (caller, request) = with_caller(request)?;
         let call = self.call(op::GetRules, caller, ChainName(chain_or_global(&request.chain)))?;
-        Ok(chain_rules(&*self.get_rules(&call).await?, call.target().0.clone()).into())
+        let rules = self.get_rules(&call).await?;
+        let ChainName(chain) = call.target();
+        Ok(chain_rules(&rules, chain.clone()).into())
     }
 
     async fn update_rules(&self, request: Request<pb::UpdateRulesRequest>) -> RpcResult<pb::ChainRules> {
@@ -108,23 +110,10 @@ impl Authenticators for Admin {
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
         let sent = required(request.rules, "rules").map_err(AdminError::from)?;
-        let paths = request.update_mask.unwrap_or_default().paths;
-        let mut mask = UpdateMask::new(&paths, &["acl", "no_match", "deny_forgotten", "client_id_prefix"]);
-        let allows = match pb::Decision::try_from(sent.no_match) {
-            Ok(pb::Decision::Unspecified) => None,
-            Ok(pb::Decision::Allow) => Some(Ok(true)),
-            Ok(pb::Decision::Deny) => Some(Ok(false)),
-            _ => Some(Err(Violation::new("no_match", "must be ALLOW or DENY"))),
-        };
-        let patch = ChainRulesPatch {
-            allows_no_match: mask.replaced("no_match", allows),
-            acl: mask.changed("acl", sent.acl.into_iter().map(Into::into).collect()),
-            denies_forgotten: mask.changed("deny_forgotten", sent.deny_forgotten.unwrap_or_default()),
-            client_id_prefix: mask.changed("client_id_prefix", sent.client_id_prefix.unwrap_or_default()),
-        };
-        AdminError::unless_empty(mask.violations)?;
+        let patch = rules_patch(sent, &request.update_mask.unwrap_or_default().paths)?;
         let rules = self.update_chain_rules(&call, patch).await?;
-        Ok(chain_rules(&rules, call.target().0.clone()).into())
+        let ChainName(chain) = call.target();
+        Ok(chain_rules(&rules, chain.clone()).into())
     }
 
     async fn set_enabled(&self, request: Request<pb::SetEnabledRequest>) -> RpcResult<pb::Authenticator> {
@@ -252,9 +241,8 @@ fn authority(authority: TrustedAuthority) -> pb::TrustedAuthority {
 
 pub(super) fn draft(sent: pb::Authenticator) -> AuthenticatorDraft {
     let mut faults = Vec::new();
-    let timeout = sent.timeout.map(|timeout| duration_from(timeout, "timeout"));
-    let on_failure = on_failure(sent.on_failure).map_err(|violation| faults.push(violation));
-    let timeout = timeout.transpose().map_err(|violation| faults.push(violation));
+    let on_failure = or_collect(on_failure(sent.on_failure), &mut faults);
+    let timeout = or_collect(optional_duration(sent.timeout, "timeout"), &mut faults);
     AuthenticatorDraft {
         chain: sent.chain,
         id: sent.id,
@@ -263,8 +251,8 @@ pub(super) fn draft(sent: pb::Authenticator) -> AuthenticatorDraft {
         enabled: sent.enabled,
         settings: sent.settings.map(struct_to_json).unwrap_or_default(),
         precondition: sent.precondition,
-        on_failure: on_failure.unwrap_or_default(),
-        timeout: timeout.unwrap_or_default(),
+        on_failure,
+        timeout,
         faults,
     }
 }
@@ -284,6 +272,24 @@ fn patch(sent: pb::Authenticator, paths: &[String]) -> AuthenticatorPatch {
         backend: sent.backend,
         faults: mask.violations,
     }
+}
+
+fn rules_patch(sent: pb::ChainRules, paths: &[String]) -> Result<ChainRulesPatch, AdminError> {
+    let mut mask = UpdateMask::new(paths, &["acl", "no_match", "deny_forgotten", "client_id_prefix"]);
+    let allows = match pb::Decision::try_from(sent.no_match) {
+        Ok(pb::Decision::Unspecified) => None,
+        Ok(pb::Decision::Allow) => Some(Ok(true)),
+        Ok(pb::Decision::Deny) => Some(Ok(false)),
+        _ => Some(Err(Violation::new("no_match", "must be ALLOW or DENY"))),
+    };
+    let patch = ChainRulesPatch {
+        allows_no_match: mask.replaced("no_match", allows),
+        acl: mask.changed("acl", sent.acl.into_iter().map(Into::into).collect()),
+        denies_forgotten: mask.changed("deny_forgotten", sent.deny_forgotten.unwrap_or_default()),
+        client_id_prefix: mask.changed("client_id_prefix", sent.client_id_prefix.unwrap_or_default()),
+    };
+    AdminError::unless_empty(mask.violations)?;
+    Ok(patch)
 }
 
 fn on_failure(sent: i32) -> Result<OnFailure, Violation> {

@@ -24,9 +24,10 @@ pub(super) fn authenticator_status(status: AuthenticatorStatus, users: u64) -> p
 fn node_status(node: NodeAuthenticatorStatus) -> pb::NodeAuthenticatorStatus {
     let health = node.health.as_ref();
     let status = health.map_or(PbStatus::Unspecified, |health| provider_status(health.status));
-    let error = health
-        .filter(|_| node.answered)
-        .map_or(node.error, |health| health.error.clone());
+    let error = match health {
+        Some(health) if node.answered => health.error.clone(),
+        _ => node.error,
+    };
     pb::NodeAuthenticatorStatus {
         node: node.node.to_string(),
         status: status.into(),

@@ -6,7 +6,7 @@ use portcullis_model::auth::Ban;
 use portcullis_model::fields::Violation;
 use tonic::Request;
 
-use super::convert::{RpcResult, timestamp, timestamp_from, with_caller};
+use super::convert::{RpcResult, optional_timestamp, timestamp, with_caller};
 use crate::admin::{Admin, AdminError, BanFilter, WholeCluster, ban_kind, ban_subject, op};
 
 #[tonic::async_trait]
@@ -23,11 +23,11 @@ impl Bans for Admin {
         let page = self
             .list_bans(&call, filter, request.page_size, &request.page_token)
             .await?;
-        Ok(pb::ListBansResponse {
+        let response = pb::ListBansResponse {
             bans: page.items.into_iter().map(|ban| message(self, ban)).collect(),
             next_page_token: page.next_page_token,
-        }
-        .into())
+        };
+        Ok(response.into())
     }
 
     async fn add(&self, request: Request<pb::AddBansRequest>) -> RpcResult<pb::AddBansResponse> {
@@ -35,22 +35,22 @@ impl Bans for Admin {
         let call = self
             .call(op::ChangeBans, caller, WholeCluster)?
             .request_id(request.request_id);
-        let bans = each(request.bans, |ban| {
+        let bans = read_each(request.bans, |ban| {
             Ok((
                 ban_subject(ban.kind(), &ban.value)?,
-                ban.until.map(|until| timestamp_from(&until, "until")).transpose()?,
+                optional_timestamp(ban.until, "until")?,
                 ban.reason,
             ))
         })?;
-        let of_namespace = self.doubt_namespace(&call, &request.namespace)?;
+        let namespace_doubt = self.doubt_namespace(&call, &request.namespace)?;
         let (bans, revision) = self.add_bans(&call, &request.namespace, bans, request.only_new).await?;
-        let warning = |ban: &Ban| Some(ban.subject.doubt().or(of_namespace)?.warning(&ban.subject));
-        Ok(pb::AddBansResponse {
+        let warning = |ban: &Ban| Some(ban.subject.doubt().or(namespace_doubt)?.warning(&ban.subject));
+        let response = pb::AddBansResponse {
             warnings: bans.iter().filter_map(warning).collect(),
             bans: bans.into_iter().map(|ban| message(self, ban)).collect(),
             revision,
-        }
-        .into())
+        };
+        Ok(response.into())
     }
 
     async fn remove(&self, request: Request<pb::RemoveBansRequest>) -> RpcResult<pb::RemoveBansResponse> {
@@ -58,13 +58,14 @@ impl Bans for Admin {
         let call = self
             .call(op::ChangeBans, caller, WholeCluster)?
             .request_id(request.request_id);
-        let subjects = each(request.bans, |ban| ban_subject(ban.kind(), &ban.value))?;
+        let subjects = read_each(request.bans, |ban| ban_subject(ban.kind(), &ban.value))?;
         let (removed, revision) = self.remove_bans(&call, &request.namespace, subjects).await?;
         Ok(pb::RemoveBansResponse { removed, revision }.into())
     }
 }
 
-fn each<T>(bans: Vec<pb::Ban>, read: impl Fn(pb::Ban) -> Result<T, Violation>) -> Result<Vec<T>, AdminError> {
+/// Stops at the first violation, and names the position of its ban.
+fn read_each<T>(bans: Vec<pb::Ban>, read: impl Fn(pb::Ban) -> Result<T, Violation>) -> Result<Vec<T>, AdminError> {
     let read = |(at, ban)| read(ban).map_err(|violation| violation.within(&format!("bans[{at}]")).into());
     bans.into_iter().enumerate().map(read).collect()
 }

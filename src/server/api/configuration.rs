@@ -15,16 +15,15 @@ use crate::admin::{
 impl Configuration for Admin {
     async fn dump(&self, request: Request<pb::DumpRequest>) -> RpcResult<pb::DeclaredState> {
         let (caller, _) = with_caller(request)?;
-        let state = self
-            .dump(&self.call(op::DumpConfiguration, caller, WholeCluster)?)
-            .await?;
-        Ok(pb::DeclaredState {
+        let call = self.call(op::DumpConfiguration, caller, WholeCluster)?;
+        let state = self.dump(&call).await?;
+        let response = pb::DeclaredState {
             revision: state.revision,
             cluster_id: state.cluster_id,
             settings: Some(cluster_settings::message(state.settings)),
             chains: state.chains.into_iter().map(dumped).collect(),
-        }
-        .into())
+        };
+        Ok(response.into())
     }
 
     async fn apply(&self, request: Request<pb::ApplyRequest>) -> RpcResult<pb::ApplyResponse> {

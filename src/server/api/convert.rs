@@ -1,7 +1,9 @@
 //! Converts values that several services use.
 
+use std::pin::Pin;
 use std::time::Duration;
 
+use futures_util::Stream;
 use pbjson_types::value::Kind;
 pub(super) use portcullis_client::pb::timestamp;
 use portcullis_client::pb::v1 as pb;
@@ -18,10 +20,11 @@ use crate::admin::{
 };
 
 /// The end of the year 9999, the latest time that a protobuf timestamp can hold.
-const MAX_SECONDS: i64 = 253_402_300_799;
+const MAX_SECONDS: u64 = 253_402_300_799;
 /// Doubles represent all integers up to here exactly.
 const MAX_EXACT_INTEGER: f64 = 9_007_199_254_740_992.0;
 
+pub(super) type MessageStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 pub(super) type RpcResult<T> = Result<Response<T>, Status>;
 
 /// Splits a request into its caller, which the guard has identified, and its message.
@@ -46,7 +49,7 @@ pub(super) fn named_authenticator(chain: &str, id: &str) -> AuthenticatorKey {
     key
 }
 
-/// The same for a request about users.
+/// The owner of the users of a request. Names it in the audit event.
 pub(super) fn named_database(chain: &str, id: &str, namespace: &str) -> UserOwner {
     let key = user_database(chain, id).in_namespace(namespace);
     audit_object(&key, "");
@@ -62,7 +65,8 @@ pub(super) fn call_by_id<O: Operation<Target = AuthenticatorKey>>(
     id: &str,
 ) -> Result<Call<O>, AdminError> {
     let call = admin.call(operation, caller, named_authenticator(chain, id))?;
-    authenticator_key(chain, id).map(|_| call)
+    authenticator_key(chain, id)?;
+    Ok(call)
 }
 
 /// A request without an authenticator names no chain, so it is outside every scope.
@@ -81,8 +85,8 @@ pub(super) fn known_timestamp(at: Timestamp) -> Option<pbjson_types::Timestamp> 
 }
 
 pub(super) fn timestamp_from(sent: &pbjson_types::Timestamp, field: &str) -> Result<Timestamp, Violation> {
-    match (sent.seconds, u64::try_from(sent.seconds), u64::try_from(sent.nanos)) {
-        (..=MAX_SECONDS, Ok(seconds), Ok(nanos @ 0..1_000_000_000)) => {
+    match (u64::try_from(sent.seconds), u64::try_from(sent.nanos)) {
+        (Ok(seconds @ ..=MAX_SECONDS), Ok(nanos @ 0..1_000_000_000)) => {
             Ok(Timestamp(seconds * 1000 + nanos / 1_000_000))
         }
         _ => Err(Violation::new(field, "must be between the years 1970 and 9999")),
@@ -93,6 +97,31 @@ pub(super) fn duration_from(sent: pbjson_types::Duration, field: &str) -> Result
     match (u64::try_from(sent.seconds), u32::try_from(sent.nanos)) {
         (Ok(seconds), Ok(nanos @ 0..1_000_000_000)) => Ok(Duration::new(seconds, nanos)),
         _ => Err(Violation::new(field, "must not be negative")),
+    }
+}
+
+pub(super) fn optional_timestamp(
+    sent: Option<pbjson_types::Timestamp>,
+    field: &str,
+) -> Result<Option<Timestamp>, Violation> {
+    sent.map(|sent| timestamp_from(&sent, field)).transpose()
+}
+
+pub(super) fn optional_duration(
+    sent: Option<pbjson_types::Duration>,
+    field: &str,
+) -> Result<Option<Duration>, Violation> {
+    sent.map(|sent| duration_from(sent, field)).transpose()
+}
+
+/// Returns a valid value. For an invalid one, collects the violation and returns the default.
+pub(super) fn or_collect<T: Default>(value: Result<T, Violation>, violations: &mut Vec<Violation>) -> T {
+    match value {
+        Ok(value) => value,
+        Err(violation) => {
+            violations.push(violation);
+            T::default()
+        }
     }
 }
 
@@ -120,7 +149,7 @@ fn json_to_value(json: Value) -> pbjson_types::Value {
 pub fn struct_to_json(message: pbjson_types::Struct) -> Map<String, Value> {
     let mut fields: Vec<_> = message.fields.into_iter().collect();
     // The order of a protobuf map is random, but equal settings must be stored as equal texts.
-    fields.sort_by(|one, other| one.0.cmp(&other.0));
+    fields.sort_by(|(one, _), (other, _)| one.cmp(other));
     fields
         .into_iter()
         .map(|(name, value)| (name, value_to_json(value)))

@@ -6,7 +6,7 @@ use portcullis_client::pb::v1::denials_server::Denials;
 use portcullis_model::auth::{Reason, network_name};
 use tonic::Request;
 
-use super::convert::{RpcResult, timestamp, timestamp_from, with_caller};
+use super::convert::{RpcResult, optional_timestamp, timestamp, with_caller};
 use super::login_messages::{reason, step};
 use crate::admin::{Admin, AdminError, ChainName, ClusterDenial, DenialFilter, WholeCluster, op};
 
@@ -19,20 +19,12 @@ impl Denials for Admin {
             .iter()
             .copied()
             .find(|known| i32::from(reason(*known)) == request.reason);
-        if wanted.is_none() && request.reason != 0 {
+        if wanted.is_none() && request.reason != i32::from(pb::Reason::Unspecified) {
             return Err(AdminError::invalid("reason", "is not known").into());
         }
         let filter = DenialFilter {
-            since: request
-                .since
-                .map(|at| timestamp_from(&at, "since"))
-                .transpose()
-                .map_err(AdminError::from)?,
-            until: request
-                .until
-                .map(|at| timestamp_from(&at, "until"))
-                .transpose()
-                .map_err(AdminError::from)?,
+            since: optional_timestamp(request.since, "since").map_err(AdminError::from)?,
+            until: optional_timestamp(request.until, "until").map_err(AdminError::from)?,
             client: request.client,
             reasons: wanted.into_iter().collect(),
             authenticator: request.authenticator,

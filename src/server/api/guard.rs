@@ -15,9 +15,8 @@ use tonic_types::StatusExt as _;
 use super::convert::role;
 use super::error::{permission_denied, status, unauthenticated};
 use super::server::Services;
-use crate::admin::Caller;
-use crate::audit::{AuditClass, AuditEvent, AuditOutcome};
-use crate::{admin, audit};
+use crate::admin::{self, Caller};
+use crate::audit::{self, AuditClass, AuditEvent, AuditOutcome};
 
 /// The largest request of a method that needs no API key.
 pub const PUBLIC_REQUEST_BYTES: usize = 16 << 10;
@@ -64,19 +63,12 @@ impl Guard {
             }
             Err(status) => (Err(status), bearer(headers).and_then(find_caller)),
         };
-        let is_cli = headers
-            .get(USER_AGENT)
-            .is_some_and(|agent| agent.as_bytes().starts_with(CLI_AGENT.as_bytes()));
         let event = AuditEvent {
             method: method(path).to_owned(),
             address: address
                 .map(|address| address.to_canonical().to_string())
                 .unwrap_or_default(),
-            interface: request
-                .extensions()
-                .get::<Interface>()
-                .map_or(if is_cli { "cli" } else { "grpc" }, |named| named.0)
-                .to_owned(),
+            interface: interface_of(&request).to_owned(),
             ..actor
                 .as_ref()
                 .map(|caller| self.admin.event_by(&caller.id))
@@ -90,8 +82,20 @@ impl Guard {
             audit::annotate(|event| set_outcome(event, response.headers()));
             response
         };
-        // Boxed, so that the future of a login stays small.
+        // The call is boxed, so that the future of a login stays small.
         Box::pin(self.admin.audit.record_call(class, event, call)).await
+    }
+}
+
+fn interface_of(request: &Request<RequestBody>) -> &'static str {
+    if let Some(&Interface(name)) = request.extensions().get::<Interface>() {
+        return name;
+    }
+    let agent = request.headers().get(USER_AGENT);
+    if agent.is_some_and(|agent| agent.as_bytes().starts_with(CLI_AGENT.as_bytes())) {
+        "cli"
+    } else {
+        "grpc"
     }
 }
 
@@ -125,19 +129,18 @@ async fn pass_on(caller: Option<Caller>, request: Request<RequestBody>, next: &S
 
 /// A call that fails has its status in the headers. Its message is left out, because that can repeat the request.
 fn set_outcome(event: &mut AuditEvent, headers: &HeaderMap) {
-    event.outcome = AuditOutcome::Ok.into();
-    if let Some(status) = Status::from_header_map(headers).filter(|status| status.code() != Code::Ok) {
-        let is_denied = matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated);
-        event.outcome = if is_denied {
-            AuditOutcome::Denied
-        } else {
-            AuditOutcome::Failed
-        }
-        .into();
-        event.reason = status
-            .get_details_error_info()
-            .map_or_else(|| format!("{:?}", status.code()), |info| info.reason);
-    }
+    let Some(status) = Status::from_header_map(headers).filter(|status| status.code() != Code::Ok) else {
+        event.outcome = AuditOutcome::Ok.into();
+        return;
+    };
+    event.outcome = match status.code() {
+        Code::PermissionDenied | Code::Unauthenticated => AuditOutcome::Denied.into(),
+        _ => AuditOutcome::Failed.into(),
+    };
+    event.reason = match status.get_details_error_info() {
+        Some(info) => info.reason,
+        None => format!("{:?}", status.code()),
+    };
 }
 
 /// Returns the caller, or `None` if the method is public.
@@ -149,14 +152,10 @@ fn authorize<E: Display>(
     name: impl Fn(&str) -> String,
     check_ready: impl Fn() -> Result<(), E>,
 ) -> Result<Option<Caller>, Status> {
-    let unknown = || {
-        status(
-            Code::Unimplemented,
-            "UNKNOWN_METHOD",
-            format!("no such method: `{path}`"),
-        )
+    let Some(policy) = policy else {
+        let why = format!("no such method: `{path}`");
+        return Err(status(Code::Unimplemented, "UNKNOWN_METHOD", why));
     };
-    let policy = policy.ok_or_else(unknown)?;
     if policy.is_public() {
         return Ok(None);
     }

@@ -1,17 +1,16 @@
 //! The `Login` service.
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{Stream, StreamExt as _};
+use futures_util::StreamExt as _;
 use portcullis_client::pb::v1;
 use portcullis_client::pb::v1::login_server::Login;
 use portcullis_cluster::net::ConnectionEnd;
 use portcullis_model::auth::without_token;
 use tonic::{Request, Status, Streaming};
 
-use super::convert::{RpcResult, with_caller};
+use super::convert::{MessageStream, RpcResult, with_caller};
 use super::guard::while_key_works;
 use super::login_messages::{
     authorize_request, authorize_response, call_span, from_caller, login_request, login_timeout, permission, response,
@@ -48,16 +47,17 @@ impl LoginApi {
     }
 
     /// The caller and the requests of a stream.
-    fn open_stream<T: Send + 'static>(&self, request: Request<Streaming<T>>) -> Result<(Caller, Messages<T>), Status> {
+    fn open_stream<T: Send + 'static>(
+        &self,
+        request: Request<Streaming<T>>,
+    ) -> Result<(Caller, MessageStream<T>), Status> {
         // A stream ends with the maximum age of its connection, because the client's certificate may have been revoked.
-        let end = request.extensions().get::<ConnectionEnd>().cloned().unwrap_or_default();
+        let ConnectionEnd(end) = request.extensions().get::<ConnectionEnd>().cloned().unwrap_or_default();
         let (caller, requests) = with_caller(request)?;
         let requests = while_key_works(&self.admin, &caller, requests);
-        Ok((caller, Box::pin(requests.take_until(end.0.cancelled_owned()))))
+        Ok((caller, Box::pin(requests.take_until(end.cancelled_owned()))))
     }
 }
-
-type Messages<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl Login for LoginApi {
@@ -66,14 +66,12 @@ impl Login for LoginApi {
         let call = call_span("Authenticate", request.metadata());
         let (caller, request) = with_caller(request)?;
         let id = request.id;
-        let answer = self
-            .login
-            .authenticate(&mut from_caller(&caller, login_request(request, timeout, call)))
-            .await?;
+        let mut request = from_caller(&caller, login_request(request, timeout, call));
+        let answer = self.login.authenticate(&mut request).await?;
         Ok(response(id, &self.node, Ok(answer)).into())
     }
 
-    type AuthenticateStreamStream = Messages<v1::AuthenticateResponse>;
+    type AuthenticateStreamStream = MessageStream<v1::AuthenticateResponse>;
 
     async fn authenticate_stream(
         &self,
@@ -96,6 +94,7 @@ impl Login for LoginApi {
         let streams = Arc::clone(&self.open_streams);
         let max = self.max_pipelined;
         let limit = move || {
+            // The service itself holds one clone.
             let open = Arc::strong_count(&streams) - 1;
             login.share_of_stream(open, timeout).map_or(max, |share| share.min(max))
         };
@@ -116,7 +115,7 @@ impl Login for LoginApi {
         Ok(authorize_response(id, &self.node, Ok(decided)).into())
     }
 
-    type AuthorizeStreamStream = Messages<v1::AuthorizeResponse>;
+    type AuthorizeStreamStream = MessageStream<v1::AuthorizeResponse>;
 
     async fn authorize_stream(
         &self,
@@ -137,20 +136,18 @@ impl Login for LoginApi {
         Ok(pipeline(requests, respond, move || max).boxed().into())
     }
 
-    type WatchRevocationsStream = Messages<v1::Revocations>;
+    type WatchRevocationsStream = MessageStream<v1::Revocations>;
 
     async fn watch_revocations(
         &self,
         request: Request<v1::WatchRevocationsRequest>,
     ) -> RpcResult<Self::WatchRevocationsStream> {
-        let end = request.extensions().get::<ConnectionEnd>().cloned().unwrap_or_default();
+        let ConnectionEnd(end) = request.extensions().get::<ConnectionEnd>().cloned().unwrap_or_default();
         let (caller, request) = with_caller(request)?;
         self.admin.require_finalised("revocations need").await?;
         let messages = revocations::watch(Arc::clone(&self.login), &caller, request.after_revision);
-        Ok(while_key_works(&self.admin, &caller, messages)
-            .take_until(end.0.cancelled_owned())
-            .boxed()
-            .into())
+        let messages = while_key_works(&self.admin, &caller, messages).take_until(end.cancelled_owned());
+        Ok(messages.boxed().into())
     }
 
     async fn check_clients(&self, request: Request<v1::CheckClientsRequest>) -> RpcResult<v1::CheckClientsResponse> {
@@ -162,7 +159,8 @@ impl Login for LoginApi {
     async fn explain(&self, request: Request<v1::AuthenticateRequest>) -> RpcResult<v1::ExplainResponse> {
         let sent = request.get_ref();
         crate::audit::annotate(|event| {
-            (event.chain, event.name) = (sent.listener.clone(), without_token(&sent.username).into())
+            event.chain.clone_from(&sent.listener);
+            event.name = without_token(&sent.username).into();
         });
         let timeout = login_timeout(request.metadata(), self.default_timeout);
         let (caller, request) = with_caller(request)?;

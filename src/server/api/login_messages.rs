@@ -18,6 +18,9 @@ use crate::admin::Caller;
 use crate::login::{Authorization, CallSpan, LoginError, LoginRequest, LoginResponse};
 use crate::permissions::{Asker, Basis, Client, LaterQuestions, PastLogin, Source};
 
+/// A login ends at most this long before the caller's timeout.
+const MAX_TIMEOUT_MARGIN: Duration = Duration::from_millis(20);
+
 /// Converts a request. Values that the domain cannot represent become violations.
 pub(super) fn login_request(request: v1::AuthenticateRequest, timeout: Duration, call: CallSpan) -> LoginRequest {
     let mut violations = Vec::new();
@@ -104,10 +107,7 @@ fn access(sent: v1::Access) -> Option<Access> {
 }
 
 pub(super) fn authorize_request(sent: v1::AuthorizeRequest, timeout: Duration) -> LoginRequest {
-    let empty = sent
-        .accesses
-        .is_empty()
-        .then(|| Violation::new("accesses", "must not be empty"));
+    let lacks_accesses = sent.accesses.is_empty();
     let client = v1::AuthenticateRequest {
         listener: sent.listener,
         username: sent.username,
@@ -119,7 +119,9 @@ pub(super) fn authorize_request(sent: v1::AuthorizeRequest, timeout: Duration) -
         ..Default::default()
     };
     let mut request = login_request(client, timeout, CallSpan::default());
-    request.violations.extend(empty);
+    if lacks_accesses {
+        request.violations.push(Violation::new("accesses", "must not be empty"));
+    }
     request.login.ticket = sent.ticket;
     request
 }
@@ -178,7 +180,8 @@ pub(super) fn call_span(method: &'static str, metadata: &MetadataMap) -> CallSpa
 /// The time for a login: a little less than `grpc-timeout`, because at the full time the transport has already cancelled the call.
 pub(super) fn login_timeout(metadata: &MetadataMap, default: Duration) -> Duration {
     grpc_timeout(metadata.as_ref()).map_or(default, |timeout| {
-        timeout.saturating_sub((timeout / 10).min(Duration::from_millis(20)))
+        let margin = (timeout / 10).min(MAX_TIMEOUT_MARGIN);
+        timeout.saturating_sub(margin)
     })
 }
 
@@ -207,7 +210,10 @@ pub(super) fn response(id: u64, node: &str, result: Result<LoginResponse, LoginE
         LoginOutcome::Allow(identity) => {
             response.decision = v1::Decision::Allow.into();
             match identity.user {
-                Some(user) => (response.namespace, response.groups) = (user.namespace, user.groups),
+                Some(user) => {
+                    response.namespace = user.namespace;
+                    response.groups = user.groups;
+                }
                 None => response.groups = groups_in(&identity.client_attrs),
             }
             response.ticket = ticket;
@@ -233,7 +239,7 @@ pub(super) fn response(id: u64, node: &str, result: Result<LoginResponse, LoginE
     response
 }
 
-/// The same code and message as the status of a unary call.
+/// An error in a stream has the same code and message as the status of a unary call.
 fn login_error(error: LoginError) -> v1::Undecided {
     let reason = match &error {
         LoginError::Undecided { reason: known, .. } => reason(*known),
@@ -272,11 +278,13 @@ fn verdict(verdict: StepVerdict) -> v1::Verdict {
 }
 
 pub(super) fn permission(permission: Permission) -> v1::Permission {
+    let decision = if permission.denial.is_some() {
+        v1::Decision::Deny
+    } else {
+        v1::Decision::Allow
+    };
     v1::Permission {
-        decision: permission
-            .denial
-            .map_or(v1::Decision::Allow, |_| v1::Decision::Deny)
-            .into(),
+        decision: decision.into(),
         reason: permission.denial.map_or(v1::Reason::Unspecified, reason).into(),
         source_name: permission.source_name,
         rule: permission.rule.map(|rule| rule.to_string()).unwrap_or_default(),

@@ -35,9 +35,15 @@ impl<'a> UpdateMask<'a> {
         if !self.selects(field, value.is_some()) {
             return None;
         }
-        let missing = || Err(Violation::new(field, "must be given, because the mask names it"));
-        let value = value.unwrap_or_else(missing);
-        value.map_err(|violation| self.violations.push(violation)).ok()
+        match value {
+            Some(Ok(value)) => return Some(value),
+            Some(Err(violation)) => self.violations.push(violation),
+            None => {
+                let why = "must be given, because the mask names it";
+                self.violations.push(Violation::new(field, why));
+            }
+        }
+        None
     }
 
     fn selects(&self, field: &str, is_set: bool) -> bool {

@@ -9,9 +9,8 @@ use portcullis_cluster::{NodeReport, NodeStatus};
 use tonic::Request;
 
 use super::cluster_settings;
-use super::convert::{RpcResult, duration_from, required, revision_from, with_caller};
+use super::convert::{MessageStream, RpcResult, optional_duration, required, revision_from, with_caller};
 use super::guard::while_key_works;
-use super::user_files::ResponseStream;
 use crate::admin::{Admin, AdminError, WholeCluster, op};
 
 #[tonic::async_trait]
@@ -48,11 +47,7 @@ impl Nodes for Admin {
     async fn create_join_token(&self, request: Request<pb::CreateJoinTokenRequest>) -> RpcResult<pb::JoinToken> {
         let (caller, request) = with_caller(request)?;
         let call = self.call(op::CreateJoinToken, caller, WholeCluster)?;
-        let ttl = request
-            .ttl
-            .map(|ttl| duration_from(ttl, "ttl"))
-            .transpose()
-            .map_err(AdminError::from)?;
+        let ttl = optional_duration(request.ttl, "ttl").map_err(AdminError::from)?;
         Ok(self.create_join_token(&call, ttl).await?.into())
     }
 
@@ -104,14 +99,13 @@ impl Nodes for Admin {
         Ok(pb::TakeSnapshotResponse { index, bytes }.into())
     }
 
-    type BackupStream = ResponseStream<pb::BackupResponse>;
+    type BackupStream = MessageStream<pb::BackupResponse>;
 
     async fn backup(&self, request: Request<pb::BackupRequest>) -> RpcResult<Self::BackupStream> {
         let (caller, _) = with_caller(request)?;
         let call = self.call(op::Backup, caller.clone(), WholeCluster)?;
-        Ok(while_key_works(self, &caller, self.backup(&call).await?.err_into())
-            .boxed()
-            .into())
+        let messages = while_key_works(self, &caller, self.backup(&call).await?.err_into());
+        Ok(messages.boxed().into())
     }
 
     async fn finalise(&self, request: Request<pb::FinaliseRequest>) -> RpcResult<pb::FinaliseResponse> {

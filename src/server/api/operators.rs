@@ -2,13 +2,12 @@
 
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::operators_server::Operators;
-use portcullis_model::auth::{Adapter, Secret, Timestamp};
-use portcullis_model::fields::Violation;
+use portcullis_model::auth::{Adapter, Secret};
 use portcullis_store::{AccountRecord, OperatorRecord};
 use tonic::Request;
 
 use super::convert::{
-    RpcResult, duration_from, known_timestamp, required, revision_from, role, role_from, timestamp, timestamp_from,
+    RpcResult, duration_from, known_timestamp, optional_timestamp, required, revision_from, role, role_from, timestamp,
     with_caller,
 };
 use super::mask::UpdateMask;
@@ -42,21 +41,19 @@ impl Operators for Admin {
             .call(op::CreateKey, caller, WholeCluster)?
             .request_id(request.request_id);
         let role = role_from(request.role).map_err(AdminError::from)?;
-        let expires_at = match (
-            expiry(request.expires_at).map_err(AdminError::from)?,
-            request.never_expires,
-        ) {
-            (Some(_), true) => return Err(AdminError::invalid("never_expires", "contradicts `expires_at`").into()),
-            (None, false) => Some(self.default_expiry(&call)),
-            (given, _) => given,
-        };
+        let mut expires_at = optional_timestamp(request.expires_at, "expires_at").map_err(AdminError::from)?;
+        if request.never_expires && expires_at.is_some() {
+            return Err(AdminError::invalid("never_expires", "contradicts `expires_at`").into());
+        }
+        if !request.never_expires && expires_at.is_none() {
+            expires_at = Some(self.default_expiry(&call));
+        }
         let scope = key_scope(request.scope.unwrap_or_default(), expires_at).map_err(AdminError::from)?;
         let certificate = certificate_fingerprint(&request.certificate_sha256).map_err(AdminError::from)?;
-        Ok(with_key(
-            self.create_operator(&call, &request.name, role, scope, certificate)
-                .await?,
-        )
-        .into())
+        let operator = self
+            .create_operator(&call, &request.name, role, scope, certificate)
+            .await?;
+        Ok(with_key(operator).into())
     }
 
     async fn rotate(&self, request: Request<pb::RotateOperatorRequest>) -> RpcResult<pb::CreateOperatorResponse> {
@@ -65,16 +62,9 @@ impl Operators for Admin {
             .call(op::RotateKey, caller, WholeCluster)?
             .request_id(request.request_id);
         let overlap = duration_from(request.overlap.unwrap_or_default(), "overlap").map_err(AdminError::from)?;
-        Ok(with_key(
-            self.rotate_operator(
-                &call,
-                &request.id,
-                overlap,
-                expiry(request.expires_at).map_err(AdminError::from)?,
-            )
-            .await?,
-        )
-        .into())
+        let expires_at = optional_timestamp(request.expires_at, "expires_at").map_err(AdminError::from)?;
+        let operator = self.rotate_operator(&call, &request.id, overlap, expires_at).await?;
+        Ok(with_key(operator).into())
     }
 
     async fn delete(&self, request: Request<pb::DeleteOperatorRequest>) -> RpcResult<pb::DeleteOperatorResponse> {
@@ -152,8 +142,13 @@ impl Operators for Admin {
 }
 
 fn account_patch(mask: &mut UpdateMask<'_>, role: i32, password: Option<String>) -> AccountPatch {
+    let role = if role == i32::from(pb::Role::Unspecified) {
+        None
+    } else {
+        Some(role_from(role))
+    };
     AccountPatch {
-        role: mask.replaced("role", (role != 0).then(|| role_from(role))),
+        role: mask.replaced("role", role),
         password: mask.replaced("password", password.map(|password| Ok(Secret::new(password)))),
     }
 }
@@ -163,10 +158,6 @@ fn with_key(created: NewOperator) -> pb::CreateOperatorResponse {
         operator: Some(operator(&created.operator)),
         api_key: created.api_key.map(|key| key.reveal().to_owned()).unwrap_or_default(),
     }
-}
-
-fn expiry(sent: Option<pbjson_types::Timestamp>) -> Result<Option<Timestamp>, Violation> {
-    sent.map(|at| timestamp_from(&at, "expires_at")).transpose()
 }
 
 fn operator(record: &OperatorRecord) -> pb::Operator {

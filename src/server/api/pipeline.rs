@@ -19,11 +19,11 @@ where
     Response: Send + 'static,
 {
     let mut requests = Box::pin(requests.fuse());
-    // Tasks, so that the lookups of one stream use all cores. They end with the stream.
+    // Requests run as tasks, so that one stream uses all cores. The tasks end with the stream.
     let mut in_progress = JoinSet::new();
     poll_fn(move |context| {
         loop {
-            // Polled before the next request is read, so that `limit` sees the load of the last one.
+            // Responses are polled before the next request is read, so that `limit` sees the load of the last one.
             if !in_progress.is_empty()
                 && let Poll::Ready(Some(response)) = in_progress.poll_join_next(context)
             {
@@ -36,10 +36,10 @@ where
                 Poll::Ready(Some(Ok(request))) => {
                     // Most responses are ready at once, and need no place in the set.
                     let mut pending = Box::pin(respond(request));
-                    match pending.poll_unpin(context) {
-                        Poll::Ready(response) => return Poll::Ready(Some(Ok(response))),
-                        Poll::Pending => drop(in_progress.spawn(pending)),
+                    if let Poll::Ready(response) = pending.poll_unpin(context) {
+                        return Poll::Ready(Some(Ok(response)));
                     }
+                    in_progress.spawn(pending);
                 }
                 Poll::Ready(Some(Err(status))) => return Poll::Ready(Some(Err(status))),
                 Poll::Ready(None) if in_progress.is_empty() => return Poll::Ready(None),

@@ -33,26 +33,47 @@ pub(super) fn watch(
         only_chain: caller.scope.chain.clone(),
         only_namespace: caller.scope.namespace.clone(),
     };
-    stream::try_unfold((login, feed, Instant::now()), |(login, mut feed, due)| async move {
-        let mut applied = login.store.watch_applied();
+    let watch = RevocationWatch {
+        login,
+        feed,
+        heartbeat_at: Instant::now(),
+    };
+    stream::try_unfold(watch, |mut watch| async move {
+        let message = watch.next_message().await?;
+        Ok(message.map(|message| (message, watch)))
+    })
+}
+
+struct RevocationWatch {
+    login: Arc<LoginService>,
+    feed: RevocationFeed,
+    /// At this time a message is sent even without news.
+    heartbeat_at: Instant,
+}
+
+impl RevocationWatch {
+    /// Waits for news or for the next heartbeat. Returns `None` if the store is gone.
+    async fn next_message(&mut self) -> Result<Option<v1::Revocations>, Status> {
+        let mut applied = self.login.store.watch_applied();
         loop {
             applied.mark_unchanged();
-            let news = login.read_revocations(&mut feed).await?;
-            if news.check_everybody || !news.revocations.is_empty() || due <= Instant::now() {
+            let news = self.login.read_revocations(&mut self.feed).await?;
+            if news.check_everybody || !news.revocations.is_empty() || self.heartbeat_at <= Instant::now() {
                 let message = v1::Revocations {
                     revocations: news.revocations.into_iter().map(revocation).collect(),
                     revision: news.revision,
                     check_everybody: news.check_everybody,
-                    node: login.cluster.node_id().to_string(),
+                    node: self.login.cluster.node_id().to_string(),
                     staleness: news.freshness.staleness.map(Into::into),
                 };
-                return Ok(Some((message, (login, feed, Instant::now() + HEARTBEAT))));
+                self.heartbeat_at = Instant::now() + HEARTBEAT;
+                return Ok(Some(message));
             }
-            if !news.has_more && matches!(timeout_at(due, applied.changed()).await, Ok(Err(_))) {
+            if !news.has_more && matches!(timeout_at(self.heartbeat_at, applied.changed()).await, Ok(Err(_))) {
                 return Ok(None);
             }
         }
-    })
+    }
 }
 
 fn revocation(revocation: ClientRevocation) -> v1::Revocation {

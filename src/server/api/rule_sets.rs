@@ -9,14 +9,6 @@ use tonic::Request;
 use super::convert::{RpcResult, known_timestamp, revision_from, with_caller};
 use crate::admin::{Admin, AdminError, ChainName, NewRuleSet, chain_or_global, op};
 
-const KINDS: [(Kind, RuleSetKind); 5] = [
-    (Kind::ClientId, RuleSetKind::ClientId),
-    (Kind::Username, RuleSetKind::Username),
-    (Kind::Group, RuleSetKind::Group),
-    (Kind::Namespace, RuleSetKind::Namespace),
-    (Kind::Unspecified, RuleSetKind::Group),
-];
-
 #[tonic::async_trait]
 impl RuleSets for Admin {
     async fn list(&self, request: Request<pb::ListRuleSetsRequest>) -> RpcResult<pb::ListRuleSetsResponse> {
@@ -35,12 +27,12 @@ impl RuleSets for Admin {
             .into_iter()
             .map(|(name, set)| message(kind, name, set))
             .collect();
-        Ok(pb::ListRuleSetsResponse {
+        let response = pb::ListRuleSetsResponse {
             sets,
             next_page_token: page.next_page_token,
             total_size,
-        }
-        .into())
+        };
+        Ok(response.into())
     }
 
     async fn get(&self, request: Request<pb::GetRuleSetRequest>) -> RpcResult<pb::RuleSet> {
@@ -60,13 +52,13 @@ impl RuleSets for Admin {
             .if_revision(revision_from(request.if_revision));
         let sets = request.sets.into_iter().map(new_set).collect::<Result<Vec<_>, _>>()?;
         let hint = self.empty_group_hint(&call, &request.namespace, &sets).await;
-        Ok(pb::SetRuleSetsResponse {
+        let response = pb::SetRuleSetsResponse {
             warnings: hint.into_iter().collect(),
             revision: self
                 .set_rule_sets(&call, &request.namespace, sets, request.only_new)
                 .await?,
-        }
-        .into())
+        };
+        Ok(response.into())
     }
 }
 
@@ -79,19 +71,24 @@ pub(super) fn new_set(sent: pb::RuleSet) -> Result<NewRuleSet, AdminError> {
 }
 
 fn kind_from(sent: i32) -> Result<RuleSetKind, AdminError> {
-    let found = KINDS.into_iter().find(|(kind, _)| i32::from(*kind) == sent);
-    found
-        .map(|(_, kind)| kind)
-        .ok_or_else(|| AdminError::invalid("kind", "is not known"))
+    match Kind::try_from(sent) {
+        Ok(Kind::ClientId) => Ok(RuleSetKind::ClientId),
+        Ok(Kind::Username) => Ok(RuleSetKind::Username),
+        Ok(Kind::Group | Kind::Unspecified) => Ok(RuleSetKind::Group),
+        Ok(Kind::Namespace) => Ok(RuleSetKind::Namespace),
+        Err(_) => Err(AdminError::invalid("kind", "is not known")),
+    }
 }
 
 pub(super) fn message(kind: RuleSetKind, name: String, set: RuleSet) -> pb::RuleSet {
-    let kind = KINDS
-        .into_iter()
-        .find(|(_, own)| *own == kind)
-        .map_or(0, |(kind, _)| kind.into());
+    let kind = match kind {
+        RuleSetKind::ClientId => Kind::ClientId,
+        RuleSetKind::Username => Kind::Username,
+        RuleSetKind::Group => Kind::Group,
+        RuleSetKind::Namespace => Kind::Namespace,
+    };
     pb::RuleSet {
-        kind,
+        kind: kind.into(),
         name,
         acl: set.acl.into_iter().map(Into::into).collect(),
         revision: set.revision,

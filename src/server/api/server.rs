@@ -70,7 +70,7 @@ pub struct PublicParts {
 
 /// The services behind the [`Guard`].
 pub(super) struct Services {
-    /// Not in the router, which would add to the cost of each login.
+    /// Logins bypass the router, which would add to the cost of each login.
     logins: LoginServer<LoginApi>,
     others: Router,
 }
@@ -96,7 +96,12 @@ impl Services {
 /// The services with their [`Guard`], for the gRPC port and for the interfaces that translate to gRPC. Cheap to clone.
 #[derive(Clone)]
 pub struct GuardedServices {
-    guarded: Arc<(Guard, Services)>,
+    guarded: Arc<GuardAndServices>,
+}
+
+struct GuardAndServices {
+    guard: Guard,
+    services: Services,
 }
 
 impl GuardedServices {
@@ -104,19 +109,17 @@ impl GuardedServices {
     pub fn call(&self, request: Request<RequestBody>) -> BoxFuture<'static, Response<RequestBody>> {
         let guarded = Arc::clone(&self.guarded);
         Box::pin(async move {
-            let (guard, services) = &*guarded;
+            let GuardAndServices { guard, services } = &*guarded;
             guard.check(request, services).await
         })
     }
 
     pub fn admin(&self) -> &Admin {
-        let (guard, _) = &*self.guarded;
-        &guard.admin
+        &self.guarded.guard.admin
     }
 
     pub fn cluster(&self) -> &Cluster {
-        let (guard, _) = &*self.guarded;
-        &guard.cluster
+        &self.guarded.guard.cluster
     }
 }
 
@@ -136,16 +139,7 @@ pub fn public_server(
         cluster: cluster.clone(),
     };
     let logins = LoginServer::new(LoginApi::new(login, admin.clone(), settings)).max_decoding_message_size(max);
-    let routes = Routes::default()
-        .add_service(UsersServer::new(admin.clone()).max_decoding_message_size(max))
-        .add_service(AuthenticatorsServer::new(admin.clone()).max_decoding_message_size(max))
-        .add_service(OperatorsServer::new(admin.clone()).max_decoding_message_size(max))
-        .add_service(AuditServer::new(admin.clone()).max_decoding_message_size(max))
-        .add_service(DenialsServer::new(admin.clone()).max_decoding_message_size(max))
-        .add_service(RuleSetsServer::new(admin.clone()).max_decoding_message_size(max))
-        .add_service(BansServer::new(admin.clone()).max_decoding_message_size(max))
-        .add_service(ConfigurationServer::new(admin.clone()).max_decoding_message_size(max))
-        .add_service(NodesServer::new(admin).max_decoding_message_size(max))
+    let routes = admin_routes(admin, max)
         .add_service(health_service.max_decoding_message_size(PUBLIC_REQUEST_BYTES))
         .add_service(reflection().build_v1()?.max_decoding_message_size(PUBLIC_REQUEST_BYTES))
         .add_service(
@@ -155,8 +149,12 @@ pub fn public_server(
         );
     let others = routes.prepare().into_axum_router();
     let services = GuardedServices {
-        guarded: Arc::new((guard, Services { logins, others })),
+        guarded: Arc::new(GuardAndServices {
+            guard,
+            services: Services { logins, others },
+        }),
     };
+
     let port_services = services.clone();
     let port = Port {
         name: "api",
@@ -176,7 +174,7 @@ pub fn public_server(
     let serving = port.serve(connections, shutdown.clone())?;
     let serving = Box::pin(async move {
         // The reporter starts with SERVING, so this must come before the first call.
-        set_health(&health, false).await;
+        set_health(&health, ServingStatus::NotServing).await;
         let state = (health, cluster.watch_ready(), shutdown);
         tokio::spawn(supervise("grpc-health", state, |(health, ready, shutdown)| {
             follow_readiness(health, ready, shutdown)
@@ -184,6 +182,20 @@ pub fn public_server(
         serving.await
     });
     Ok((serving, services))
+}
+
+/// `max` is the size limit of a request, in bytes.
+fn admin_routes(admin: Admin, max: usize) -> Routes {
+    Routes::default()
+        .add_service(UsersServer::new(admin.clone()).max_decoding_message_size(max))
+        .add_service(AuthenticatorsServer::new(admin.clone()).max_decoding_message_size(max))
+        .add_service(OperatorsServer::new(admin.clone()).max_decoding_message_size(max))
+        .add_service(AuditServer::new(admin.clone()).max_decoding_message_size(max))
+        .add_service(DenialsServer::new(admin.clone()).max_decoding_message_size(max))
+        .add_service(RuleSetsServer::new(admin.clone()).max_decoding_message_size(max))
+        .add_service(BansServer::new(admin.clone()).max_decoding_message_size(max))
+        .add_service(ConfigurationServer::new(admin.clone()).max_decoding_message_size(max))
+        .add_service(NodesServer::new(admin).max_decoding_message_size(max))
 }
 
 /// Describes the public services, but not those between nodes.
@@ -200,23 +212,22 @@ fn reflection() -> tonic_reflection::server::Builder<'static> {
 /// Reports SERVING while this node can decide logins, until shutdown.
 async fn follow_readiness(health: HealthReporter, mut ready: watch::Receiver<bool>, shutdown: CancellationToken) {
     loop {
-        let now = *ready.borrow_and_update();
-        set_health(&health, now).await;
+        let status = if *ready.borrow_and_update() {
+            ServingStatus::Serving
+        } else {
+            ServingStatus::NotServing
+        };
+        set_health(&health, status).await;
         tokio::select! {
             changed = ready.changed() => if changed.is_err() { break },
             () = shutdown.cancelled() => break,
         }
     }
-    set_health(&health, false).await;
+    set_health(&health, ServingStatus::NotServing).await;
 }
 
 /// Sets the status of each service and of the whole server, which has an empty name.
-async fn set_health(health: &HealthReporter, serving: bool) {
-    let status = if serving {
-        ServingStatus::Serving
-    } else {
-        ServingStatus::NotServing
-    };
+async fn set_health(health: &HealthReporter, status: ServingStatus) {
     for name in std::iter::once("").chain(PUBLIC_SERVICES.iter().copied()) {
         health.set_service_status(name, status).await;
     }

@@ -11,7 +11,7 @@ use crate::login::LoggedNames;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
-    /// Address.
+    /// The address on which the port listens.
     pub listen: String,
     /// Address at which others reach this port; empty: the same as `listen`.
     pub advertise: String,
@@ -33,7 +33,7 @@ pub struct Settings {
     pub default_timeout_ms: u64,
     /// Denied logins to log per second. The next line says how many were omitted. 0: all.
     pub logged_denials_per_second: u32,
-    /// How these lines show names of users and clients.
+    /// How the log of denials shows names of users and clients.
     pub logged_names: LoggedNames,
 }
 
@@ -60,7 +60,7 @@ impl Default for Settings {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct PeerSettings {
-    /// Address.
+    /// The address on which the port listens.
     pub listen: String,
     /// Address at which others reach this port; empty: the same as `listen`.
     pub advertise: String,

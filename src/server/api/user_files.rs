@@ -2,7 +2,6 @@
 
 use std::io;
 use std::io::Read;
-use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
@@ -15,7 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Status, Streaming};
 
-use super::convert::named_database;
+use super::convert::{MessageStream, named_database};
 use super::guard::while_key_works;
 use crate::admin::{Admin, AdminError, Caller, ImportFormat, ImportOptions, PasswordType, op, user_database};
 
@@ -24,25 +23,19 @@ const CHUNKS_AHEAD: usize = 4;
 /// A caller who sends nothing for so long is disconnected, because few imports can run at once.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A stream of responses.
-pub(super) type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
-
 /// Starts an import of the file that follows the header.
 pub(super) async fn import(
     admin: &Admin,
     caller: &Caller,
     mut upload: Streaming<pb::ImportUsersRequest>,
-) -> Result<ResponseStream<pb::ImportUsersProgress>, Status> {
-    let (call, options) = match upload.message().await?.and_then(|first| first.part) {
-        Some(Part::Header(header)) => {
-            let owner = named_database(&header.chain, &header.authenticator, &header.namespace);
-            (
-                admin.call(op::ImportUsers, caller.clone(), owner)?,
-                ImportOptions::from(header),
-            )
-        }
-        _ => return Err(AdminError::invalid("header", "must be the first message").into()),
+) -> Result<MessageStream<pb::ImportUsersProgress>, Status> {
+    let Some(Part::Header(header)) = upload.message().await?.and_then(|first| first.part) else {
+        return Err(AdminError::invalid("header", "must be the first message").into());
     };
+    let owner = named_database(&header.chain, &header.authenticator, &header.namespace);
+    let call = admin.call(op::ImportUsers, caller.clone(), owner)?;
+    let options = ImportOptions::from(header);
+
     let permit = admin.reserve_import()?;
     let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
     let chunk = Bytes::new();
@@ -98,7 +91,7 @@ pub(super) async fn export(
     admin: &Admin,
     caller: &Caller,
     request: pb::ExportUsersRequest,
-) -> Result<ResponseStream<pb::ExportUsersResponse>, AdminError> {
+) -> Result<MessageStream<pb::ExportUsersResponse>, AdminError> {
     let owner = user_database(&request.chain, &request.authenticator).in_namespace(&request.namespace);
     let format = file_format(request.format());
     let call = admin.call(op::ExportUsers, caller.clone(), owner)?;

@@ -9,12 +9,11 @@ use portcullis_model::fields::Violation;
 use tonic::{Request, Status, Streaming};
 
 use super::convert::{
-    RpcResult, duration_from, known_timestamp, named_database, required, revision_from, timestamp, timestamp_from,
-    with_caller,
+    MessageStream, RpcResult, duration_from, known_timestamp, named_database, optional_duration, optional_timestamp,
+    or_collect, required, revision_from, timestamp, with_caller,
 };
 use super::mask::UpdateMask;
 use super::user_files;
-use super::user_files::ResponseStream;
 use crate::admin::{
     Admin, AdminError, ListPage, NewPassword, User, UserDraft, UserListRequest, UserPatch, UserRotation, WholeCluster,
     op,
@@ -44,11 +43,7 @@ impl Users for Admin {
             is_superuser: request.is_superuser,
             page_size: request.page_size,
             group: request.group,
-            unused_for: request
-                .unused_for
-                .map(|time| duration_from(time, "unused_for"))
-                .transpose()
-                .map_err(AdminError::from)?,
+            unused_for: optional_duration(request.unused_for, "unused_for").map_err(AdminError::from)?,
             uses_old_password: request.uses_old_password,
             page_token: request.page_token,
             ..UserListRequest::default()
@@ -101,7 +96,11 @@ impl Users for Admin {
             password: new_password(request.password.unwrap_or_default()),
             overlap: duration_from(request.overlap.unwrap_or_default(), "overlap").map_err(AdminError::from)?,
             also_in: request.also_in,
-            keeps_old: (keep != Keep::Unspecified).then_some(keep == Keep::Old),
+            keeps_old: match keep {
+                Keep::Unspecified => None,
+                Keep::Current => Some(false),
+                Keep::Old => Some(true),
+            },
         };
         Ok(message(self.rotate_user(&call, &request.user_id, rotation).await?).into())
     }
@@ -114,15 +113,15 @@ impl Users for Admin {
         let call = self.call(op::ListNamespaces, caller, WholeCluster)?;
         self.ensure_linearizable().await?;
         let page = ListPage::new(self.list_namespaces(&call), request.page_size, &request.page_token)?;
-        Ok(pb::ListNamespacesResponse {
+        let response = pb::ListNamespacesResponse {
             namespaces: page
                 .items
                 .into_iter()
                 .map(|(name, users)| pb::Namespace { name, users })
                 .collect(),
             next_page_token: page.next_page_token,
-        }
-        .into())
+        };
+        Ok(response.into())
     }
 
     async fn delete_namespace(
@@ -134,19 +133,17 @@ impl Users for Admin {
             .call(op::DeleteNamespace, caller, WholeCluster)?
             .request_id(request.request_id);
         let (users_deleted, revision) = self.delete_namespace(&call, &request.name).await?;
-        Ok(pb::DeleteNamespaceResponse {
+        let response = pb::DeleteNamespaceResponse {
             users_deleted,
             revision,
-        }
-        .into())
+        };
+        Ok(response.into())
     }
 
     async fn get_receipt(&self, request: Request<pb::GetReceiptRequest>) -> RpcResult<pb::Receipt> {
         let (caller, request) = with_caller(request)?;
-        Ok(self
-            .receipt(&self.call(op::GetReceipt, caller, ())?, request.revision)
-            .await?
-            .into())
+        let call = self.call(op::GetReceipt, caller, ())?;
+        Ok(self.receipt(&call, request.revision).await?.into())
     }
 
     async fn delete(&self, request: Request<pb::DeleteUserRequest>) -> RpcResult<pb::DeleteUserResponse> {
@@ -190,7 +187,7 @@ impl Users for Admin {
         Ok(self.delete_users(&call, request.user_ids).await?.into())
     }
 
-    type ExportStream = ResponseStream<pb::ExportUsersResponse>;
+    type ExportStream = MessageStream<pb::ExportUsersResponse>;
 
     async fn export(&self, request: Request<pb::ExportUsersRequest>) -> RpcResult<Self::ExportStream> {
         let (caller, request) = with_caller(request)?;
@@ -205,7 +202,7 @@ impl Users for Admin {
         Ok(user_files::template(self, caller, &request)?.into())
     }
 
-    type ImportStream = ResponseStream<pb::ImportUsersProgress>;
+    type ImportStream = MessageStream<pb::ImportUsersProgress>;
 
     async fn import(&self, request: Request<Streaming<pb::ImportUsersRequest>>) -> RpcResult<Self::ImportStream> {
         let (caller, stream) = with_caller(request)?;
@@ -250,7 +247,10 @@ fn message(user: User) -> pb::User {
 }
 
 fn lock(lock: NameLock) -> Option<pb::UserLock> {
-    (lock.wrong_passwords > 0).then(|| pb::UserLock {
+    if lock.wrong_passwords == 0 {
+        return None;
+    }
+    Some(pb::UserLock {
         wrong_passwords: lock.wrong_passwords,
         until: lock.until.map(timestamp),
         known_clients: lock.known_clients,
@@ -259,10 +259,7 @@ fn lock(lock: NameLock) -> Option<pb::UserLock> {
 
 fn draft(request: pb::CreateUserRequest) -> Result<UserDraft, Violation> {
     let user = required(request.user, "user")?;
-    let expires_at = user
-        .expires_at
-        .map(|at| timestamp_from(&at, "expires_at"))
-        .transpose()?;
+    let expires_at = optional_timestamp(user.expires_at, "expires_at")?;
     Ok(UserDraft {
         also_in: request.also_in,
         user_id: user.user_id,
@@ -279,10 +276,7 @@ fn draft(request: pb::CreateUserRequest) -> Result<UserDraft, Violation> {
 
 fn patch(user: pb::User, password: Option<pb::NewPassword>, paths: &[String]) -> Result<UserPatch, Status> {
     let mut mask = UpdateMask::new(paths, &UPDATABLE);
-    let expires_at = user.expires_at.map(|at| timestamp_from(&at, "expires_at"));
-    let expires_at = expires_at
-        .transpose()
-        .map_err(|violation| mask.violations.push(violation));
+    let expires_at = or_collect(optional_timestamp(user.expires_at, "expires_at"), &mut mask.violations);
     let ends_overlap = paths.iter().any(|path| path == "old_password_until");
     if ends_overlap && user.old_password_until.is_some() {
         mask.violations
@@ -293,7 +287,7 @@ fn patch(user: pb::User, password: Option<pb::NewPassword>, paths: &[String]) ->
         groups: mask.changed("groups", user.groups),
         is_superuser: mask.changed("is_superuser", user.is_superuser),
         disabled: mask.changed("disabled", user.disabled),
-        expires_at: mask.changed("expires_at", expires_at.unwrap_or_default()),
+        expires_at: mask.changed("expires_at", expires_at),
         client_id: mask.changed("client_id", user.client_id),
         attributes: mask.changed("attributes", user.attributes),
         acl: mask.changed("acl", user.acl.into_iter().map(Into::into).collect()),
