@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use portcullis_client::pb::peer::v1::{FailedTask, NodeReport, ReportRequest};
 use portcullis_model::auth::{AuthenticatorReport, BoxFuture, Instant, LoginActivity, Timestamp};
 use portcullis_model::tasks;
+use portcullis_model::tasks::TaskFailure;
 use portcullis_store::NEWEST_VERSION;
 use portcullis_store::disk::DiskState;
 use rustix::process::{Resource, getrlimit};
@@ -288,7 +289,7 @@ impl Inner {
 
 fn failed_tasks() -> Vec<FailedTask> {
     let failed = tasks::statuses().into_iter().filter_map(|(name, status)| {
-        let (at, error) = status.last_failure?;
+        let TaskFailure { at, error } = status.last_failure?;
         Some(FailedTask {
             name: name.to_owned(),
             failures: status.failures,

@@ -10,10 +10,16 @@ const MAX_BYTES: usize = 12 << 10;
 const MAX_CHAIN_RULES: usize = 1000;
 /// A form of the dashboard can make the rules three times as long.
 const MAX_CHAIN_BYTES: usize = 256 << 10;
+/// The bytes that a stored rule takes besides its topic and its QoS.
+const RULE_OVERHEAD: usize = 24;
+const MAX_VIOLATIONS: usize = 10;
 
 /// The stored size of rules, rounded up.
 pub fn rule_bytes(rules: &[AclRule]) -> usize {
-    rules.iter().map(|rule| rule.topic.len() + rule.qos.len() + 24).sum()
+    rules
+        .iter()
+        .map(|rule| rule.topic.len() + rule.qos.len() + RULE_OVERHEAD)
+        .sum()
 }
 
 /// Checks the rules of a user.
@@ -45,7 +51,12 @@ fn check_within(rules: &[AclRule], max_bytes: usize, advice: &str) -> Vec<Violat
         return too_many(count, &format!("of {limit} holds {fitting} of this length"), advice);
     }
     let violation = |(at, rule): (usize, &AclRule)| Some(Violation::new(format!("acl[{at}]"), rule.check().err()?));
-    rules.iter().enumerate().filter_map(violation).take(10).collect()
+    rules
+        .iter()
+        .enumerate()
+        .filter_map(violation)
+        .take(MAX_VIOLATIONS)
+        .collect()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::SetOnce;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::Instant;
@@ -16,16 +16,21 @@ use tokio::time::Instant;
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
-/// By name. Tasks of one kind, such as the probes of all backends, share a name.
+/// The status of each task by its name. Tasks of one kind, such as the probes of all backends, share a name.
 static TASKS: Mutex<BTreeMap<&'static str, TaskStatus>> = Mutex::new(BTreeMap::new());
 static VITAL_FAILURE: SetOnce<&'static str> = SetOnce::const_new();
 
 #[derive(Clone, Debug, Default)]
 pub struct TaskStatus {
-    /// Since the start of the process.
+    /// The number of failures since the start of the process.
     pub failures: u64,
-    /// When it last failed, and why.
-    pub last_failure: Option<(Instant, String)>,
+    pub last_failure: Option<TaskFailure>,
+}
+
+#[derive(Clone, Debug)]
+pub struct TaskFailure {
+    pub at: Instant,
+    pub error: String,
 }
 
 /// What a task returns. It ends without an error only if its work is done or the node stops.
@@ -51,7 +56,7 @@ pub async fn supervise<S: Clone, F>(name: &'static str, state: S, run: impl Fn(S
 where
     F: Future<Output: TaskResult>,
 {
-    lock().entry(name).or_default();
+    TASKS.lock().entry(name).or_default();
     let mut backoff = MIN_BACKOFF;
     loop {
         let started = Instant::now();
@@ -85,21 +90,20 @@ pub async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + '
 
 /// All tasks that have been started, by name.
 pub fn statuses() -> BTreeMap<&'static str, TaskStatus> {
-    lock().clone()
+    TASKS.lock().clone()
 }
 
 fn record_failure(name: &'static str, error: String) {
-    let mut tasks = lock();
+    let mut tasks = TASKS.lock();
     let status = tasks.entry(name).or_default();
     status.failures += 1;
-    status.last_failure = Some((Instant::now(), error));
+    status.last_failure = Some(TaskFailure {
+        at: Instant::now(),
+        error,
+    });
 }
 
-fn lock() -> MutexGuard<'static, BTreeMap<&'static str, TaskStatus>> {
-    TASKS.lock()
-}
-
-/// Held by a task or a thread of this name that must not be restarted. If it panics, the node stops.
+/// A task or a thread that must not be restarted holds this guard with its name. If it panics, the node stops.
 pub struct VitalTask(pub &'static str);
 
 impl Drop for VitalTask {
@@ -126,7 +130,7 @@ mod tests {
 
     fn last_error(name: &str) -> Option<(u64, String)> {
         let status = statuses().remove(name).unwrap();
-        status.last_failure.map(|(_, error)| (status.failures, error))
+        status.last_failure.map(|last| (status.failures, last.error))
     }
 
     #[tokio::test(start_paused = true)]

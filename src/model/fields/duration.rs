@@ -52,9 +52,9 @@ impl<'de, const MIN: u64, const MAX: u64, const DEFAULT: u64, const UNIT: u64> D
             Value::String(text) => text.parse().ok(),
             other => other.as_f64(),
         };
-        let duration = match (number, given.as_str()) {
-            (Some(number), _) => Duration::try_from_secs_f64(number * Duration::from_millis(UNIT).as_secs_f64()).ok(),
-            (None, text) => text.and_then(|text| parse_duration(text).ok()),
+        let duration = match number {
+            Some(number) => Duration::try_from_secs_f64(number * Duration::from_millis(UNIT).as_secs_f64()).ok(),
+            None => given.as_str().and_then(|text| parse_duration(text).ok()),
         };
         let min = Duration::from_millis(MIN);
         let max = Duration::from_millis(MAX);

@@ -64,17 +64,24 @@ pub fn read<T: Fields>(given: &Value) -> Result<T, Vec<Violation>> {
     let mut violations = Vec::new();
     for (name, value) in given.iter().filter(|(_, value)| !value.is_null()) {
         match read_field::<T>(name, value) {
-            Ok(field) => accepted.extend(field.map(|value| (name.clone(), value))),
+            Ok(Some(value)) => {
+                accepted.insert(name.clone(), value);
+            }
+            Ok(None) => {}
             Err(found) => violations.extend(found.into_iter().map(|violation| violation.within(name))),
         }
     }
+
     let required = schema::<T>().get("required").and_then(Value::as_array);
     let required = required.into_iter().flatten().filter_map(Value::as_str);
     let missing = required.filter(|name| given.get(*name).is_none_or(is_empty));
     violations.extend(missing.map(|name| Violation::new(name, "is required")));
+
     let fields = T::deserialize(Value::Object(accepted));
     let mut fields = fields.map_err(|error| vec![Violation::new("", without_value(&error.to_string()))])?;
     fields.check(&mut violations);
+
+    // Each field keeps only its first violation.
     let mut named = BTreeSet::new();
     violations.retain(|violation| named.insert(violation.field.clone()));
     if violations.is_empty() {
@@ -100,10 +107,11 @@ fn read_field<T: Fields>(name: &str, given: &Value) -> Result<Option<Value>, Vec
         return Ok(None);
     }
     let value = check_value(given, property).map_err(wrong)?;
-    // Each field alone, because serde stops at the first error and does not name the field.
+    // Each field is read alone, because serde stops at the first error and does not name the field.
     match T::deserialize(Value::Object(Map::from_iter([(name.to_owned(), value.clone())]))) {
         Ok(_) => Ok(Some(value)),
         Err(error) => {
+            // The text is JSON if it comes from `as_error`.
             let text = error.to_string();
             Err(serde_json::from_str(&text).unwrap_or_else(|_| wrong(without_value(&text).to_owned())))
         }
@@ -125,18 +133,7 @@ fn check_value(given: &Value, property: &Value) -> Result<Value, String> {
         return Err(format!("must be one of `{}`", words.join("`, `")));
     }
     match (property.get("type").and_then(Value::as_str), given) {
-        (Some("integer"), _) => {
-            let number = match given {
-                Value::String(text) => text.parse().ok(),
-                other => other.as_f64().and_then(|number| number.to_string().parse().ok()),
-            };
-            let min = bound("minimum", 0);
-            let max = bound("maximum", u64::MAX);
-            let number = number.filter(|number| (min..=max).contains(number));
-            return number
-                .map(Value::from)
-                .ok_or_else(|| format!("must be a whole number from {min} to {max}"));
-        }
+        (Some("integer"), _) => return whole_number(given, bound("minimum", 0), bound("maximum", u64::MAX)),
         (Some("array"), Value::Array(items)) => {
             let min = bound("minItems", 0);
             let max = bound("maxItems", u64::MAX);
@@ -153,12 +150,23 @@ fn check_value(given: &Value, property: &Value) -> Result<Value, String> {
     Ok(given.clone())
 }
 
-/// For `#[serde(deserialize_with = "nested")]`: reads an object in a field.
+fn whole_number(given: &Value, min: u64, max: u64) -> Result<Value, String> {
+    let number: Option<u64> = match given {
+        Value::String(text) => text.parse().ok(),
+        other => other.as_f64().and_then(|number| number.to_string().parse().ok()),
+    };
+    match number {
+        Some(number) if (min..=max).contains(&number) => Ok(number.into()),
+        _ => Err(format!("must be a whole number from {min} to {max}")),
+    }
+}
+
+/// `#[serde(deserialize_with = "nested")]` reads an object in a field.
 pub fn nested<'de, T: Fields, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
     read(&Value::deserialize(deserializer)?).map_err(as_error)
 }
 
-/// For `#[serde(deserialize_with = "nested_list")]`: reads a list of objects in a field.
+/// `#[serde(deserialize_with = "nested_list")]` reads a list of objects in a field.
 pub fn nested_list<'de, T: Fields, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
     let mut list = Vec::new();
     let mut violations = Vec::new();
@@ -192,7 +200,7 @@ pub fn check_dependent(setting: &str, fields: &[(&str, bool, bool)], violations:
     }
 }
 
-/// The JSON object, with defaults. Without `null`, and without empty values unless they replace a default.
+/// Writes the JSON object with its defaults. Leaves out `null`, and empty values unless they replace a default.
 pub fn to_json<T: Fields>(fields: &T) -> Value {
     let mut json = serde_json::to_value(fields).unwrap_or_default();
     remove_empty(&mut json, schema::<T>());
@@ -206,7 +214,9 @@ fn remove_empty(json: &mut Value, schema: &Value) {
     members.retain(|name, value| {
         let property = properties.get(name).unwrap_or(&Value::Null);
         remove_empty(value, property);
-        !is_empty(value) || property.is_null() || !value.is_null() && property.get("default").is_some()
+        let is_unknown = property.is_null();
+        let replaces_default = !value.is_null() && property.get("default").is_some();
+        !is_empty(value) || is_unknown || replaces_default
     });
 }
 

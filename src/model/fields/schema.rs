@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use schemars::generate::SchemaSettings;
 use schemars::transform::RecursiveTransform;
 use schemars::{JsonSchema, Schema};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 /// Marks fields that cannot decide who receives the secrets of an authenticator: if one changes, stored secrets are kept. If any other
 /// field changes, the operator must enter them again.
@@ -25,17 +25,17 @@ pub(super) const DEPRECATED: &str = "deprecated";
 /// The schema of a struct, generated once.
 pub fn schema<T: JsonSchema + 'static>() -> &'static Value {
     static SCHEMAS: Mutex<BTreeMap<TypeId, &'static Value>> = Mutex::new(BTreeMap::new());
-    let schemas = || SCHEMAS.lock();
-    let known = schemas().get(&TypeId::of::<T>()).copied();
+
+    let known = SCHEMAS.lock().get(&TypeId::of::<T>()).copied();
     known.unwrap_or_else(|| {
-        // Without the lock, because defaults in a schema may need other schemas.
+        // The lock is not held here, because defaults in a schema may need other schemas.
         let settings = SchemaSettings::draft2020_12().with(|settings| {
             settings.inline_subschemas = true;
             settings.meta_schema = None;
         });
         let generator = settings.with_transform(RecursiveTransform(simplify)).into_generator();
         let generated = Box::leak(Box::new(generator.into_root_schema_for::<T>().to_value()));
-        schemas().entry(TypeId::of::<T>()).or_insert(generated)
+        SCHEMAS.lock().entry(TypeId::of::<T>()).or_insert(generated)
     })
 }
 
@@ -50,7 +50,16 @@ fn simplify(schema: &mut Schema) {
         return;
     };
     members.shift_remove("format");
-    // An optional field is left out instead of being null.
+    remove_null(members);
+    join_choices(members);
+    remove_useless_defaults(members);
+    if members.get("properties").is_some_and(Value::is_object) {
+        members.entry("additionalProperties").or_insert(false.into());
+    }
+}
+
+/// An optional field is left out instead of being null.
+fn remove_null(members: &mut Map<String, Value>) {
     if let Some(Value::Array(types)) = members.get_mut("type") {
         types.retain(|name| name != "null");
         let only = types.pop().unwrap_or_default();
@@ -64,12 +73,15 @@ fn simplify(schema: &mut Schema) {
         if let [Value::Object(only)] = alternatives.as_mut_slice() {
             let only = std::mem::take(only);
             members.shift_remove("anyOf");
-            only.into_iter().for_each(|(name, value)| {
+            for (name, value) in only {
                 members.entry(name).or_insert(value);
-            });
+            }
         }
     }
-    // Words with doc comments are like the others.
+}
+
+/// schemars writes a choice as `oneOf` if its values have doc comments. This turns it into a plain `enum`.
+fn join_choices(members: &mut Map<String, Value>) {
     let words = |one: &Value| match (one.get("const"), one.get("enum")) {
         (Some(word), _) => Some(vec![word.clone()]),
         (None, words) => words.and_then(Value::as_array).cloned(),
@@ -81,6 +93,9 @@ fn simplify(schema: &mut Schema) {
         members.insert("type".to_owned(), "string".into());
         members.insert("enum".to_owned(), words.concat().into());
     }
+}
+
+fn remove_useless_defaults(members: &mut Map<String, Value>) {
     // A default below the minimum means that the value follows from other fields.
     let number = |name: &str| members.get(name).and_then(Value::as_u64);
     if members.get("default").is_some_and(is_empty) || number("default") < number("minimum") {
@@ -93,11 +108,10 @@ fn simplify(schema: &mut Schema) {
                 property.shift_remove("default");
             }
         }
-        members.entry("additionalProperties").or_insert(false.into());
     }
 }
 
-/// For `#[schemars(transform = required(&["server"]))]`: fields that must be given.
+/// `#[schemars(transform = required(&["server"]))]` names fields that must be given.
 pub fn required(names: &'static [&'static str]) -> impl FnMut(&mut Schema) {
     move |schema| {
         let required = schema.ensure_object().entry("required").or_insert_with(|| json!([]));
@@ -107,7 +121,7 @@ pub fn required(names: &'static [&'static str]) -> impl FnMut(&mut Schema) {
     }
 }
 
-/// For `#[schemars(transform = ignored(&["auto_reconnect"]))]`: fields of EMQX that are accepted and have no effect.
+/// `#[schemars(transform = ignored(&["auto_reconnect"]))]` names fields of EMQX that are accepted and have no effect.
 pub fn ignored(names: &'static [&'static str]) -> impl FnMut(&mut Schema) {
     move |schema| {
         let properties = schema.ensure_object().entry("properties").or_insert_with(|| json!({}));
@@ -121,12 +135,12 @@ pub fn ignored(names: &'static [&'static str]) -> impl FnMut(&mut Schema) {
     }
 }
 
-/// For `#[schemars(transform = marked("x-lines", &["query"]))]`: sets a mark at these fields.
+/// `#[schemars(transform = marked("x-lines", &["query"]))]` sets a mark at these fields.
 pub fn marked(mark: &'static str, names: &'static [&'static str]) -> impl FnMut(&mut Schema) {
     marked_with(mark, true.into(), names)
 }
 
-/// For `#[schemars(transform = section("Proxy", &["proxy"]))]`: forms fold these fields under a title.
+/// `#[schemars(transform = section("Proxy", &["proxy"]))]` lets forms fold these fields under a title.
 pub fn section(title: &'static str, names: &'static [&'static str]) -> impl FnMut(&mut Schema) {
     marked_with("x-section", title.into(), names)
 }

@@ -14,11 +14,19 @@ pub fn unknown(name: &str, known: &[&str]) -> String {
 /// The known name that differs in at most a third of its characters, or else one that begins like `name`.
 pub fn closest<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
     let similar = known.iter().map(|known| (levenshtein(name, known), *known)).min();
-    let similar = similar.filter(|(distance, _)| *distance <= (name.len() / 3).max(1));
-    let begins_alike = |known: &&&str| !name.is_empty() && (known.starts_with(name) || name.starts_with(**known));
-    similar
-        .map(|(_, known)| known)
-        .or_else(|| known.iter().find(begins_alike).copied())
+    let max_distance = (name.len() / 3).max(1);
+    if let Some((distance, similar)) = similar
+        && distance <= max_distance
+    {
+        return Some(similar);
+    }
+    if name.is_empty() {
+        return None;
+    }
+    known
+        .iter()
+        .copied()
+        .find(|known| known.starts_with(name) || name.starts_with(*known))
 }
 
 #[cfg(test)]

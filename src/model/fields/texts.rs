@@ -38,7 +38,7 @@ impl<'de> Deserialize<'de> for Texts {
 }
 
 impl Serialize for Texts {
-    /// A single text without a list, as forms send it.
+    /// Writes a single text without a list, as forms send it.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self.0.as_slice() {
             [text] => serializer.serialize_str(text),

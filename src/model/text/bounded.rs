@@ -40,14 +40,12 @@ pub fn read_text_file(path: &Path, limit: usize) -> io::Result<Zeroizing<String>
 
 /// Writes a size in the largest unit that divides it, such as `64 KiB`.
 pub fn byte_size(bytes: usize) -> String {
-    let units = [(30, "GiB"), (20, "MiB"), (10, "KiB")];
-    match units
-        .iter()
-        .find(|(bits, _)| bytes > 0 && bytes.trailing_zeros() >= *bits)
-    {
-        Some((bits, unit)) => format!("{} {unit}", bytes >> *bits),
-        None => format!("{bytes} bytes"),
+    for (bits, unit) in [(30, "GiB"), (20, "MiB"), (10, "KiB")] {
+        if bytes > 0 && bytes.trailing_zeros() >= bits {
+            return format!("{} {unit}", bytes >> bits);
+        }
     }
+    format!("{bytes} bytes")
 }
 
 #[cfg(test)]

@@ -24,10 +24,10 @@ const SIGNATURES: [(&[u8], &str); 7] = [
 /// How a text was saved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
-    /// Also ASCII.
+    /// ASCII counts as UTF-8.
     Utf8,
     Utf16,
-    /// Assumed for text that is not Unicode. Other 8-bit encodings look the same, so tell the user where possible.
+    /// This is assumed for text that is not Unicode. Other 8-bit encodings look the same, so tell the user where possible.
     Windows1252,
 }
 
@@ -139,16 +139,21 @@ impl Decoder {
             }
             return Ok(Cow::Owned(text));
         }
+        // A UTF-8 character that begins in the last three bytes can continue in the next chunk.
         if !is_last && let Some(from_end) = bytes.iter().rev().take(3).position(|byte| *byte >= 0xc0) {
             let (whole, started) = bytes.split_at(bytes.len() - from_end - 1);
-            (bytes, self.held) = (whole, started.to_vec());
+            bytes = whole;
+            self.held = started.to_vec();
         }
         self.convert_8_bit(bytes)
     }
 
     fn convert_8_bit<'a>(&mut self, bytes: &'a [u8]) -> Result<Cow<'a, str>, DecodeError> {
         let before = self.line_ends;
-        let line_at = |offset: usize| before.after(bytes.split_at(offset).0).line();
+        let line_at = |offset: usize| {
+            let (start, _) = bytes.split_at(offset);
+            before.after(start).line()
+        };
         match (&self.mode, str::from_utf8(bytes)) {
             (Mode::Ascii | Mode::Utf8, Ok(text)) => {
                 if !text.is_ascii() {
@@ -164,9 +169,11 @@ impl Decoder {
         }
         if let Some(offset) = first_utf8_character(bytes) {
             // Names the line where the second encoding begins.
-            let first_invalid = str::from_utf8(bytes).err().map(|error| error.valid_up_to());
-            let first_invalid = first_invalid.filter(|_| matches!(self.mode, Mode::Ascii));
-            let line = line_at(offset.max(first_invalid.unwrap_or(0)));
+            let second_start = match str::from_utf8(bytes) {
+                Err(error) if matches!(self.mode, Mode::Ascii) => offset.max(error.valid_up_to()),
+                _ => offset,
+            };
+            let line = line_at(second_start);
             return Err(DecodeError::Mixed { line });
         }
         // Windows-1252 has no characters for the last five.
@@ -175,7 +182,8 @@ impl Decoder {
             return Err(DecodeError::Unknown { line: line_at(offset) });
         }
         self.mode = Mode::Windows1252;
-        Ok(WINDOWS_1252.decode_without_bom_handling(bytes).0)
+        let (text, _had_errors) = WINDOWS_1252.decode_without_bom_handling(bytes);
+        Ok(text)
     }
 }
 
@@ -214,6 +222,7 @@ fn recognise(bytes: &[u8]) -> Result<(Mode, &[u8]), DecodeError> {
     let zeros = |first: usize| start.iter().skip(first).step_by(2).filter(|byte| **byte == 0).count();
     let even = zeros(0);
     let odd = zeros(1);
+    // At least a third of the high bytes must be zero, and far fewer of the low bytes.
     let is_utf16 = |high: usize, low: usize| high >= 2 && high * 6 >= start.len() && low * 8 <= high;
     if is_utf16(odd, even) {
         Ok((utf16(UTF_16LE), bytes))
@@ -283,11 +292,13 @@ impl<R: Read> BufRead for TextReader<R> {
             let length = self.source.read(&mut self.chunk)?;
             self.text.clear();
             self.consumed = 0;
-            match self.decoder.decode(self.chunk.split_at(length).0, length == 0) {
+            let (filled, _) = self.chunk.split_at(length);
+            let is_last = length == 0;
+            match self.decoder.decode(filled, is_last) {
                 Ok(text) => self.text.extend_from_slice(text.as_bytes()),
                 Err(error) => self.failure = Some(error),
             }
-            self.is_finished = length == 0 || self.failure.is_some();
+            self.is_finished = is_last || self.failure.is_some();
         }
         match self.failure {
             Some(error) => Err(io::Error::new(io::ErrorKind::InvalidData, error)),

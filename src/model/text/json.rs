@@ -12,10 +12,10 @@ use super::lines::{lines, with_line_feeds};
 /// A syntax of settings files that is not JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Syntax {
-    /// As in `emqx.conf`.
+    /// The syntax of `emqx.conf`.
     Hocon,
     Yaml,
-    /// As in `acl.conf`.
+    /// The syntax of `acl.conf`.
     ErlangTerms,
     Xml,
 }
@@ -51,24 +51,27 @@ pub fn parse_json(text: &str) -> Result<Value, JsonError> {
     }
     blank_trailing_commas(&mut json);
     // For a `Value`, serde_json has only errors of syntax, and their texts are fixed.
-    serde_json::from_slice(&json).map_err(|error| {
-        if let Some(syntax) = other_syntax(&text) {
-            return JsonError::OtherSyntax(syntax);
-        }
-        let line = error.line();
-        let column = error.column();
-        let faulty = text.split('\n').nth(line.saturating_sub(1));
-        let faulty = faulty.and_then(|faulty| faulty.get(column.saturating_sub(1)..)?.chars().next());
-        let message = error.to_string();
-        let why = match faulty {
-            Some('\'' | '“' | '”' | '„' | '‘' | '’') => "expected a straight double quote",
-            Some('`') => "found a fence of Markdown",
-            Some('\u{a0}') => "found a no-break space",
-            _ => message.split(" at line ").next().unwrap_or_default(),
-        };
-        let why = why.to_owned();
-        JsonError::Invalid { why, line, column }
-    })
+    serde_json::from_slice(&json).map_err(|error| explain(&text, &error))
+}
+
+/// Names the likely mistake behind an error of the parser.
+fn explain(text: &str, error: &serde_json::Error) -> JsonError {
+    if let Some(syntax) = other_syntax(text) {
+        return JsonError::OtherSyntax(syntax);
+    }
+    let line = error.line();
+    let column = error.column();
+    let faulty = text.split('\n').nth(line.saturating_sub(1));
+    let faulty = faulty.and_then(|faulty| faulty.get(column.saturating_sub(1)..)?.chars().next());
+    let message = error.to_string();
+    let why = match faulty {
+        Some('\'' | '“' | '”' | '„' | '‘' | '’') => "expected a straight double quote",
+        Some('`') => "found a fence of Markdown",
+        Some('\u{a0}') => "found a no-break space",
+        _ => message.split(" at line ").next().unwrap_or_default(),
+    };
+    let why = why.to_owned();
+    JsonError::Invalid { why, line, column }
 }
 
 /// Whether an object in `text` has a name twice, so that the `parsed` text has lost a value.
@@ -119,7 +122,9 @@ fn blank_trailing_commas(json: &mut [u8]) {
             comma = Some(byte);
         } else if !current.is_ascii_whitespace() {
             in_string = current == b'"';
-            if let Some(comma) = comma.take().filter(|_| matches!(current, b'}' | b']')) {
+            if let Some(comma) = comma.take()
+                && matches!(current, b'}' | b']')
+            {
                 *comma = b' ';
             }
         }

@@ -13,6 +13,7 @@ use super::secret::decode_base64;
 
 const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
+const LINE_LENGTH: usize = 64;
 const DASHES: &str = "-----";
 /// `-----BEGIN` in base64, as Kubernetes shows a PEM file.
 const ENCODED_BEGIN: &str = "LS0tLS1CRUdJT";
@@ -83,7 +84,7 @@ pub fn repair_pem(bytes: &[u8], kind: PemKind) -> Result<Zeroizing<String>, PemE
     let text = text_of(bytes, kind)?;
     let mut repaired = Zeroizing::new(String::new());
     let mut refusal = PemError::NotPem(kind);
-    for (number, (label, body)) in (1..).zip(sections(&text)) {
+    for (number, PemSection { label, body }) in (1..).zip(sections(&text)) {
         let is_expected = kind.labels().contains(&label);
         let is_encrypted = label == "ENCRYPTED PRIVATE KEY" || body.is_some_and(|body| body.contains("Proc-Type:"));
         if is_encrypted && kind == PemKind::PrivateKey {
@@ -99,20 +100,24 @@ pub fn repair_pem(bytes: &[u8], kind: PemKind) -> Result<Zeroizing<String>, PemE
         }
         let content = decode_base64(body.ok_or(PemError::Incomplete)?).filter(|content| !content.is_empty());
         let content = Zeroizing::new(STANDARD.encode(content.ok_or(PemError::Damaged(number))?.as_slice()));
-        repaired.extend([BEGIN, label, DASHES, "\n"]);
-        let mut rest = content.as_str();
-        while !rest.is_empty() {
-            let (line, after) = rest.split_at(rest.len().min(64));
-            repaired.extend([line, "\n"]);
-            rest = after;
-        }
-        repaired.extend([END, label, DASHES, "\n"]);
+        push_section(&mut repaired, label, &content);
     }
     if repaired.is_empty() {
         Err(refusal)
     } else {
         Ok(repaired)
     }
+}
+
+fn push_section(pem: &mut String, label: &str, base64: &str) {
+    pem.extend([BEGIN, label, DASHES, "\n"]);
+    let mut rest = base64;
+    while !rest.is_empty() {
+        let (line, after) = rest.split_at(rest.len().min(LINE_LENGTH));
+        pem.extend([line, "\n"]);
+        rest = after;
+    }
+    pem.extend([END, label, DASHES, "\n"]);
 }
 
 /// [`repair_pem`] for a file.
@@ -145,15 +150,23 @@ fn text_of(bytes: &[u8], kind: PemKind) -> Result<Zeroizing<String>, PemError> {
     Ok(Zeroizing::new(lines.collect::<Vec<_>>().join("\n")))
 }
 
-/// The label and the body of each section. A section without its end has no body.
-fn sections(text: &str) -> impl Iterator<Item = (&str, Option<&str>)> {
+struct PemSection<'a> {
+    label: &'a str,
+    /// A section without its end has no body.
+    body: Option<&'a str>,
+}
+
+fn sections(text: &str) -> impl Iterator<Item = PemSection<'_>> {
     text.split(BEGIN).skip(1).map(|section| {
         let (label, rest) = section.split_once(DASHES).unwrap_or((section, ""));
-        (label.trim(), rest.split_once(END).map(|(body, _)| body))
+        PemSection {
+            label: label.trim(),
+            body: rest.split_once(END).map(|(body, _)| body),
+        }
     })
 }
 
-/// Never the label itself: in a damaged text it can contain a key.
+/// Describes a section without repeating its label, which in a damaged text can contain a key.
 fn describe(label: &str) -> &'static str {
     match label {
         "CERTIFICATE" => "a certificate",

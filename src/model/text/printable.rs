@@ -12,7 +12,7 @@ pub fn printable(text: &str) -> Cow<'_, str> {
     replace(text, is_unprintable)
 }
 
-/// As [`printable`], but keeps line feeds and tabs. For whole messages.
+/// Like [`printable`], but keeps the line feeds and tabs of a whole message.
 pub fn printable_lines(text: &str) -> Cow<'_, str> {
     replace(text, |letter| is_unprintable(letter) && !matches!(letter, '\n' | '\t'))
 }

@@ -24,7 +24,7 @@ pub fn key(bytes: &[u8]) -> Result<Zeroizing<String>, DecodeError> {
     Ok(Zeroizing::new(password(bytes)?.trim_matches(is_blank).to_owned()))
 }
 
-/// The [`key`] if it is printable ASCII. For inputs that can also be random bytes.
+/// Reads an input that can also be random bytes. Returns its [`key`] if that is printable ASCII.
 pub fn ascii_key(bytes: &[u8]) -> Option<Zeroizing<String>> {
     let is_printable = |byte: u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
     key(bytes).ok().filter(|key| key.bytes().all(is_printable))
@@ -35,7 +35,7 @@ pub fn read_key_file(path: &Path) -> io::Result<Zeroizing<String>> {
     Ok(key(&read_file(path, MAX_KEY_BYTES)?)?)
 }
 
-/// The bytes without one final line end. For a secret that is no text.
+/// Removes one final line end from a secret that is no text.
 pub fn without_line_end(bytes: &[u8]) -> &[u8] {
     let bytes = bytes.strip_suffix(b"\n").unwrap_or(bytes);
     bytes.strip_suffix(b"\r").unwrap_or(bytes)

@@ -51,7 +51,10 @@ pub fn parse_time(text: &str) -> Result<Timestamp, TimeError> {
     let millis = if is_digits(whole) && is_digits(fraction) {
         from_number(whole, fraction).ok_or(TimeError::Number)?
     } else if let Ok(time) = text.parse::<Timestamp>() {
-        return (time >= Timestamp::UNIX_EPOCH).then_some(time).ok_or(TimeError::Range);
+        if time < Timestamp::UNIX_EPOCH {
+            return Err(TimeError::Range);
+        }
+        return Ok(time);
     } else {
         from_words(&text.to_lowercase())?
     };
@@ -74,29 +77,30 @@ fn part_of(unit: i64, fraction: &str) -> Option<i64> {
 
 fn from_number(digits: &str, fraction: &str) -> Option<i64> {
     let number: i64 = digits.parse().ok()?;
-    // `yyyymmdd`, with or without `hhmm` and `ss`.
-    let compact = || {
-        let pair = |at: usize| digits.get(at..at + 2).map_or(Some(0), |pair| pair.parse::<i8>().ok());
-        let year = digits.get(..4)?.parse::<i16>().ok();
-        let year = year.filter(|year| matches!(year, 1970..=2999 | 9999))?;
-        let time = Time::new(pair(8)?, pair(10)?, pair(12)?, 0).ok()?;
-        Some(millis_of(Date::new(year, pair(4)?, pair(6)?).ok()?, time))
-    };
     let seconds = || Some(number * 1000 + part_of(1000, fraction)?);
     match digits.len() {
         _ if digits.starts_with('0') => None,
         5 if number >= SPREADSHEET_EPOCH => {
             Some((number - SPREADSHEET_EPOCH) * DAY_MILLIS + part_of(86_400, fraction)? * 1000)
         }
-        8 => compact(),
+        8 => from_compact(digits),
         9..=11 => seconds(),
         // The last day of 9999.
         12 if (253_402_214_400..=253_402_300_799).contains(&number) => seconds(),
-        12 | 14 => compact().or(Some(number)),
+        12 | 14 => from_compact(digits).or(Some(number)),
         13 | 15 => Some(number),
         16 => Some(number / 1000),
         _ => None,
     }
+}
+
+/// Reads `yyyymmdd`, with or without `hhmm` and `ss`.
+fn from_compact(digits: &str) -> Option<i64> {
+    let pair = |at: usize| digits.get(at..at + 2).map_or(Some(0), |pair| pair.parse::<i8>().ok());
+    let year = digits.get(..4)?.parse::<i16>().ok();
+    let year = year.filter(|year| matches!(year, 1970..=2999 | 9999))?;
+    let time = Time::new(pair(8)?, pair(10)?, pair(12)?, 0).ok()?;
+    Some(millis_of(Date::new(year, pair(4)?, pair(6)?).ok()?, time))
 }
 
 fn millis_of(date: Date, time: Time) -> i64 {
@@ -109,7 +113,7 @@ fn from_words(text: &str) -> Result<i64, TimeError> {
         return Ok(millis_of(parse_date(text)?, Time::midnight()));
     };
     let date = before.trim_end_matches(|letter: char| letter.is_ascii_digit());
-    let rest = text.split_at(date.len()).1;
+    let (_, rest) = text.split_at(date.len());
     let is_clock = |letter: char| letter.is_ascii_digit() || matches!(letter, ':' | '.');
     let (clock, rest) = rest.split_at(rest.find(|letter| !is_clock(letter)).unwrap_or(rest.len()));
     // The `T` of ISO 8601.
@@ -161,18 +165,34 @@ fn offset_seconds(zone: &str) -> Option<i64> {
         .trim_start_matches("gmt")
         .split_at_checked(1)?;
     let digits = digits.replacen(':', "", 1);
-    let number: i64 = digits.parse().ok().filter(|_| is_digits(&digits))?;
+    if !is_digits(&digits) {
+        return None;
+    }
+    let number: i64 = digits.parse().ok()?;
     let (hours, minutes) = if digits.len() <= 2 {
         (number, 0)
     } else {
         (number / 100, number % 100)
     };
-    let seconds = (hours <= 14 && minutes < 60).then(|| hours * 3600 + minutes * 60)?;
+    if hours > 14 || minutes >= 60 {
+        return None;
+    }
+    let seconds = hours * 3600 + minutes * 60;
     match sign {
         "+" => Some(seconds),
         "-" => Some(-seconds),
         _ => None,
     }
+}
+
+fn date_of(year: &str, month: &str, day: &str) -> Option<Date> {
+    let year = match (year.len(), year.parse::<i16>().ok()?) {
+        (4, year) => year,
+        // POSIX reads two digits as a year from 1969 to 2068.
+        (2, year) => year + if year < 69 { 2000 } else { 1900 },
+        _ => return None,
+    };
+    Date::new(year, month.parse().ok()?, day.parse().ok()?).ok()
 }
 
 /// Tries each order of day, month and year that people use. Exactly one date must result.
@@ -194,21 +214,12 @@ fn parse_date(text: &str) -> Result<Date, TimeError> {
         }
     }
     let orders = match (named_month.as_deref(), numbers.as_slice()) {
-        (Some(month), &[first, last]) => vec![(last, month, first), (first, month, last)],
-        (None, &[a, b, c]) if text.contains('.') => vec![(a, b, c), (c, b, a)],
-        (None, &[a, b, c]) => vec![(a, b, c), (c, b, a), (c, a, b)],
+        (Some(month), &[first, last]) => vec![date_of(last, month, first), date_of(first, month, last)],
+        (None, &[a, b, c]) if text.contains('.') => vec![date_of(a, b, c), date_of(c, b, a)],
+        (None, &[a, b, c]) => vec![date_of(a, b, c), date_of(c, b, a), date_of(c, a, b)],
         _ => return Err(TimeError::Unknown),
     };
-    let date = |(year, month, day): (&str, &str, &str)| {
-        let year = match (year.len(), year.parse::<i16>().ok()?) {
-            (4, year) => year,
-            // As POSIX reads two digits.
-            (2, year) => year + if year < 69 { 2000 } else { 1900 },
-            _ => return None,
-        };
-        Date::new(year, month.parse().ok()?, day.parse().ok()?).ok()
-    };
-    let dates: Vec<Date> = orders.into_iter().filter_map(date).collect();
+    let dates: Vec<Date> = orders.into_iter().flatten().collect();
     let first = *dates.first().ok_or(TimeError::Unknown)?;
     // `99` can be 1999 or a far expiry.
     let is_century_unclear = first.year() < 2000 && numbers.iter().all(|number| number.len() < 4);

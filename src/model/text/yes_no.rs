@@ -15,7 +15,8 @@ pub fn parse_yes_no(text: &str) -> Option<bool> {
         "true" | "TRUE" | "True" | "t" | "1" => Some(true),
         "false" | "FALSE" | "False" | "f" | "0" => Some(false),
         _ if is_in(NO) => Some(false),
-        _ => is_in(YES).then_some(true),
+        _ if is_in(YES) => Some(true),
+        _ => None,
     }
 }
 
