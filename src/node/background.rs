@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use super::{control, format};
 use crate::config::Settings;
 
-/// The tasks end with the returned set.
+/// Starts the tasks. They end when the returned set is dropped.
 pub(super) fn start(
     settings: &Settings,
     admin: &Admin,

@@ -44,24 +44,30 @@ pub async fn send_request(data_dir: &Path, request: ControlRequest) -> io::Resul
     receive(&mut stream).await
 }
 
-/// The caller must hold the lock of the data folder.
+/// Answers requests on the socket. The caller must hold the lock of the data folder.
 pub(super) async fn serve(data_dir: PathBuf, admin: Admin, cluster: Cluster) -> Result<(), String> {
-    let listener = File::open(data_dir).and_then(|folder| {
-        let _missing = fs::remove_file(socket_in(&folder));
-        let listener = UnixListener::bind(socket_in(&folder))?;
-        fs::set_permissions(socket_in(&folder), Permissions::from_mode(0o600)).map(|()| listener)
-    });
-    let listener = listener.map_err(|error| format!("socket not opened, so `portcullis health` fails: {error}"))?;
+    let listener =
+        bind(&data_dir).map_err(|error| format!("socket not opened, so `portcullis health` fails: {error}"))?;
     stream::poll_fn(|context| listener.poll_accept(context).map(Some))
         .for_each_concurrent(MAX_CONNECTIONS, |accepted| async {
-            match accepted {
-                Ok((stream, _)) => drop(timeout(TIMEOUT, answer(stream, &admin, &cluster)).await),
-                // Too many files are open. A pause avoids a busy loop.
-                Err(_) => drop(timeout(INTERVAL, std::future::pending::<()>()).await),
-            }
+            let Ok((stream, _)) = accepted else {
+                #[expect(clippy::disallowed_methods, reason = "backoff: too many files are open")]
+                tokio::time::sleep(INTERVAL).await;
+                return;
+            };
+            let _ = timeout(TIMEOUT, answer(stream, &admin, &cluster)).await;
         })
         .await;
     Err("the socket accepts no more connections".to_owned())
+}
+
+fn bind(data_dir: &Path) -> io::Result<UnixListener> {
+    let folder = File::open(data_dir)?;
+    let socket = socket_in(&folder);
+    let _missing = fs::remove_file(&socket);
+    let listener = UnixListener::bind(&socket)?;
+    fs::set_permissions(&socket, Permissions::from_mode(0o600))?;
+    Ok(listener)
 }
 
 async fn answer(mut stream: UnixStream, admin: &Admin, cluster: &Cluster) -> io::Result<()> {
@@ -102,7 +108,7 @@ pub(super) async fn keep_notifying(cluster: Cluster) {
     }
 }
 
-/// Does nothing without systemd.
+/// Notifies systemd, if it has started this process.
 pub(super) fn notify(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
         tracing::debug!(%error, "systemd not notified");

@@ -5,10 +5,10 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use portcullis_cluster::blocking_io;
 use portcullis_store::disk::write_private;
 use portcullis_store::journal::{Journal, JournalError};
 use portcullis_store::{NEWEST_VERSION, SNAPSHOT_FORMAT, Store, format_0, snapshot_format};
-use tokio::task::spawn_blocking;
 
 pub(super) const FORMAT_FILE: &str = "FORMAT";
 /// The newest format that this release reads and writes. A folder has the format of its cluster's version.
@@ -19,10 +19,15 @@ const EXAMINED_BYTES: usize = 64 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FolderFormat {
-    /// Only `restore` reads it.
+    /// The format of builds before release 0.1.0, which only `restore` reads.
     Zero,
-    /// Also a folder without data.
+    /// A format that this release can start with, or a folder without data.
     Current,
+}
+
+pub(super) struct SnapshotFile {
+    pub(super) path: PathBuf,
+    pub(super) version: u8,
 }
 
 /// The format in the file `FORMAT`, if the folder has one. Fails if this release does not know it.
@@ -62,9 +67,14 @@ pub(super) async fn keep_marking(data: PathBuf, store: Store) {
     let mut marked = 0;
     while marked < FORMAT {
         ticks.tick().await;
-        let (data, store, version) = (data.clone(), store.clone(), store.cluster_version());
-        // On a full disk it is tried again. An older release refuses the content too.
-        if marked < version && matches!(spawn_blocking(move || write_marker(&data, &store)).await, Ok(Ok(()))) {
+        let version = store.cluster_version();
+        if version <= marked {
+            continue;
+        }
+        let data = data.clone();
+        let store = store.clone();
+        // If the disk is full, the next tick tries again. Until then, an older release refuses the content of the folder.
+        if blocking_io(move || write_marker(&data, &store)).await.is_ok() {
             marked = version;
         }
     }
@@ -75,20 +85,25 @@ pub(super) async fn keep_marking(data: PathBuf, store: Store) {
 pub(super) fn recognise(data: &Path) -> Result<FolderFormat, String> {
     let is_marked = check_marker(data)?.is_some();
     let snapshots = snapshots(data)?;
-    let has = |wanted| snapshots.iter().any(|(_, version)| *version == wanted);
-    let (format, version) = if is_marked || has(SNAPSHOT_FORMAT) {
-        (FolderFormat::Current, SNAPSHOT_FORMAT)
+    let has = |wanted| snapshots.iter().any(|file| file.version == wanted);
+    let format = if is_marked || has(SNAPSHOT_FORMAT) {
+        FolderFormat::Current
     } else if has(format_0::SNAPSHOT_VERSION) || has_journal_of_format_0(data)? {
-        (FolderFormat::Zero, format_0::SNAPSHOT_VERSION)
+        FolderFormat::Zero
     } else {
-        (FolderFormat::Current, SNAPSHOT_FORMAT)
+        FolderFormat::Current
+    };
+
+    let expected = match format {
+        FolderFormat::Zero => format_0::SNAPSHOT_VERSION,
+        FolderFormat::Current => SNAPSHOT_FORMAT,
     };
     let is_used = |path: &Path| path.extension().is_some_and(|extension| extension == "snap");
     match snapshots
         .iter()
-        .find(|(path, found)| *found != version && is_used(path))
+        .find(|file| file.version != expected && is_used(&file.path))
     {
-        Some((path, found)) => Err(format!(
+        Some(SnapshotFile { path, version: found }) => Err(format!(
             "`{}` has the unknown snapshot format {found}, perhaps from a newer release. Nothing was changed. Install the release \
              that wrote it, or move the file away",
             path.display()
@@ -98,13 +113,15 @@ pub(super) fn recognise(data: &Path) -> Result<FolderFormat, String> {
 }
 
 /// The snapshots with their formats. Includes those that were renamed as damaged, because release 0.1.0 did that to format 0.
-pub(super) fn snapshots(data: &Path) -> Result<Vec<(PathBuf, u8)>, String> {
+pub(super) fn snapshots(data: &Path) -> Result<Vec<SnapshotFile>, String> {
     let mut found = Vec::new();
     for file in fs::read_dir(data.join("snapshots")).into_iter().flatten().flatten() {
         let path = file.path();
         if path.extension().is_some_and(|end| end == "snap" || end == "damaged") {
             let version = snapshot_format(&path).map_err(|error| error.to_string())?;
-            found.extend(version.map(|version| (path, version)));
+            if let Some(version) = version {
+                found.push(SnapshotFile { path, version });
+            }
         }
     }
     Ok(found)

@@ -24,14 +24,9 @@ impl Listeners {
     pub(super) async fn open(settings: &Settings) -> Result<Self, NodeError> {
         let api = bind("api.listen", &settings.api.listen).await?;
         let peer = bind("peer.listen", &settings.peer.listen).await?;
-        let http = match settings.http.listen.as_str() {
-            "" => None,
-            listen => Some(bind("http.listen", listen).await?),
-        };
-        let adapters = match settings.adapters.listen.as_str() {
-            "" => None,
-            listen => Some(bind("adapters.listen", listen).await?),
-        };
+        let http = bind_if_set("http.listen", &settings.http.listen).await?;
+        let adapters = bind_if_set("adapters.listen", &settings.adapters.listen).await?;
+
         let api_address = advertised_address(&settings.api.advertise, &settings.api.listen, api.local_addr());
         let peer_address = advertised_address(&settings.peer.advertise, &settings.peer.listen, peer.local_addr());
         let http_address = http.as_ref().map_or_else(String::new, |http| {
@@ -58,10 +53,11 @@ impl Listeners {
 
     /// Returns the URL at which the adapters listen, or nothing if they are disabled.
     pub(super) fn adapters_url(&self, settings: &Settings) -> String {
-        self.adapters.as_ref().map_or_else(String::new, |port| {
-            let address = advertised_address("", &settings.adapters.listen, port.local_addr());
-            format!("{}://{address}", scheme(&settings.adapters.tls))
-        })
+        let Some(port) = &self.adapters else {
+            return String::new();
+        };
+        let address = advertised_address("", &settings.adapters.listen, port.local_addr());
+        format!("{}://{address}", scheme(&settings.adapters.tls))
     }
 
     /// Returns the address of the dashboard, or nothing if it is disabled.
@@ -74,11 +70,7 @@ impl Listeners {
 }
 
 pub(super) fn scheme(tls: &TlsSettings) -> &'static str {
-    if tls.cert.as_os_str().is_empty() {
-        "http"
-    } else {
-        "https"
-    }
+    if tls.is_enabled() { "https" } else { "http" }
 }
 
 async fn bind(key: &str, address: &str) -> Result<TcpListener, NodeError> {
@@ -86,10 +78,26 @@ async fn bind(key: &str, address: &str) -> Result<TcpListener, NodeError> {
     net::listen(address).await.map_err(start_error(&problem))
 }
 
+/// An empty address disables a port.
+async fn bind_if_set(key: &str, address: &str) -> Result<Option<TcpListener>, NodeError> {
+    if address.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(bind(key, address).await?))
+}
+
+/// Returns the address for others as far as the configuration says it, without opening the port.
+pub(super) fn configured_address(advertise: &str, listen: &str) -> String {
+    let address = if advertise.is_empty() { listen } else { advertise };
+    address.to_owned()
+}
+
 /// Returns the address for others: as configured, or else the own one with the real port.
 fn advertised_address(advertise: &str, listen: &str, bound: std::io::Result<SocketAddr>) -> String {
+    if !advertise.is_empty() {
+        return advertise.to_owned();
+    }
     match bound {
-        _ if !advertise.is_empty() => advertise.to_owned(),
         Ok(bound) if listen.ends_with(":0") => bound.to_string(),
         _ => listen.to_owned(),
     }

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use portcullis_backends::Reconciler;
 use portcullis_client::pb::peer::v1::AuditStatus;
-use portcullis_cluster::{Hashing, ImportReport, NodeRequest, NodeResponse, NodeServices, TypedRequest as _};
+use portcullis_cluster::{
+    Hashing, ImportReport, NodeRequest, NodeResponse, NodeServices, TypedRequest as _, blocking_io,
+};
 use portcullis_hash::Hasher;
 use portcullis_model::auth::{AuthenticatorKey, AuthenticatorReport, BoxFuture, Clock, LoginActivity};
 use portcullis_server::admin::{ImportJobs, RehashQueue};
@@ -71,13 +73,8 @@ impl LocalNode {
                 request.respond(())
             }
             NodeRequest::AwaitRevision(request) => {
-                let mut applied = self.store.watch_applied();
-                let reached =
-                    tokio::time::timeout(TEST_TIMEOUT, applied.wait_for(|applied| *applied >= request.revision));
-                match reached.await {
-                    Ok(Ok(_)) => request.respond(()),
-                    _ => Err(format!("revision {} is not applied", request.revision)),
-                }
+                self.await_revision(request.revision).await?;
+                request.respond(())
             }
             NodeRequest::RotateIdentity(_) | NodeRequest::PrepareRootKey(_) | NodeRequest::ReadRootKey(_) => {
                 Err("only the cluster handles keys".to_owned())
@@ -85,12 +82,12 @@ impl LocalNode {
             NodeRequest::ReadAudit(request) => {
                 let audit = self.audit.clone();
                 let query = request.query.clone();
-                request.respond(read_files(move || audit.read(*query)).await?)
+                request.respond(blocking_io(move || audit.read(*query)).await?)
             }
             NodeRequest::VerifyAudit(request) => {
                 let audit = self.audit.clone();
                 let heads = request.heads.clone();
-                request.respond(read_files(move || audit.verify(&heads)).await?)
+                request.respond(blocking_io(move || audit.verify(&heads)).await?)
             }
             NodeRequest::StopImport(request) => {
                 self.imports.stop(&request.id);
@@ -103,6 +100,15 @@ impl LocalNode {
             NodeRequest::ImportBadRows(request) => request.respond(self.imports.bad_rows(&request.id)),
         }
     }
+
+    async fn await_revision(&self, revision: u64) -> Result<(), String> {
+        let mut applied = self.store.watch_applied();
+        let reached = applied.wait_for(|applied| *applied >= revision);
+        match tokio::time::timeout(TEST_TIMEOUT, reached).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(format!("revision {revision} is not applied")),
+        }
+    }
 }
 
 fn require_open(is_open: bool, key: &AuthenticatorKey) -> Result<(), String> {
@@ -111,15 +117,6 @@ fn require_open(is_open: bool, key: &AuthenticatorKey) -> Result<(), String> {
     } else {
         Err(format!("this node has not opened the authenticator `{}` yet", key.id))
     }
-}
-
-async fn read_files<T: Send + 'static>(
-    read: impl FnOnce() -> std::io::Result<T> + Send + 'static,
-) -> Result<T, String> {
-    tokio::task::spawn_blocking(read)
-        .await
-        .unwrap_or_else(|panic| Err(panic.into()))
-        .map_err(|error| error.to_string())
 }
 
 impl NodeServices for LocalNode {

@@ -19,8 +19,9 @@ use portcullis_store::{Envelope, SNAPSHOT_FORMAT, Store, WriteOptions, command};
 use tempfile::TempDir;
 use zeroize::Zeroizing;
 
-use self::source::FolderJournal;
+use self::source::{CopiedState, FolderJournal};
 use super::format;
+use super::listeners::configured_address;
 use super::storage::{
     ID_FILE, RESTORED, RESTORING, Storage, create_private_folder, finish_restore, node_id, remove_unfinished_restores,
 };
@@ -54,7 +55,7 @@ pub struct PendingRestore {
     pub cluster_id: String,
     data_dir: PathBuf,
     folder: TempDir,
-    /// Its lock keeps the node from starting.
+    /// The lock of the journal keeps the node from starting.
     _journal: FolderJournal,
 }
 
@@ -65,16 +66,9 @@ impl PendingRestore {
         let data_dir = settings.node.data_dir.clone();
         format::check_marker(&data_dir)?;
         create_private_folder(&data_dir)?;
-        if rustix::process::geteuid().is_root() && fs::metadata(&data_dir)?.uid() != 0 {
-            return Err("run this as the user of the node: `runuser -u portcullis -- portcullis restore …`".into());
-        }
-        let cluster = &settings.cluster;
-        let address = advertised(&settings.peer.advertise, &settings.peer.listen);
-        // The empty initial nodes would not find this one, and would form a cluster of their own.
-        if !cluster.initial_nodes.is_empty() && cluster.initial_id(&address).is_none() {
-            return Err(format!("add `{address}` to `cluster.initial_nodes` on all nodes first").into());
-        }
+        check_user_and_address(&settings)?;
         finish_restore(&data_dir)?;
+
         let is_in_place = fs::canonicalize(source)? == fs::canonicalize(&data_dir)?;
         let journal = FolderJournal::open(&settings, &data_dir)?;
         if !is_in_place && journal.has_log() {
@@ -84,16 +78,18 @@ impl PendingRestore {
             )
             .into());
         }
+
         remove_unfinished_restores(&data_dir)?;
         let folder = tempfile::Builder::new().prefix(RESTORING).tempdir_in(&data_dir)?;
-        let (new, copy) = (folder.path().join("new"), folder.path().join("new/copy"));
-        ["identity", "snapshots", "audit"]
-            .iter()
-            .try_for_each(|name| create_private_folder(&new.join(name)))?;
+        let new = folder.path().join("new");
+        let copy = new.join("copy");
+        for name in ["identity", "snapshots", "audit"] {
+            create_private_folder(&new.join(name))?;
+        }
         settings.node.data_dir.clone_from(&new);
 
         let mut warning = None;
-        let (store, old_cluster) = if source.is_dir() {
+        let CopiedState { store, old_cluster } = if source.is_dir() {
             let log = if is_in_place {
                 journal.clone()
             } else {
@@ -107,14 +103,12 @@ impl PendingRestore {
                 _ => source::copy_node(&settings, source, &log, &copy)?,
             }
         } else {
-            (
-                Store::open(&copy, 1, Some(source), &settings.store)?.0,
-                Store::verify_snapshot(source)?.cluster_id,
-            )
+            source::copy_backup(&settings, source, &copy)?
         };
         if store.applied().index == 0 {
             return Err("it has no data of a cluster: it is not the data folder of a member".into());
         }
+
         provide_root_key(&settings, &store, key_source).await?;
         let description = format!(
             "cluster {old_cluster}, revision {}, users: {}",
@@ -143,12 +137,28 @@ impl PendingRestore {
     }
 }
 
+/// Fails if the restored node could not read its files, or if the other nodes could not find it.
+fn check_user_and_address(settings: &Settings) -> Result<()> {
+    if rustix::process::geteuid().is_root() && fs::metadata(&settings.node.data_dir)?.uid() != 0 {
+        return Err("run this as the user of the node: `runuser -u portcullis -- portcullis restore …`".into());
+    }
+    let cluster = &settings.cluster;
+    let address = configured_address(&settings.peer.advertise, &settings.peer.listen);
+    // The empty initial nodes would not find this one, and would form a cluster of their own.
+    if !cluster.initial_nodes.is_empty() && cluster.initial_id(&address).is_none() {
+        return Err(format!("add `{address}` to `cluster.initial_nodes` on all nodes first").into());
+    }
+    Ok(())
+}
+
 /// Fails unless the node will be able to decrypt the data. With `root_key = "auto"`, the node stores the key.
 async fn provide_root_key(settings: &Settings, store: &Store, key_source: Option<&str>) -> Result<()> {
     let data = &settings.node.data_dir;
-    // It can fail here and work in the service, as a systemd credential does.
+    // The configured source can fail here and work in the service, as a systemd credential does.
     let configured = load_root_key(&settings.secrets, data, store).await;
-    if let (None, Some(source)) = (store.open_keys(), key_source) {
+    if store.open_keys().is_none()
+        && let Some(source) = key_source
+    {
         if let Ok(Some(_)) = configured {
             return Err("`secrets.root_key` is another key: name the old one in `secrets.previous_root_key`".into());
         }
@@ -185,10 +195,6 @@ fn require_root_key(store: &Store) -> Result<ClusterKey> {
     })
 }
 
-fn advertised(advertise: &str, listen: &str) -> String {
-    if advertise.is_empty() { listen } else { advertise }.to_owned()
-}
-
 /// Writes the identity, journal, snapshot and state of the new node.
 async fn found_cluster(settings: &Settings, store: Store, old_cluster: String) -> Result<String> {
     let data = &settings.node.data_dir;
@@ -198,8 +204,8 @@ async fn found_cluster(settings: &Settings, store: Store, old_cluster: String) -
     write_private(&data.join(ID_FILE), id.to_string().as_bytes())?;
     let node = Storage::open(settings)?;
     let member = Member {
-        peer_address: advertised(&settings.peer.advertise, &settings.peer.listen),
-        api_address: advertised(&settings.api.advertise, &settings.api.listen),
+        peer_address: configured_address(&settings.peer.advertise, &settings.peer.listen),
+        api_address: configured_address(&settings.api.advertise, &settings.api.listen),
         incarnation: node.journal.identity().incarnation,
         keys: vec![node.tls.key()],
     };
@@ -212,10 +218,10 @@ async fn found_cluster(settings: &Settings, store: Store, old_cluster: String) -
     let cluster_id =
         raft::restore::found_cluster(&node.journal, &store, node.snapshots.clone(), member, &first).await?;
     drop(store);
-    node.store.replace(
-        node.store
-            .load(&raft::Handle::newest_snapshot(&node.snapshots).ok_or("the new snapshot is damaged")?)?,
-    )?;
+
+    let snapshot = raft::Handle::newest_snapshot(&node.snapshots).ok_or("the new snapshot is damaged")?;
+    let loaded = node.store.load(&snapshot)?;
+    node.store.replace(loaded)?;
     node.store.close()?;
     node.journal.close();
     Ok(cluster_id)

@@ -12,14 +12,25 @@ use portcullis_store::journal::{Journal, JournalError};
 use portcullis_store::{JournalFacts, Store, StoreError};
 
 use super::format::{FORMAT_FILE, FolderFormat};
+use super::listeners::configured_address;
 use super::{NodeError, format, start_error};
 use crate::config::Settings;
 
 pub(super) const ID_FILE: &str = "identity/node-id";
 /// The prefix of the folder in which a restore builds its files.
 pub(super) const RESTORING: &str = "restoring-";
-/// Exists between the commit of a restore and its end. Its folder `new` has the files that are not in place yet.
+/// This folder exists between the commit of a restore and its end. Its folder `new` has the files that are not in place yet.
 pub(super) const RESTORED: &str = "restored";
+/// The files and folders that a restore replaces.
+const RESTORED_FILES: [&str; 7] = [
+    "journal",
+    "state",
+    "snapshots",
+    "identity",
+    "audit",
+    "root.key",
+    FORMAT_FILE,
+];
 
 pub(super) struct Storage {
     pub(super) tls: PeerTls,
@@ -38,12 +49,17 @@ impl Storage {
         format::check_marker(data).map_err(NodeError::Start)?;
         finish_restore(data).map_err(start_error("cannot finish the restore"))?;
         check_folder(data).map_err(NodeError::Start)?;
-        let [journal, state, snapshots, backend_files, identity] =
-            ["journal", "state", "snapshots", "kept", "identity"].map(|name| data.join(name));
+
+        let journal = data.join("journal");
+        let state = data.join("state");
+        let snapshots = data.join("snapshots");
+        let backend_files = data.join("kept");
+        let identity = data.join("identity");
         for folder in [data, &journal, &state, &snapshots, &backend_files, &identity] {
             create_private_folder(folder)
                 .map_err(start_error(&format!("cannot create the folder `{}`", folder.display())))?;
         }
+
         let disk = Disk::open(data, settings.node.min_free_bytes);
         let id = node_id(settings).map_err(start_error(&format!("cannot use `{ID_FILE}` in the data folder")))?;
         let tls = PeerTls::open(&identity, &settings.peer.tls)
@@ -53,25 +69,8 @@ impl Storage {
             _ => start_error("cannot open the journal")(error),
         })?;
         remove_unfinished_restores(data).map_err(start_error("cannot remove the files of an interrupted restore"))?;
-        let facts = JournalFacts {
-            incarnation: Some(journal.identity().incarnation),
-            first_index: journal.first_index(),
-        };
-        let snapshot = raft::Handle::newest_snapshot(&snapshots);
-        let opened = Store::open_beside(&state, facts, snapshot.as_deref(), &settings.store);
-        let (store, damage) = opened.map_err(|error| match error {
-            StoreError::Mismatch(why) => NodeError::Start(with_way_out(&why, data)),
-            _ => start_error("cannot open the store")(error),
-        })?;
-        if let Some(reason) = damage {
-            let revision = store.applied().index;
-            let from = if snapshot.is_some() {
-                "snapshot and journal"
-            } else {
-                "journal"
-            };
-            tracing::warn!(reason, revision, from, "store rebuilt");
-        }
+        let store = open_store(settings, &journal, &state, &snapshots)?;
+
         // A full disk must not prevent the start. Without the file, the folder is recognised by its content.
         if let Err(error) = format::write_marker(data, &store) {
             tracing::warn!(file = FORMAT_FILE, %error, "file not written");
@@ -87,6 +86,30 @@ impl Storage {
     }
 }
 
+fn open_store(settings: &Settings, journal: &Journal, state: &Path, snapshots: &Path) -> Result<Store, NodeError> {
+    let data = &settings.node.data_dir;
+    let facts = JournalFacts {
+        incarnation: Some(journal.identity().incarnation),
+        first_index: journal.first_index(),
+    };
+    let snapshot = raft::Handle::newest_snapshot(snapshots);
+    let opened = Store::open_beside(state, facts, snapshot.as_deref(), &settings.store);
+    let (store, damage) = opened.map_err(|error| match error {
+        StoreError::Mismatch(why) => NodeError::Start(with_way_out(&why, data)),
+        _ => start_error("cannot open the store")(error),
+    })?;
+    if let Some(reason) = damage {
+        let revision = store.applied().index;
+        let from = if snapshot.is_some() {
+            "snapshot and journal"
+        } else {
+            "journal"
+        };
+        tracing::warn!(reason, revision, from, "store rebuilt");
+    }
+    Ok(store)
+}
+
 /// Fails if starting would harm the data in the folder. Changes nothing.
 fn check_folder(data: &Path) -> Result<(), String> {
     if format::recognise(data)? == FolderFormat::Zero {
@@ -96,7 +119,7 @@ fn check_folder(data: &Path) -> Result<(), String> {
             data.display()
         ));
     }
-    // The journal is created first, so it was lost. With a new one, this node could vote twice.
+    // The journal is created first, so a state without it means that it was lost. With a new one, this node could vote twice.
     let has_state = Store::exists(&data.join("state")) || !format::snapshots(data)?.is_empty();
     if has_state && !Journal::exists(&data.join("journal")) {
         return Err(with_way_out(&"the data folder has a state, but no journal", data));
@@ -115,19 +138,17 @@ fn with_way_out(problem: &dyn std::fmt::Display, data: &Path) -> String {
 
 /// The id in the data folder. The configuration matters only at the first start.
 pub(super) fn node_id(settings: &Settings) -> std::io::Result<u64> {
-    let peer = &settings.peer;
-    let address = if peer.advertise.is_empty() {
-        &peer.listen
-    } else {
-        &peer.advertise
-    };
-    let preferred = Some(settings.node.id)
-        .filter(|id| *id != 0)
-        .or_else(|| settings.cluster.initial_id(address));
-    let id = read_or_create(&settings.node.data_dir.join(ID_FILE), || {
-        Ok(preferred.unwrap_or(1).to_string())
-    })?;
+    let file = settings.node.data_dir.join(ID_FILE);
+    let id = read_or_create(&file, || Ok(preferred_id(settings).to_string()))?;
     id.parse().map_err(std::io::Error::other)
+}
+
+fn preferred_id(settings: &Settings) -> u64 {
+    if settings.node.id != 0 {
+        return settings.node.id;
+    }
+    let address = configured_address(&settings.peer.advertise, &settings.peer.listen);
+    settings.cluster.initial_id(&address).unwrap_or(1)
 }
 
 /// An interrupted restore leaves copies of the data and of the root key.
@@ -148,18 +169,10 @@ pub(super) fn finish_restore(data: &Path) -> std::io::Result<Option<PathBuf>> {
     if !old.exists() {
         return Ok(None);
     }
-    for name in [
-        "journal",
-        "state",
-        "snapshots",
-        "identity",
-        "audit",
-        "root.key",
-        FORMAT_FILE,
-    ]
-    .into_iter()
-    .filter(|name| new.join(name).exists())
-    {
+    for name in RESTORED_FILES {
+        if !new.join(name).exists() {
+            continue;
+        }
         if data.join(name).exists() {
             fs::rename(data.join(name), old.join(name))?;
         }
@@ -178,9 +191,8 @@ pub(super) fn finish_restore(data: &Path) -> std::io::Result<Option<PathBuf>> {
 
 /// Gives a stopped node another id. It must never have been a member, because its journal is deleted.
 pub(super) fn change_node_id(data: &Path, id: u64) -> std::io::Result<()> {
-    ["state", "journal"]
-        .iter()
-        .try_for_each(|name| fs::remove_dir_all(data.join(name)))?;
+    fs::remove_dir_all(data.join("state"))?;
+    fs::remove_dir_all(data.join("journal"))?;
     write_private(&data.join(ID_FILE), id.to_string().as_bytes())
 }
 

@@ -8,22 +8,25 @@ use portcullis_store::format_0::{PlainState, SNAPSHOT_VERSION};
 use portcullis_store::journal::Journal;
 use portcullis_store::{ClusterKeys, Store};
 
+use super::source::CopiedState;
 use super::{Result, create_private_folder, load_root_key, store_root_key};
 use crate::config::Settings;
 use crate::node::format;
 
 const READ_BYTES: usize = 1 << 20;
 
-/// Builds the state in `copy`. Also returns the id of the old cluster.
+/// Builds the state in `copy`.
 pub(super) async fn copy_node(
     settings: &Settings,
     source: &Path,
     journal: &Journal,
     copy: &Path,
     key_source: Option<&str>,
-) -> Result<(Store, String)> {
+) -> Result<CopiedState> {
     let snapshots = format::snapshots(source)?.into_iter();
-    let snapshots = snapshots.filter_map(|(path, version)| (version == SNAPSHOT_VERSION).then_some(path));
+    let snapshots = snapshots
+        .filter(|file| file.version == SNAPSHOT_VERSION)
+        .map(|file| file.path);
     create_private_folder(copy)?;
     let plain = PlainState::open(&snapshots.collect::<Vec<_>>(), copy, &settings.store)?;
     if plain.store.applied().index < journal.first_index() {
@@ -41,24 +44,25 @@ pub(super) async fn copy_node(
         data: vec![(1, random_key()?)],
     };
     let store = plain.encrypt(&root, &keys, SystemClock.now())?;
-    Ok((store, journal.identity().cluster_id.unwrap_or_default()))
+    let old_cluster = journal.identity().cluster_id.unwrap_or_default();
+    Ok(CopiedState { store, old_cluster })
 }
 
 /// The key that `secrets.root_key` names, or a new one for `auto`.
 async fn root_key(settings: &Settings, store: &Store, key_source: Option<&str>) -> Result<ClusterKey> {
     let data = &settings.node.data_dir;
-    let configured = match (load_root_key(&settings.secrets, data, store).await, key_source) {
-        // It can fail here and work in the service, as a systemd credential does.
-        (Err(_), Some(source)) => {
-            let secrets = SecretsSettings {
-                root_key: source.to_owned(),
-                ..SecretsSettings::default()
-            };
-            load_root_key(&secrets, data, store).await?
-        }
-        (configured, _) => configured?,
-    };
-    if let Some(key) = configured {
+    let mut configured = load_root_key(&settings.secrets, data, store).await;
+    // The configured source can fail here and work in the service, as a systemd credential does.
+    if configured.is_err()
+        && let Some(source) = key_source
+    {
+        let secrets = SecretsSettings {
+            root_key: source.to_owned(),
+            ..SecretsSettings::default()
+        };
+        configured = load_root_key(&secrets, data, store).await;
+    }
+    if let Some(key) = configured? {
         return Ok(key);
     }
     let key = random_key()?;

@@ -1,4 +1,4 @@
-//! Reads what a data folder holds for a restore. Its state and its snapshots stay as they are.
+//! Reads what a backup or a data folder holds for a restore. The state and the snapshots of a folder stay as they are.
 
 use std::fs;
 use std::path::Path;
@@ -19,7 +19,7 @@ use crate::node::storage::ID_FILE;
 #[derive(Clone)]
 pub(super) enum FolderJournal {
     Current(Journal),
-    /// A copy in memory.
+    /// A journal of format 0 is read from a copy in memory.
     FormatZero(Journal),
     Missing,
     Damaged(String),
@@ -64,13 +64,27 @@ impl FolderJournal {
     }
 }
 
-/// Copies the state and the root key of a node, and applies the rest of its log to the copy. Also returns its cluster id.
+/// A copy of the state that is restored.
+pub(super) struct CopiedState {
+    pub(super) store: Store,
+    /// The id of the cluster from which the state comes.
+    pub(super) old_cluster: String,
+}
+
+/// Loads a backup file into the folder `copy`.
+pub(super) fn copy_backup(settings: &Settings, file: &Path, copy: &Path) -> Result<CopiedState> {
+    let (store, _) = Store::open(copy, 1, Some(file), &settings.store)?;
+    let old_cluster = Store::verify_snapshot(file)?.cluster_id;
+    Ok(CopiedState { store, old_cluster })
+}
+
+/// Copies the state and the root key of a node, and applies the rest of its log to the copy.
 pub(super) fn copy_node(
     settings: &Settings,
     source: &Path,
     journal: &FolderJournal,
     copy: &Path,
-) -> Result<(Store, String)> {
+) -> Result<CopiedState> {
     let journal = match journal {
         FolderJournal::Current(journal) if journal.has_log() => Some(journal),
         _ => None,
@@ -81,16 +95,17 @@ pub(super) fn copy_node(
     };
     let snapshot = raft::Handle::newest_snapshot(&source.join("snapshots"));
     let store = Store::open_copy(&source.join("state"), copy, facts, snapshot.as_deref(), &settings.store)?;
-    let cluster_id = match (journal, snapshot) {
-        (Some(journal), _) => {
-            raft::restore::apply_log(journal, &store)?;
-            journal.identity().cluster_id
-        }
-        (None, Some(snapshot)) => Some(Store::verify_snapshot(&snapshot)?.cluster_id),
-        (None, None) => None,
+    let cluster_id = if let Some(journal) = journal {
+        raft::restore::apply_log(journal, &store)?;
+        journal.identity().cluster_id
+    } else if let Some(snapshot) = snapshot {
+        Some(Store::verify_snapshot(&snapshot)?.cluster_id)
+    } else {
+        None
     };
     if let Ok(keys) = fs::read(source.join("root.key")).map(Zeroizing::new) {
         write_private(&settings.node.data_dir.join("root.key"), &keys)?;
     }
-    Ok((store, cluster_id.unwrap_or_else(|| "unknown".to_owned())))
+    let old_cluster = cluster_id.unwrap_or_else(|| "unknown".to_owned());
+    Ok(CopiedState { store, old_cluster })
 }
