@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::path::Path;
 
 use portcullis_cluster::net::TlsSettings;
 use portcullis_model::text::shown_address;
@@ -10,60 +11,85 @@ use toml::{Table, Value};
 use super::settings::Settings;
 
 /// A key and what is wrong with its value.
-pub(super) type Problem = (String, String);
+pub(super) struct InvalidKey {
+    pub(super) key: String,
+    pub(super) why: String,
+}
 
-const MAX: i64 = i64::MAX;
+/// The values that a number may have.
+struct NumberLimit {
+    key: &'static str,
+    min: i64,
+    max: i64,
+}
 
-/// Numbers with their lowest and highest value.
-const LIMITS: &[(&str, i64, i64)] = &[
-    ("api.max_connections_per_address", 1, MAX),
-    ("api.max_streams", 1, MAX),
-    ("api.max_pipelined", 1, MAX),
+const fn between(key: &'static str, min: i64, max: i64) -> NumberLimit {
+    NumberLimit { key, min, max }
+}
+
+const fn at_least(key: &'static str, min: i64) -> NumberLimit {
+    between(key, min, i64::MAX)
+}
+
+const LIMITS: &[NumberLimit] = &[
+    at_least("api.max_connections_per_address", 1),
+    at_least("api.max_streams", 1),
+    at_least("api.max_pipelined", 1),
     // A login with a certificate must fit.
-    ("api.max_message_bytes", 160 << 10, MAX),
-    ("api.default_timeout_ms", 1, MAX),
-    ("http.max_connections", 1, 1 << 20),
-    ("http.max_connections_per_address", 1, MAX),
-    ("http.max_head_bytes", 4 << 10, 1 << 20),
-    ("http.head_timeout_ms", 100, MAX),
-    ("adapters.max_connections_per_address", 1, MAX),
+    at_least("api.max_message_bytes", 160 << 10),
+    at_least("api.default_timeout_ms", 1),
+    between("http.max_connections", 1, 1 << 20),
+    at_least("http.max_connections_per_address", 1),
+    between("http.max_head_bytes", 4 << 10, 1 << 20),
+    at_least("http.head_timeout_ms", 100),
+    at_least("adapters.max_connections_per_address", 1),
     // Brokers keep unused connections for up to two minutes.
-    ("adapters.idle_timeout_s", 120, 86_400),
-    ("adapters.timeout_ms", 1, MAX),
-    ("dashboard.max_upload_bytes", 1 << 10, MAX),
-    ("dashboard.max_live_pages", 1, 1 << 20),
-    ("cluster.write_timeout_ms", 1, MAX),
-    ("cluster.freshness_probe_ms", 10, MAX),
-    ("raft.heartbeat_ms", 10, MAX),
-    ("raft.snapshot_entries", 1, MAX),
-    ("raft.snapshot_bytes", 1 << 10, MAX),
+    between("adapters.idle_timeout_s", 120, 86_400),
+    at_least("adapters.timeout_ms", 1),
+    at_least("dashboard.max_upload_bytes", 1 << 10),
+    between("dashboard.max_live_pages", 1, 1 << 20),
+    at_least("cluster.write_timeout_ms", 1),
+    at_least("cluster.freshness_probe_ms", 10),
+    at_least("raft.heartbeat_ms", 10),
+    at_least("raft.snapshot_entries", 1),
+    at_least("raft.snapshot_bytes", 1 << 10),
     // A proposal must fit into a message between nodes, which has at most 8 MiB.
-    ("raft.max_proposal_bytes", 4 << 10, 7 << 20),
-    ("store.cache_bytes", 1 << 20, MAX),
-    ("journal.commit_bytes", 4 << 10, MAX),
-    ("hash.threads", 0, 1024),
-    ("hash.memory_mib", 0, 1 << 20),
-    ("hash.rehash_per_second", 0, 1000),
-    ("hash.queue", 1, MAX),
-    ("hash.cache_ttl_s", 0, 30 * 86_400),
-    ("hash.cache_entries", 1, MAX),
-    ("hash.queue_timeout_ms", 1, MAX),
+    between("raft.max_proposal_bytes", 4 << 10, 7 << 20),
+    at_least("store.cache_bytes", 1 << 20),
+    at_least("journal.commit_bytes", 4 << 10),
+    between("hash.threads", 0, 1024),
+    between("hash.memory_mib", 0, 1 << 20),
+    between("hash.rehash_per_second", 0, 1000),
+    at_least("hash.queue", 1),
+    between("hash.cache_ttl_s", 0, 30 * 86_400),
+    at_least("hash.cache_entries", 1),
+    at_least("hash.queue_timeout_ms", 1),
 ];
 
 #[derive(Default)]
-struct Problems(Vec<Problem>);
+struct Problems {
+    found: Vec<InvalidKey>,
+}
 
 impl Problems {
-    fn require(&mut self, holds: bool, key: &str, problem: impl Into<String>) {
+    fn add(&mut self, key: &str, why: impl Into<String>) {
+        self.found.push(InvalidKey {
+            key: key.to_owned(),
+            why: why.into(),
+        });
+    }
+
+    fn require(&mut self, holds: bool, key: &str, why: impl Into<String>) {
         if !holds {
-            self.0.push((key.to_owned(), problem.into()));
+            self.add(key, why);
         }
     }
 }
 
-pub(super) fn invalid_values(settings: &Settings) -> Vec<Problem> {
+pub(super) fn invalid_values(settings: &Settings) -> Vec<InvalidKey> {
     let mut problems = Problems::default();
     check_numbers(settings, &mut problems);
+    check_election_timeouts(settings, &mut problems);
     check_addresses(settings, &mut problems);
     check_initial_nodes(settings, &mut problems);
     for (section, tls) in [
@@ -82,11 +108,10 @@ pub(super) fn invalid_values(settings: &Settings) -> Vec<Problem> {
     );
     let has_data_dir = !settings.node.data_dir.as_os_str().is_empty();
     problems.require(has_data_dir, "node.data_dir", "is empty");
-    let telemetry = settings.telemetry.problems().into_iter();
-    problems
-        .0
-        .extend(telemetry.map(|problem| (format!("telemetry.{}", problem.key), problem.why)));
-    problems.0
+    for problem in settings.telemetry.problems() {
+        problems.add(&format!("telemetry.{}", problem.key), problem.why);
+    }
+    problems.found
 }
 
 /// Finds the value of a key such as `raft.heartbeat_ms`.
@@ -99,15 +124,20 @@ pub(super) fn find<'a>(table: &'a Table, key: &str) -> Option<&'a Value> {
 
 fn check_numbers(settings: &Settings, problems: &mut Problems) {
     let table = Table::try_from(settings).unwrap_or_default();
-    for &(key, min, max) in LIMITS {
+    for &NumberLimit { key, min, max } in LIMITS {
         let value = find(&table, key).and_then(Value::as_integer);
-        let problem = match (min, max) {
-            (_, MAX) => format!("must be at least {min}"),
-            (0, _) => format!("must be at most {max}"),
-            _ => format!("must be between {min} and {max}"),
+        let problem = if max == i64::MAX {
+            format!("must be at least {min}")
+        } else if min == 0 {
+            format!("must be at most {max}")
+        } else {
+            format!("must be between {min} and {max}")
         };
         problems.require(value.is_some_and(|value| (min..=max).contains(&value)), key, problem);
     }
+}
+
+fn check_election_timeouts(settings: &Settings, problems: &mut Problems) {
     let raft = &settings.raft;
     let heartbeats = raft.heartbeat_ms.saturating_mul(2);
     let problem = format!("must be more than two heartbeats ({heartbeats})");
@@ -205,7 +235,7 @@ fn check_initial_nodes(settings: &Settings, problems: &mut Problems) {
         let key = format!("cluster.initial_nodes.{id}");
         check_node_address(&key, id, address, problems);
         if let Some(other) = ids.insert(address, id) {
-            problems.0.push((key, format!("has the same address as node {other}")));
+            problems.add(&key, format!("has the same address as node {other}"));
         }
     }
     let cluster = &settings.cluster;
@@ -222,7 +252,7 @@ fn check_initial_nodes(settings: &Settings, problems: &mut Problems) {
     );
 }
 
-/// Passwords and API keys cross these ports.
+/// Requires TLS on the ports that passwords and API keys cross, unless only this machine reaches them.
 fn check_plain_text(settings: &Settings, problems: &mut Problems) {
     let Settings {
         api, http, adapters, ..
@@ -236,38 +266,35 @@ fn check_plain_text(settings: &Settings, problems: &mut Problems) {
             adapters.tls.is_enabled() || adapters.allow_plain_text,
         ),
     ] {
-        let is_local = |(host, _): (&str, u16)| {
-            host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.to_canonical().is_loopback())
-        };
+        if is_accepted || !is_open_to_other_machines(listen) {
+            continue;
+        }
         let problem = format!(
             "lets other machines connect without TLS; set `{section}.tls`, or `{section}.allow_plain_text = true`"
         );
-        problems.require(
-            is_accepted || host_and_port(listen).is_none_or(is_local),
-            &format!("{section}.listen"),
-            problem,
-        );
+        problems.add(&format!("{section}.listen"), problem);
     }
 }
 
+fn is_open_to_other_machines(listen: &str) -> bool {
+    let Some((host, _)) = host_and_port(listen) else {
+        return false;
+    };
+    let is_loopback = host.parse().is_ok_and(|ip: IpAddr| ip.to_canonical().is_loopback());
+    host != "localhost" && !is_loopback
+}
+
 fn check_tls(section: &str, tls: &TlsSettings, problems: &mut Problems) {
-    let [has_cert, has_key, has_ca] = [&tls.cert, &tls.key, &tls.ca].map(|file| !file.as_os_str().is_empty());
-    problems.require(
-        has_key || !has_cert,
-        &format!("{section}.tls.key"),
-        "is required with `cert`",
-    );
-    problems.require(
-        has_ca || tls.crl.as_os_str().is_empty(),
-        &format!("{section}.tls.ca"),
-        "is required with `crl`",
-    );
-    let needs_cert = has_key || has_ca;
-    problems.require(
-        has_cert || !needs_cert,
-        &format!("{section}.tls.cert"),
-        "is required with `key` and `ca`",
-    );
+    let is_set = |file: &Path| !file.as_os_str().is_empty();
+    if is_set(&tls.cert) && !is_set(&tls.key) {
+        problems.add(&format!("{section}.tls.key"), "is required with `cert`");
+    }
+    if is_set(&tls.crl) && !is_set(&tls.ca) {
+        problems.add(&format!("{section}.tls.ca"), "is required with `crl`");
+    }
+    if (is_set(&tls.key) || is_set(&tls.ca)) && !is_set(&tls.cert) {
+        problems.add(&format!("{section}.tls.cert"), "is required with `key` and `ca`");
+    }
 }
 
 #[cfg(test)]
@@ -278,7 +305,10 @@ mod tests {
         let mut settings = Settings::default();
 
         change(&mut settings);
-        invalid_values(&settings).into_iter().map(|(key, _)| key).collect()
+        invalid_values(&settings)
+            .into_iter()
+            .map(|invalid| invalid.key)
+            .collect()
     }
 
     #[test]

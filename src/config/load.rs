@@ -9,7 +9,7 @@ use serde_path_to_error::Segment;
 use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};
 
-use super::check::{Problem, find, invalid_values};
+use super::check::{InvalidKey, find, invalid_values};
 use super::settings::Settings;
 
 /// Lists all mistakes, each with its line or variable.
@@ -53,8 +53,9 @@ pub(super) fn parse(
         let advice = syntax_advice(text, line);
         LoadError(format!("{file}:{line}: {why}{advice}"))
     })?;
+
     let defaults = Table::try_from(Settings::default()).map_err(|error| LoadError(error.to_string()))?;
-    let mut source = Source {
+    let mut source = ValueOrigins {
         file,
         text,
         variables: BTreeMap::new(),
@@ -68,23 +69,27 @@ pub(super) fn parse(
             source.variables.insert(key, variable);
         }
     }
+
     source.require_none(unknown_keys(&table, &defaults, ""))?;
-    let mut settings = serde_path_to_error::deserialize(table).map_err(|error| {
+    let mut settings: Settings = serde_path_to_error::deserialize(table).map_err(|error| {
         let key = join_path(error.path());
-        source.error(&[(
-            key,
-            format!("cannot be read: {}", without_value(error.inner().message().trim())),
-        )])
+        let why = format!("cannot be read: {}", without_value(error.inner().message().trim()));
+        source.error(&[InvalidKey { key, why }])
     })?;
-    let Settings { api, peer, http, .. } = &mut settings;
-    for text in [&mut api.advertise, &mut peer.advertise, &mut http.advertise]
-        .into_iter()
-        .chain(&mut http.hosts)
-    {
-        *text = text.replace("{hostname}", &rustix::system::uname().nodename().to_string_lossy());
-    }
+    fill_in_hostname(&mut settings);
     source.require_none(invalid_values(&settings))?;
     Ok(settings)
+}
+
+/// Replaces `{hostname}` in the names under which others reach this node.
+fn fill_in_hostname(settings: &mut Settings) {
+    let system = rustix::system::uname();
+    let hostname = system.nodename().to_string_lossy();
+    let Settings { api, peer, http, .. } = settings;
+    let advertised = [&mut api.advertise, &mut peer.advertise, &mut http.advertise];
+    for text in advertised.into_iter().chain(&mut http.hosts) {
+        *text = text.replace("{hostname}", &hostname);
+    }
 }
 
 /// Names the usual causes of a syntax error in this line.
@@ -109,7 +114,7 @@ fn syntax_advice(text: &str, line: usize) -> &'static str {
     }
 }
 
-/// Reads the value of a variable. Only text needs no quotes.
+/// Reads the value of a variable. A string is taken as it is, and any other value is TOML.
 fn parse_value(value: String, default: Option<&Value>) -> Value {
     if default.is_none_or(Value::is_str) {
         return Value::String(value);
@@ -132,22 +137,31 @@ fn insert(table: &mut Table, key: &str, value: Value) {
 }
 
 /// Finds keys that do not exist, and values where a section belongs.
-fn unknown_keys(table: &Table, defaults: &Table, prefix: &str) -> Vec<Problem> {
+fn unknown_keys(table: &Table, defaults: &Table, prefix: &str) -> Vec<InvalidKey> {
     // An empty default is a map, whose keys the user chooses.
     if defaults.is_empty() {
         return Vec::new();
     }
     let names: Vec<_> = defaults.keys().map(String::as_str).collect();
-    let problems = table.iter().flat_map(|(name, value)| {
+    let mut problems = Vec::new();
+    for (name, value) in table {
         let key = format!("{prefix}{name}");
-        match (defaults.get(name), value) {
-            (None, _) => vec![(key, unknown(name, &names))],
-            (Some(Value::Table(defaults)), Value::Table(table)) => unknown_keys(table, defaults, &format!("{key}.")),
-            (Some(Value::Table(_)), _) => vec![(key, "is a section. Set one of its keys.".to_owned())],
-            (Some(_), _) => Vec::new(),
+        let Some(default) = defaults.get(name) else {
+            let why = unknown(name, &names);
+            problems.push(InvalidKey { key, why });
+            continue;
+        };
+        let Value::Table(section_defaults) = default else {
+            continue;
+        };
+        if let Value::Table(section) = value {
+            problems.extend(unknown_keys(section, section_defaults, &format!("{key}.")));
+        } else {
+            let why = "is a section. Set one of its keys.".to_owned();
+            problems.push(InvalidKey { key, why });
         }
-    });
-    problems.collect()
+    }
+    problems
 }
 
 fn join_path(path: &serde_path_to_error::Path) -> String {
@@ -159,15 +173,15 @@ fn join_path(path: &serde_path_to_error::Path) -> String {
 }
 
 /// Where the values come from.
-struct Source<'a> {
+struct ValueOrigins<'a> {
     file: &'a str,
     text: &'a str,
     /// The variable that set a key.
     variables: BTreeMap<String, String>,
 }
 
-impl Source<'_> {
-    fn require_none(&self, problems: Vec<Problem>) -> Result<(), LoadError> {
+impl ValueOrigins<'_> {
+    fn require_none(&self, problems: Vec<InvalidKey>) -> Result<(), LoadError> {
         if problems.is_empty() {
             Ok(())
         } else {
@@ -175,18 +189,20 @@ impl Source<'_> {
         }
     }
 
-    fn error(&self, problems: &[Problem]) -> LoadError {
+    fn error(&self, problems: &[InvalidKey]) -> LoadError {
         let lines = problems
             .iter()
-            .map(|(key, problem)| format!("{}: `{key}` {problem}", self.location(key)));
+            .map(|InvalidKey { key, why }| format!("{}: `{key}` {why}", self.location(key)));
         LoadError(lines.collect::<Vec<_>>().join("\n"))
     }
 
     fn location(&self, key: &str) -> String {
-        match (self.variables.get(key), line_of(self.text, key)) {
-            (Some(variable), _) => format!("environment variable {variable}"),
-            (None, Some(line)) => format!("{}:{line}", self.file),
-            (None, None) => self.file.to_owned(),
+        if let Some(variable) = self.variables.get(key) {
+            return format!("environment variable {variable}");
+        }
+        match line_of(self.text, key) {
+            Some(line) => format!("{}:{line}", self.file),
+            None => self.file.to_owned(),
         }
     }
 }
