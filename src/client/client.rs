@@ -25,16 +25,19 @@ use super::retry::Retry;
 pub const CLI_AGENT: &str = "portcullis-cli";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The limit for the services whose lists can exceed the default of tonic.
+const LARGE_RESPONSE_BYTES: usize = 64 << 20;
 
 /// How to connect to a cluster.
 #[derive(Clone, Default)]
 pub struct Connection {
     /// `http://host:port` or `https://host:port`. The first one that accepts a connection is used.
     pub endpoints: Vec<String>,
-    /// `pck_…`
+    /// An API key, which begins with `pck_`.
     pub api_key: Option<String>,
     /// Certificate of the trusted authority; `None`: the authorities of the system.
     pub ca_pem: Option<Vec<u8>>,
+    /// The certificate of this client, and its private key.
     pub identity_pem: Option<(Vec<u8>, Vec<u8>)>,
     /// Deadline of each call; zero: ten seconds.
     pub timeout: Duration,
@@ -155,7 +158,7 @@ impl Client {
     }
 
     pub fn authenticators(&self) -> AuthenticatorsClient<Service> {
-        AuthenticatorsClient::new(self.service.clone()).max_decoding_message_size(64 << 20)
+        AuthenticatorsClient::new(self.service.clone()).max_decoding_message_size(LARGE_RESPONSE_BYTES)
     }
 
     pub fn operators(&self) -> OperatorsClient<Service> {
@@ -163,15 +166,15 @@ impl Client {
     }
 
     pub fn audit(&self) -> AuditClient<Service> {
-        AuditClient::new(self.service.clone()).max_decoding_message_size(64 << 20)
+        AuditClient::new(self.service.clone()).max_decoding_message_size(LARGE_RESPONSE_BYTES)
     }
 
     pub fn denials(&self) -> DenialsClient<Service> {
-        DenialsClient::new(self.service.clone()).max_decoding_message_size(64 << 20)
+        DenialsClient::new(self.service.clone()).max_decoding_message_size(LARGE_RESPONSE_BYTES)
     }
 
     pub fn rule_sets(&self) -> RuleSetsClient<Service> {
-        RuleSetsClient::new(self.service.clone()).max_decoding_message_size(64 << 20)
+        RuleSetsClient::new(self.service.clone()).max_decoding_message_size(LARGE_RESPONSE_BYTES)
     }
 
     pub fn bans(&self) -> BansClient<Service> {

@@ -62,18 +62,26 @@ impl v1::AuditFilter {
         self.since.is_none_or(|since| millis(since) <= event.at())
             && self.until.is_none_or(|until| event.at() <= millis(until))
             && is_among(&self.actor, &[&event.actor, &event.key_id])
-            && (is_among(&self.object, &[&event.chain, &event.authenticator, &event.name])
-                || event.objects.contains(&self.object)
-                || event.authenticator.split('/').any(|part| part == self.object))
+            && self.matches_object(event)
             && is_among(&self.outcome, &[&event.outcome])
             && is_among(&self.method, &[&event.method])
             && (self.routine || !event.routine)
     }
 
+    fn matches_object(&self, event: &v1::AuditEvent) -> bool {
+        let wanted = &self.object;
+        wanted.is_empty()
+            || [&event.chain, &event.authenticator, &event.name].contains(&wanted)
+            || event.objects.contains(wanted)
+            || event.authenticator.split('/').any(|part| part == wanted)
+    }
+
     pub fn max_events(&self) -> usize {
+        const DEFAULT_EVENTS: usize = 100;
+        const MAX_EVENTS: u32 = 1000;
         match self.limit {
-            0 => 100,
-            limit => limit.min(1000) as usize,
+            0 => DEFAULT_EVENTS,
+            limit => limit.min(MAX_EVENTS) as usize,
         }
     }
 }

@@ -37,7 +37,7 @@ type CallResult = Result<Response<Body>, Error>;
 #[derive(Clone)]
 pub struct Retry {
     pub(super) channel: Channel,
-    /// For all attempts of a call together.
+    /// The time for all attempts of a call together.
     pub(super) timeout: Duration,
     /// Gets the reason if a call waits. `None`: calls are sent once.
     pub(super) on_wait: Option<fn(&str)>,
@@ -55,7 +55,7 @@ impl Service<Request<Body>> for Retry {
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         match self.on_wait {
             Some(on_wait) if !CLIENT_STREAMS.contains(&request.uri().path()) => {
-                // The clone is not ready yet; the channel that is goes with the call.
+                // `poll_ready` has prepared this channel and not its clone, so the call takes the original.
                 let clone = self.channel.clone();
                 let ready = std::mem::replace(&mut self.channel, clone);
                 Either::Right(Box::pin(send(ready, request, self.timeout, on_wait)))
@@ -65,7 +65,8 @@ impl Service<Request<Body>> for Retry {
     }
 }
 
-/// At the deadline it returns the last response, which explains the wait. If a write may have been applied, it returns an error that says so.
+/// Repeats a call until its response is final. At the deadline, the result is the last response, which explains the wait, or an
+/// error that says that a write may have been applied.
 async fn send(mut channel: Channel, request: Request<Body>, timeout: Duration, on_wait: fn(&str)) -> CallResult {
     let began = Instant::now();
     let (head, body) = request.into_parts();
@@ -81,7 +82,7 @@ async fn send(mut channel: Channel, request: Request<Body>, timeout: Duration, o
     let mut response = send().await?;
     let mut is_reported = false;
     let mut may_be_applied = false;
-    while let Some((pause, why)) = retry_after(&response, head.uri.path()) {
+    while let Some(RetryAdvice { pause, why }) = retry_after(&response, head.uri.path()) {
         let waited = began.elapsed() + pause;
         if waited >= timeout {
             return Ok(if may_be_applied { no_response() } else { response });
@@ -109,13 +110,23 @@ async fn wait(pause: Duration) {
     tokio::time::sleep(pause).await;
 }
 
-/// When to repeat the call, and why. `None`: the response is final.
-fn retry_after(response: &Response<Body>, path: &str) -> Option<(Duration, String)> {
+/// When to repeat a call, and why.
+struct RetryAdvice {
+    pause: Duration,
+    why: String,
+}
+
+/// Returns `None` if the response is final.
+fn retry_after(response: &Response<Body>, path: &str) -> Option<RetryAdvice> {
     let status = Status::from_header_map(response.headers())?;
     let details = status.get_error_details();
     let pause = details.retry_info()?.retry_delay?;
-    let can_repeat = !is_outcome_unknown(response) || WITH_REQUEST_IDS.iter().any(|service| path.starts_with(service));
-    can_repeat.then(|| (pause, status.message().to_owned()))
+    let has_request_id = WITH_REQUEST_IDS.iter().any(|service| path.starts_with(service));
+    if is_outcome_unknown(response) && !has_request_id {
+        return None;
+    }
+    let why = status.message().to_owned();
+    Some(RetryAdvice { pause, why })
 }
 
 /// Whether the node does not know if it applied the write.
