@@ -112,7 +112,7 @@ pub(super) fn receivers_in(settings: &Value) -> Vec<String> {
 pub(super) fn check_secret_hosts(hosts: &SecretHosts, settings: &str) -> Result<(), String> {
     for (name, allowed) in named_secrets(settings)
         .iter()
-        .filter_map(|(_, name)| hosts.get_key_value(name))
+        .filter_map(|secret| hosts.get_key_value(&secret.name))
     {
         let servers = receivers(settings);
         let is_allowed = |server: &String| allowed.iter().any(|one| one.eq_ignore_ascii_case(server));

@@ -72,7 +72,7 @@ pub use self::parsed::ParsedSettings;
 pub use self::reconcile::Reconciler;
 #[cfg(fuzzing)]
 pub use self::scram::rewrite_scram_message;
-pub use self::secrets::{named_secrets, names_a_secret};
+pub use self::secrets::{SecretReference, named_secrets, names_a_secret};
 pub use self::settings::Settings;
 pub use self::timing::with_dummy_hash;
 pub use self::unfilled::unfilled_secrets;

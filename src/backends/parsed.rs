@@ -6,6 +6,7 @@ use portcullis_model::fields::Violation;
 use serde_json::Value;
 
 use super::backend::{BackendSettings, VersionedSetting};
+use super::secrets::SecretReference;
 use super::{catalog, egress, secrets, timeouts, unfilled};
 use crate::passwords::HashSettings;
 
@@ -149,8 +150,8 @@ impl ParsedSettings {
         egress::receivers_in(&self.json)
     }
 
-    /// Each `file:NAME` and `env:NAME`, behind the path of its field.
-    pub fn named_secrets(&self) -> Vec<(String, String)> {
+    /// Each `file:NAME` and `env:NAME` in the settings.
+    pub fn named_secrets(&self) -> Vec<SecretReference> {
         secrets::named_secrets_in(&self.json)
     }
 }
@@ -159,7 +160,7 @@ impl ParsedSettings {
 mod tests {
     use serde_json::json;
 
-    use super::ParsedSettings;
+    use super::{ParsedSettings, SecretReference};
     use crate::kinds;
     use crate::testing::record;
 
@@ -181,7 +182,13 @@ mod tests {
         let settings = json!({"server": "db:5432", "password": "file:db", "of_a_later_version": 1});
         let stored = ParsedSettings::stored(&record("password_based", "postgresql", &settings));
         assert_eq!(stored.receivers(), ["db:5432"]);
-        assert_eq!(stored.named_secrets(), [("/password".into(), "file:db".into())]);
+        assert_eq!(
+            stored.named_secrets(),
+            [SecretReference {
+                path: "/password".into(),
+                name: "file:db".into()
+            }]
+        );
         assert!(stored.password_algorithm().is_none() && !stored.is_remote());
     }
 }

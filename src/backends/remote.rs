@@ -83,12 +83,13 @@ impl<L: Lookup<Output = LookupResult>> RemoteProvider<L> {
     pub(super) fn open(
         key: &AuthenticatorKey,
         lookup: L,
-        (settings, timeout): (&RemoteSettings, LookupTimeout),
+        settings: &RemoteSettings,
+        timeout: LookupTimeout,
         hashes: Option<HashSettings>,
         context: &Context,
     ) -> Opened {
         Ok(Arc::new(Self {
-            client: BackendClient::open(key, lookup, (settings, timeout), context)?,
+            client: BackendClient::open(key, lookup, settings, timeout, context)?,
             passwords: hashes.map(|hashes| PasswordChecker::new(hashes, context)),
             clock: Arc::clone(&context.clock),
         }))

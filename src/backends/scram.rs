@@ -92,7 +92,7 @@ impl BackendSettings for ScramHttpSettings {
             requests: HttpRequests::new(http, context)?,
             algorithm: user.scram,
         };
-        let client = Box::new(BackendClient::open(key, lookup, (&remote, timeout), context)?);
+        let client = Box::new(BackendClient::open(key, lookup, &remote, timeout, context)?);
         Ok(ScramAuthenticator::new(
             key,
             user,

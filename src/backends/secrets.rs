@@ -53,7 +53,7 @@ impl TryFrom<String> for SecretSource {
         };
         let mut parts = Path::new(path).components().peekable();
         if parts.peek().is_some() && parts.all(|part| matches!(part, Component::Normal(_))) {
-            // One spelling for each file, because `backends.secret_hosts` compares names.
+            // Each file gets one spelling, because `backends.secret_hosts` compares names.
             Ok(Self::File(Path::new(path).components().collect()))
         } else {
             Err("must name a file in the folder `backends.secrets_dir` of each node, as `file:NAME`".to_owned())
@@ -92,7 +92,7 @@ impl SecretSource {
         if !matches!(self, Self::File(_)) {
             return Ok(saved);
         }
-        // What is not Unicode can be random bytes.
+        // A file that is not Unicode may hold random bytes, which must not be converted.
         let is_unicode = text::decode(saved.expose()).is_ok_and(|text| text.encoding != Encoding::Windows1252);
         Ok(match text::password(saved.expose()) {
             Ok(password) if is_unicode => Secret::new(password.as_bytes()),
@@ -100,7 +100,7 @@ impl SecretSource {
         })
     }
 
-    /// The bytes as this node has them now. Refuses a file of more than `limit` bytes. Blocking.
+    /// The bytes as this node has them now. Refuses a file of more than `limit` bytes. This function blocks.
     pub(super) fn read(&self, secrets_dir: &Path, limit: usize) -> Result<Secret, String> {
         match self {
             Self::Value(secret) => Ok(secret.clone()),
@@ -128,19 +128,19 @@ pub(super) enum NamedSecrets {
     None,
     /// A digest with a random key of this process.
     Digest(u64),
-    /// One of them cannot be read.
+    /// A named secret cannot be read.
     Unreadable,
 }
 
 impl NamedSecrets {
-    /// Reads the secrets that the settings name. Blocking.
+    /// Reads the secrets that the settings name. This function blocks.
     pub(super) fn read(settings: &Value, secrets_dir: &Path, key: &RandomState) -> Self {
-        let sources = collect("", settings);
+        let sources = secret_fields("", settings);
         if sources.is_empty() {
             return Self::None;
         }
         let mut digest = key.build_hasher();
-        for (_, source) in sources {
+        for SecretField { source, .. } in sources {
             match source.read(secrets_dir, MAX_PEM_BYTES) {
                 Ok(secret) => secret.expose().hash(&mut digest),
                 Err(_) => return Self::Unreadable,
@@ -150,52 +150,78 @@ impl NamedSecrets {
     }
 }
 
-/// Each `file:NAME` and `env:NAME` in stored settings, behind the path of its field.
-pub fn named_secrets(settings: &str) -> Vec<(String, String)> {
+/// A field of the settings that names a secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SecretReference {
+    /// The path of the field, such as `/ssl/keyfile`.
+    pub path: String,
+    /// `file:NAME` or `env:NAME`.
+    pub name: String,
+}
+
+/// Lists each `file:NAME` and `env:NAME` in stored settings.
+pub fn named_secrets(settings: &str) -> Vec<SecretReference> {
     named_secrets_in(&serde_json::from_str(settings).unwrap_or_default())
 }
 
-pub(super) fn named_secrets_in(settings: &Value) -> Vec<(String, String)> {
-    collect("", settings)
-        .into_iter()
-        .map(|(path, source)| (path, source.into()))
+pub(super) fn named_secrets_in(settings: &Value) -> Vec<SecretReference> {
+    let fields = secret_fields("", settings).into_iter();
+    fields
+        .map(|field| SecretReference {
+            path: field.path,
+            name: field.source.into(),
+        })
         .collect()
 }
 
+struct SecretField {
+    path: String,
+    source: SecretSource,
+}
+
 /// Finds named secrets anywhere in the settings: no other text begins with `file:` or `env:`.
-fn collect(path: &str, value: &Value) -> Vec<(String, SecretSource)> {
+fn secret_fields(path: &str, value: &Value) -> Vec<SecretField> {
     match value {
-        Value::String(text) if names_a_secret(text) => {
-            Vec::from_iter(text.clone().try_into().map(|source| (path.to_owned(), source)))
-        }
-        Value::Array(items) => items.iter().flat_map(|item| collect(path, item)).collect(),
+        Value::String(text) => match SecretSource::try_from(text.clone()) {
+            Ok(SecretSource::Value(_)) | Err(_) => Vec::new(),
+            Ok(source) => vec![SecretField {
+                path: path.to_owned(),
+                source,
+            }],
+        },
+        Value::Array(items) => items.iter().flat_map(|item| secret_fields(path, item)).collect(),
         Value::Object(fields) => fields
             .iter()
-            .flat_map(|(name, field)| collect(&format!("{path}/{name}"), field))
+            .flat_map(|(name, field)| secret_fields(&format!("{path}/{name}"), field))
             .collect(),
         _ => Vec::new(),
     }
 }
 
-/// Names the passwords in files and variables that an editor may have changed in a way that cannot be undone. Blocking.
+/// Names the passwords in files and variables that an editor may have changed in a way that cannot be undone. This function reads files.
 pub(super) fn doubtful_passwords(settings: &str, secrets_dir: &Path) -> Vec<String> {
-    let sources = collect("", &serde_json::from_str(settings).unwrap_or_default());
-    let doubt = |(path, source): (String, SecretSource)| {
-        let is_password = path.ends_with("password") || path.ends_with("client_secret");
-        let secret = source.resolve(secrets_dir).ok().filter(|_| is_password)?;
+    let settings = serde_json::from_str(settings).unwrap_or_default();
+    let mut doubts = Vec::new();
+    for SecretField { path, source } in secret_fields("", &settings) {
+        if !path.ends_with("password") && !path.ends_with("client_secret") {
+            continue;
+        }
+        let Ok(secret) = source.resolve(secrets_dir) else {
+            continue;
+        };
         let why = match std::str::from_utf8(secret.expose()) {
-            Ok(text) if text.trim() == text => return None,
+            Ok(text) if text.trim() == text => continue,
             Ok(_) => "begins or ends with a space or a line end, which counts as a part of the password",
             Err(_) => "is not UTF-8",
         };
-        Some(format!("`{}` {why}", String::from(source)))
-    };
-    sources.into_iter().filter_map(doubt).collect()
+        doubts.push(format!("`{}` {why}", String::from(source)));
+    }
+    doubts
 }
 
 /// Describes the first named file or variable whose content is only a placeholder. This function reads files.
 pub(super) fn unfilled_source(settings: &str, secrets_dir: &Path) -> Option<String> {
-    for (_, source) in collect("", &serde_json::from_str(settings).unwrap_or_default()) {
+    for SecretField { source, .. } in secret_fields("", &serde_json::from_str(settings).unwrap_or_default()) {
         if let Ok(secret) = source.resolve(secrets_dir)
             && std::str::from_utf8(secret.expose()).is_ok_and(text::is_unfilled)
         {

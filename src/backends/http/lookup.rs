@@ -25,7 +25,7 @@ impl BackendSettings for HttpBackendSettings {
         let lookup = HttpLookup {
             requests: HttpRequests::new(*self, context)?,
         };
-        RemoteProvider::open(key, lookup, (&remote, timeout), None, context)
+        RemoteProvider::open(key, lookup, &remote, timeout, None, context)
     }
 
     fn warnings(&self) -> Vec<String> {

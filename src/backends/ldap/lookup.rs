@@ -37,7 +37,7 @@ impl BackendSettings for LdapSettings {
         let remote = self.remote.clone();
         let timeout = self.query_timeout;
         let lookup = LdapLookup::new(*self, context)?;
-        RemoteProvider::open(key, lookup, (&remote, timeout), hashes, context)
+        RemoteProvider::open(key, lookup, &remote, timeout, hashes, context)
     }
 
     fn warnings(&self) -> Vec<String> {

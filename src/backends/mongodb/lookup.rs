@@ -78,7 +78,7 @@ impl BackendSettings for MongoSettings {
         let hashes = self.hashes.clone();
         let timeout = self.query_timeout;
         let users = MongoUsers::new(*self, context).map_err(unavailable)?;
-        RemoteProvider::open(key, users, (&remote, timeout), Some(hashes), context)
+        RemoteProvider::open(key, users, &remote, timeout, Some(hashes), context)
     }
 
     fn warnings(&self) -> Vec<String> {

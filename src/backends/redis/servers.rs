@@ -78,7 +78,7 @@ impl BackendSettings for RedisSettings {
             (remote.pool_size, remote.max_waiting) = (remote.pool_size + gathered, remote.max_waiting - gathered);
         }
         let servers = RedisServers::new(*self, context).map_err(unavailable)?;
-        RemoteProvider::open(key, servers, (&remote, timeout), Some(hashes), context)
+        RemoteProvider::open(key, servers, &remote, timeout, Some(hashes), context)
     }
 
     fn warnings(&self) -> Vec<String> {

@@ -107,7 +107,8 @@ impl<L: Lookup> BackendClient<L> {
     pub(crate) fn open(
         key: &AuthenticatorKey,
         lookup: L,
-        (settings, timeout): (&RemoteSettings, LookupTimeout),
+        settings: &RemoteSettings,
+        timeout: LookupTimeout,
         context: &Context,
     ) -> Result<Self, ProviderError> {
         let runtime = tokio::runtime::Handle::try_current().map_err(|error| unavailable(error.to_string()))?;
@@ -394,7 +395,7 @@ mod tests {
             ..RemoteSettings::default()
         };
         let context = context(&clock, Path::new(""));
-        let client = BackendClient::open(&key(), Silent, (&settings, LookupTimeout::default()), &context).unwrap();
+        let client = BackendClient::open(&key(), Silent, &settings, LookupTimeout::default(), &context).unwrap();
         (clock, client)
     }
 

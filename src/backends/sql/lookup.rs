@@ -85,7 +85,7 @@ pub(crate) fn open<D: SqlDriver>(key: &AuthenticatorKey, driver: D, context: &Co
         ..
     } = driver.settings().clone();
     let pool = ConnectionPool::new(SqlConnector { driver }, &remote, query_timeout);
-    RemoteProvider::open(key, pool, (&remote, query_timeout), Some(hashes), context)
+    RemoteProvider::open(key, pool, &remote, query_timeout, Some(hashes), context)
 }
 
 struct SqlConnector<D> {

@@ -168,7 +168,7 @@ pub(crate) fn redirected_reference(before: Option<&ParsedSettings>, after: &Pars
     let mut references = after.named_secrets().into_iter();
     references
         .find(|reference| !allowed.contains(reference))
-        .map(|(_, name)| name)
+        .map(|reference| reference.name)
 }
 
 /// The name of the first changed setting that can decide which server receives the secrets.
