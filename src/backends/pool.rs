@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use portcullis_model::auth::{ProviderError, Reason};
 use tokio::time::{Instant, timeout};
 
@@ -38,6 +38,12 @@ pub(super) enum QueryError {
     ConnectionLost(String),
     /// The server has refused the query, or its response cannot be used. The connection is fine.
     Failed(ProviderError),
+}
+
+impl QueryError {
+    pub(super) fn bad_response(why: impl Into<String>) -> Self {
+        Self::Failed(ProviderError::new(Reason::BackendBadResponse, why))
+    }
 }
 
 impl From<QueryError> for ProviderError {
@@ -116,7 +122,7 @@ impl<C: Connector> ConnectionPool<C> {
     /// Takes the connection that was used last, so that surplus connections expire. Closes those that have.
     fn take_idle(&self) -> Option<PooledConnection<C>> {
         let now = Instant::now();
-        let mut idle = self.idle();
+        let mut idle = self.idle.lock();
         let expired: Vec<_> = idle.extract_if(.., |pooled| pooled.expires_at <= now).collect();
         let last = idle.pop();
         drop(idle);
@@ -149,20 +155,16 @@ impl<C: Connector> ConnectionPool<C> {
     }
 
     fn put_back(&self, connection: PooledConnection<C>) {
-        let mut idle = self.idle();
+        let mut idle = self.idle.lock();
         if idle.len() < self.max_idle {
             idle.push(connection);
         }
     }
 
     fn close_idle(&self) {
-        let closed = std::mem::take(&mut *self.idle());
+        let closed = std::mem::take(&mut *self.idle.lock());
         // Without the lock, because closing can take time.
         drop(closed);
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Vec<PooledConnection<C>>> {
-        self.idle.lock()
     }
 }
 

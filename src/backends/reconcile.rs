@@ -5,7 +5,7 @@ use std::hash::RandomState;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use portcullis_model::auth::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, Chain, Clock, Health, Link,
     LiveChains, LoginMetrics, OnFailure, Provider, ProviderError, ProviderStatus, TrustedAuthority,
@@ -31,20 +31,20 @@ pub struct Reconciler {
     chains: LiveChains,
     /// In the order of their chains. Locked during a whole update, so that an older state cannot replace a newer one. Logins may wait for
     /// the lock, so nothing is read from disk or opened under it.
-    running: Mutex<Vec<Running>>,
+    running: Mutex<Vec<RunningAuthenticator>>,
     /// The key of the digests that show changes of named secrets.
     key: RandomState,
 }
 
 /// A stored authenticator with its instance on this node.
 #[derive(Clone)]
-struct Running {
+struct RunningAuthenticator {
     record: AuthenticatorRecord,
     instance: Arc<Instance>,
     metrics: Arc<LoginMetrics>,
 }
 
-type RunningByKey = HashMap<AuthenticatorKey, Running>;
+type RunningByKey = HashMap<AuthenticatorKey, RunningAuthenticator>;
 
 impl Reconciler {
     /// Starts to open all authenticators. Must be called within a runtime.
@@ -56,7 +56,7 @@ impl Reconciler {
             running: Mutex::default(),
             key: RandomState::new(),
         };
-        drop_later(reconciler.update(&mut reconciler.running()));
+        drop_later(reconciler.update(&mut reconciler.running.lock()));
         reconciler
     }
 
@@ -72,7 +72,7 @@ impl Reconciler {
         if !self.is_behind() {
             return HashMap::new();
         }
-        let mut running = self.running();
+        let mut running = self.running.lock();
         // Another login may have updated them while this one waited for the lock.
         let before = self.is_behind().then(|| self.update(&mut running));
         drop(running);
@@ -83,13 +83,9 @@ impl Reconciler {
         self.chains.version() < self.feed.authenticators_version()
     }
 
-    fn running(&self) -> MutexGuard<'_, Vec<Running>> {
-        self.running.lock()
-    }
-
     /// Opens what has changed, and replaces all chains. Returns the authenticators before, which must not be dropped under the lock.
     #[must_use]
-    fn update(&self, running: &mut Vec<Running>) -> RunningByKey {
+    fn update(&self, running: &mut Vec<RunningAuthenticator>) -> RunningByKey {
         // Read before the authenticators, so that the next update finds changes in between.
         let version = self.feed.authenticators_version();
         let before: HashMap<_, _> = running
@@ -156,12 +152,12 @@ impl Reconciler {
 
     /// Blocking, because it reads the secrets.
     fn reopen(&self) {
-        let entries = self.running().clone();
+        let entries = self.running.lock().clone();
         for entry in entries.iter().filter(|entry| entry.record.enabled) {
             let Some(reopened) = entry.instance.reopen(&entry.record, &self.context, &self.key) else {
                 continue;
             };
-            let mut running = self.running();
+            let mut running = self.running.lock();
             // Not found if the settings have changed in the meantime.
             let same = running
                 .iter_mut()
@@ -176,9 +172,9 @@ impl Reconciler {
     /// Health and metrics of all authenticators on this node.
     pub fn status(&self) -> Vec<AuthenticatorReport> {
         // Cloned, so that a slow provider does not delay an update.
-        let running = self.running().clone();
+        let running = self.running.lock().clone();
         let now = self.context.clock.instant();
-        let report = |entry: Running| AuthenticatorReport {
+        let report = |entry: RunningAuthenticator| AuthenticatorReport {
             health: entry.instance.health(),
             metrics: entry.metrics.snapshot(now),
             usage: entry.instance.usage(),
@@ -191,7 +187,8 @@ impl Reconciler {
     pub fn authorities(&self, key: &AuthenticatorKey) -> Vec<TrustedAuthority> {
         self.catch_up();
         let instance = self
-            .running()
+            .running
+            .lock()
             .iter()
             .find(|entry| entry.record.key == *key)
             .map(|entry| Arc::clone(&entry.instance));
@@ -200,14 +197,14 @@ impl Reconciler {
 
     /// The metrics of all authenticators on this node.
     pub fn metrics(&self) -> Vec<(AuthenticatorKey, Arc<LoginMetrics>)> {
-        let running = self.running();
-        let metrics = |entry: &Running| (entry.record.key.clone(), Arc::clone(&entry.metrics));
+        let running = self.running.lock();
+        let metrics = |entry: &RunningAuthenticator| (entry.record.key.clone(), Arc::clone(&entry.metrics));
         running.iter().map(metrics).collect()
     }
 
     /// Sets the metrics of an authenticator to zero. Returns whether this node has the authenticator.
     pub fn reset_metrics(&self, key: &AuthenticatorKey) -> bool {
-        let mut running = self.running();
+        let mut running = self.running.lock();
         let Some(entry) = running.iter_mut().find(|entry| entry.record.key == *key) else {
             return false;
         };
@@ -218,7 +215,7 @@ impl Reconciler {
 
     /// Clears the cache of an authenticator. Returns whether this node has the authenticator.
     pub fn purge(&self, key: &AuthenticatorKey) -> bool {
-        let running = self.running();
+        let running = self.running.lock();
         let found = running.iter().find(|entry| entry.record.key == *key);
         found.inspect(|entry| entry.instance.purge()).is_some()
     }
@@ -305,15 +302,15 @@ impl Reconciler {
     }
 
     /// Keeps the instance of an authenticator if its settings are the same, and the metrics in any case.
-    fn keep_or_open(&self, before: &RunningByKey, record: AuthenticatorRecord) -> Running {
+    fn keep_or_open(&self, before: &RunningByKey, record: AuthenticatorRecord) -> RunningAuthenticator {
         let before = before.get(&record.key);
         let before = before.filter(|before| is_same_kind(&before.record, &record));
         match before {
-            Some(before) if can_keep(&before.record, &record) => Running {
+            Some(before) if can_keep(&before.record, &record) => RunningAuthenticator {
                 record,
                 ..before.clone()
             },
-            _ => Running {
+            _ => RunningAuthenticator {
                 instance: Instance::open(&record, &self.context, &self.key),
                 record,
                 metrics: before.map(|before| Arc::clone(&before.metrics)).unwrap_or_default(),
@@ -341,9 +338,9 @@ fn can_keep(before: &AuthenticatorRecord, now: &AuthenticatorRecord) -> bool {
 }
 
 /// Tells each instance how many authenticators are asked if it fails.
-fn count_followers(running: &[Running]) {
+fn count_followers(running: &[RunningAuthenticator]) {
     let mut enabled = HashMap::<&str, u32>::new();
-    for Running { record, instance, .. } in running.iter().rev() {
+    for RunningAuthenticator { record, instance, .. } in running.iter().rev() {
         let later = enabled.entry(record.key.chain.as_str()).or_default();
         instance.set_followers(if record.on_failure == OnFailure::Next {
             *later
@@ -354,10 +351,10 @@ fn count_followers(running: &[Running]) {
     }
 }
 
-fn chains_of(running: &[Running]) -> HashMap<String, Arc<Chain>> {
+fn chains_of(running: &[RunningAuthenticator]) -> HashMap<String, Arc<Chain>> {
     count_followers(running);
     let mut chains = HashMap::<String, Chain>::new();
-    for Running {
+    for RunningAuthenticator {
         record,
         instance,
         metrics,

@@ -26,7 +26,7 @@ use portcullis_model::auth::{
 use portcullis_model::fields::to_json;
 use sha2::{Digest as _, Sha256};
 
-use self::exchange::{ChallengedUser, CompletedExchanges, Exchange, ScramUser};
+use self::exchange::{ChallengedUser, CompletedExchanges, ScramExchange, ScramUser};
 #[cfg(fuzzing)]
 pub use self::fuzzing::rewrite_scram_message;
 use self::http::KeyLookup;
@@ -55,7 +55,7 @@ impl ScramDatabaseSettings {
 impl BackendSettings for ScramDatabaseSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
         let settings = to_json(&*self).to_string();
-        let users = UserSource::BuiltIn(self.source());
+        let users = ScramUsers::BuiltIn(self.source());
         Ok(ScramAuthenticator::new(key, self.user, &settings, users, context))
     }
 
@@ -97,7 +97,7 @@ impl BackendSettings for ScramHttpSettings {
             key,
             user,
             &settings,
-            UserSource::Http(client),
+            ScramUsers::Http(client),
             context,
         ))
     }
@@ -107,7 +107,7 @@ impl BackendSettings for ScramHttpSettings {
     }
 }
 
-enum UserSource {
+enum ScramUsers {
     BuiltIn(auth::UserSource),
     Http(Box<BackendClient<KeyLookup>>),
 }
@@ -126,7 +126,7 @@ struct ScramAuthenticator {
     settings: ScramSettings,
     /// Binds exchanges to the settings. The revision would not do: nodes can have the same settings from different revisions.
     settings_digest: [u8; 32],
-    users: UserSource,
+    users: ScramUsers,
     completed: CompletedExchanges,
     context: Context,
     opened: Timestamp,
@@ -138,7 +138,7 @@ impl ScramAuthenticator {
         key: &AuthenticatorKey,
         settings: ScramSettings,
         all_settings: &str,
-        users: UserSource,
+        users: ScramUsers,
         context: &Context,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -179,11 +179,11 @@ impl ScramAuthenticator {
         let shared_keys = self.shared_keys()?;
         let username = client_first.username;
         let user = match &self.users {
-            UserSource::BuiltIn(_) => {
+            ScramUsers::BuiltIn(_) => {
                 let user = self.built_in_user(credentials, &username);
                 user.map(|(user, revision)| (user, ChallengedUser::BuiltIn { revision }))
             }
-            UserSource::Http(client) => {
+            ScramUsers::Http(client) => {
                 let proven = with_username(credentials, &username);
                 if let Some(missing) = client.missing_value(&proven) {
                     let why = format!("the client has no `{}`", missing.name());
@@ -206,7 +206,7 @@ impl ScramAuthenticator {
         let (nonce, id) = random.split_at(NONCE_BYTES);
         let nonce = client_first.nonce + &STANDARD.encode(nonce);
         let server_first = server_first(&nonce, record.salt(), record.parameters().iterations);
-        let exchange = Exchange {
+        let exchange = ScramExchange {
             id: id.try_into().unwrap_or_default(),
             started_at: self.context.clock.now(),
             chain: self.key.chain.clone(),
@@ -231,7 +231,7 @@ impl ScramAuthenticator {
     /// The second step. The exchange cannot be used again.
     async fn check_proof(&self, credentials: &Credentials, algorithm: Scram) -> Result<Verdict, ScramError> {
         let shared_keys = self.shared_keys()?;
-        let exchange = Exchange::open(&credentials.exchange, &shared_keys, self.context.clock.now())?;
+        let exchange = ScramExchange::open(&credentials.exchange, &shared_keys, self.context.clock.now())?;
         if exchange.chain == self.key.chain && exchange.authenticator != self.key.id {
             let why = "another authenticator began the exchange";
             return Ok(Verdict::Ignore(Rejection::new(Reason::MethodMismatch, why)));
@@ -283,11 +283,11 @@ impl ScramAuthenticator {
         };
         if matches!(exchange.user, ChallengedUser::FetchedKeys { .. }) {
             let current = match &self.users {
-                UserSource::Http(client) => {
+                ScramUsers::Http(client) => {
                     let found = client.look_up(&with_username(credentials, &exchange.username)).await?;
                     Option::clone(&found.output)
                 }
-                UserSource::BuiltIn(_) => None,
+                ScramUsers::BuiltIn(_) => None,
             };
             let current = current.filter(|current| current.record == user.record);
             user = current.ok_or(ScramError::bad_state("the user has changed since the exchange began"))?;
@@ -296,7 +296,11 @@ impl ScramAuthenticator {
     }
 
     /// The user whose salt the client got, unless it was deleted since.
-    fn challenged_user(&self, credentials: &Credentials, exchange: &Exchange) -> Result<Option<ScramUser>, ScramError> {
+    fn challenged_user(
+        &self,
+        credentials: &Credentials,
+        exchange: &ScramExchange,
+    ) -> Result<Option<ScramUser>, ScramError> {
         let challenged = match &exchange.user {
             ChallengedUser::Unknown => return Ok(None),
             ChallengedUser::Fetched(user) => return Ok(Some(ScramUser::clone(user))),
@@ -358,13 +362,13 @@ impl ScramAuthenticator {
 
     fn locate<'a>(&self, credentials: &'a Credentials, username: &'a str) -> UserName<'a> {
         match self.users {
-            UserSource::BuiltIn(source) => source.locate(
+            ScramUsers::BuiltIn(source) => source.locate(
                 &*self.context.users,
                 (&self.key.chain, &self.key.id),
                 &credentials.namespace,
                 username,
             ),
-            UserSource::Http(_) => UserName {
+            ScramUsers::Http(_) => UserName {
                 namespace: "",
                 user_id: username,
             },
@@ -408,44 +412,44 @@ impl Provider for ScramAuthenticator {
     fn lookup_name<'a>(&self, credentials: &'a Credentials) -> Option<LookupName<'a>> {
         let sealed = Some(&credentials.exchange).filter(|sealed| !sealed.is_empty())?;
         let keys = self.context.keys.shared_keys()?;
-        let exchange = Exchange::decrypt(sealed, &keys).ok()?;
+        let exchange = ScramExchange::decrypt(sealed, &keys).ok()?;
         if exchange.authenticator != self.key.id {
             return None;
         }
         let name = self.locate(credentials, &exchange.username);
         let namespace = match &self.users {
-            UserSource::BuiltIn(_) => name.namespace.to_owned().into(),
-            UserSource::Http(client) => client.lookup_namespace(credentials),
+            ScramUsers::BuiltIn(_) => name.namespace.to_owned().into(),
+            ScramUsers::Http(client) => client.lookup_namespace(credentials),
         };
         Some(LookupName::new(LookupSource::Username, name.user_id.to_owned())?.in_namespace(namespace))
     }
 
     fn presence(&self, name: &LookupName<'_>) -> UserPresence {
         match self.users {
-            UserSource::BuiltIn(_) => name.presence_in(&*self.context.users, &self.key),
-            UserSource::Http(_) => UserPresence::Remote,
+            ScramUsers::BuiltIn(_) => name.presence_in(&*self.context.users, &self.key),
+            ScramUsers::Http(_) => UserPresence::Remote,
         }
     }
 
     fn looks_up_namespace(&self) -> bool {
         match &self.users {
-            UserSource::BuiltIn(_) => true,
-            UserSource::Http(client) => client.looks_up_namespace(),
+            ScramUsers::BuiltIn(_) => true,
+            ScramUsers::Http(client) => client.looks_up_namespace(),
         }
     }
 
     fn supports(&self, auth_method: &str) -> bool {
         let hash = ScramHash::from_mechanism(auth_method);
         match self.users {
-            UserSource::BuiltIn(_) => hash.is_some(),
-            UserSource::Http(_) => hash == Some(self.settings.scram.hash),
+            ScramUsers::BuiltIn(_) => hash.is_some(),
+            ScramUsers::Http(_) => hash == Some(self.settings.scram.hash),
         }
     }
 
     fn health(&self) -> Health {
         let health = match &self.users {
-            UserSource::BuiltIn(_) => Health::connected(self.opened),
-            UserSource::Http(client) => client.health(),
+            ScramUsers::BuiltIn(_) => Health::connected(self.opened),
+            ScramUsers::Http(client) => client.health(),
         };
         match self.shared_keys() {
             Ok(_) => health,
@@ -460,14 +464,14 @@ impl Provider for ScramAuthenticator {
     fn test(&self) -> BoxFuture<'_, Result<(), ProviderError>> {
         Box::pin(async {
             match &self.users {
-                UserSource::BuiltIn(_) => Ok(()),
-                UserSource::Http(client) => client.test().await,
+                ScramUsers::BuiltIn(_) => Ok(()),
+                ScramUsers::Http(client) => client.test().await,
             }
         })
     }
 
     fn client_key(&self, credentials: &Credentials) -> Option<u64> {
-        let UserSource::Http(client) = &self.users else {
+        let ScramUsers::Http(client) = &self.users else {
             return None;
         };
         let first = ClientFirst::parse(&credentials.auth_data).ok()?;
@@ -476,13 +480,13 @@ impl Provider for ScramAuthenticator {
 
     fn usage(&self) -> BackendUsage {
         match &self.users {
-            UserSource::BuiltIn(_) => BackendUsage::default(),
-            UserSource::Http(client) => client.usage(),
+            ScramUsers::BuiltIn(_) => BackendUsage::default(),
+            ScramUsers::Http(client) => client.usage(),
         }
     }
 
     fn purge(&self) {
-        if let UserSource::Http(client) = &self.users {
+        if let ScramUsers::Http(client) = &self.users {
             client.purge();
         }
     }

@@ -16,8 +16,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-pub(super) use self::errors::in_words;
-pub(super) use self::material::{Material, TlsClient};
+pub(super) use self::errors::explain_tls_error;
+pub(super) use self::material::{TlsClient, TlsMaterial};
 use super::secrets::SecretSource;
 
 /// # TLS
@@ -125,7 +125,7 @@ impl Ssl {
     }
 
     /// Certificates and key as this node has them now. Reads files: must not be called on async threads.
-    pub(super) fn material(&self, secrets_dir: &Path) -> Result<Material, String> {
+    pub(super) fn material(&self, secrets_dir: &Path) -> Result<TlsMaterial, String> {
         let read = |name: &str, source: &SecretSource, kind: PemKind| -> Result<String, String> {
             let saved = source.read(secrets_dir, MAX_PEM_BYTES)?;
             match repair_pem(saved.expose(), kind) {
@@ -135,7 +135,7 @@ impl Ssl {
                 Err(error) => Err(format!("`{name}` {error}")),
             }
         };
-        Ok(Material {
+        Ok(TlsMaterial {
             verify: self.verify,
             server_name: self.server_name_indication.clone(),
             authorities: read("cacertfile", &self.cacertfile, PemKind::Certificates)?,

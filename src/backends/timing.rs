@@ -16,7 +16,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use portcullis_hash::{Algorithm, StoredHash};
 use portcullis_model::auth::{
     AuthenticatorKey, Clock, Credentials, Deadline, Decision, Instant, KeyRing, LoginOutcome, ProviderError, Reason,
@@ -181,7 +181,7 @@ impl DummyHashes {
         }
         let dummy = stored.dummy();
         let seen = self.clock.instant();
-        let mut sample = self.sample();
+        let mut sample = self.sample.lock();
         sample.insert(digest(user), SampledUser { dummy, seen });
         if sample.len() > 2 * SAMPLE_SIZE {
             let mut users: Vec<_> = sample.drain().collect();
@@ -220,7 +220,7 @@ impl DummyHashes {
     /// while others come and go.
     fn model(&self, seed: u64) -> Option<(u64, StoredHash)> {
         let now = self.clock.instant();
-        let sample = self.sample();
+        let sample = self.sample.lock();
         let users = sample.iter().filter(|(_, user)| now.since(user.seen) < FORGOTTEN_AFTER);
         let scores = users.map(|(id, user)| (digest((seed, id)), user));
         let (score, user) = scores.max_by_key(|(score, _)| *score)?;
@@ -248,14 +248,10 @@ impl DummyHashes {
             user_ids.into_iter().filter_map(read_user).collect::<HashMap<_, _>>()
         });
         if let Ok(sample) = read.await {
-            *self.sample() = sample;
+            *self.sample.lock() = sample;
         }
         let took = self.clock.instant().since(seen);
         *last_read = Some((seen, MAX_SAMPLE_AGE.min(took * SAMPLE_AGE_FACTOR)));
-    }
-
-    fn sample(&self) -> MutexGuard<'_, HashMap<u64, SampledUser>> {
-        self.sample.lock()
     }
 }
 
@@ -361,7 +357,7 @@ mod tests {
     fn the_sample_is_limited_and_forgets_users_after_a_day() {
         let clock = Arc::new(TestClock::at(1000));
         let dummies = seen(&bcrypt(4), &[(2000, bcrypt(5))], &clock);
-        assert!(dummies.sample().len() <= 2 * SAMPLE_SIZE);
+        assert!(dummies.sample.lock().len() <= 2 * SAMPLE_SIZE);
         assert!(dummy(&[&dummies], None, 0) == Some(kind(&bcrypt(5))));
         clock.advance(FORGOTTEN_AFTER);
         assert!(dummy(&[&dummies], None, 0) == Some(kind(&bcrypt(4))));

@@ -4,7 +4,7 @@
 
 use bytes::BytesMut;
 use ldap3::LdapResult;
-use portcullis_model::auth::{ProviderError, Reason};
+use portcullis_model::auth::ProviderError;
 use portcullis_model::text::deepest_cause;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
@@ -12,7 +12,7 @@ use super::entry::LdapEntry;
 use super::query::LdapQuery;
 use crate::address::Address;
 use crate::pool::QueryError;
-use crate::ssl::{TlsClient, in_words};
+use crate::ssl::{TlsClient, explain_tls_error};
 
 /// Maximum length of a response, in bytes.
 const MAX_MESSAGE: usize = 256 << 10;
@@ -98,7 +98,7 @@ impl LdapConnection {
             connection.start_tls().await?;
         }
         let stream = tls.connect(&server.address.host, connection.stream).await;
-        let stream = stream.map_err(|error| format!("no TLS: {}", in_words(deepest_cause(&error))))?;
+        let stream = stream.map_err(|error| format!("no TLS: {}", explain_tls_error(deepest_cause(&error))))?;
         // Without what was received before the handshake, because anyone in the network could have sent it.
         Ok(Self::new(Box::new(stream)))
     }
@@ -215,7 +215,9 @@ impl LdapConnection {
                 return Err(unexpected());
             }
             if self.received.len() > MAX_MESSAGE {
-                return Err(bad_response(format!("a response is longer than {MAX_MESSAGE} bytes")));
+                return Err(QueryError::bad_response(format!(
+                    "a response is longer than {MAX_MESSAGE} bytes"
+                )));
             }
             self.received.reserve(4096);
             let length = self.stream.read_buf(&mut self.received).await;
@@ -329,25 +331,23 @@ pub(super) fn describe(result: &LdapResult) -> String {
 /// The error of a request that the server refuses.
 pub(super) fn refused(result: &LdapResult) -> QueryError {
     if result.rc == REFERRAL {
-        return bad_response("the LDAP server refers to another server. Enter that server's address instead");
+        return QueryError::bad_response(
+            "the LDAP server refers to another server. Enter that server's address instead",
+        );
     }
-    bad_response(format!("the LDAP server refuses the request: {}", describe(result)))
-}
-
-fn bad_response(why: impl Into<String>) -> QueryError {
-    QueryError::Failed(ProviderError::new(Reason::BackendBadResponse, why))
+    QueryError::bad_response(format!("the LDAP server refuses the request: {}", describe(result)))
 }
 
 fn ambiguous() -> QueryError {
-    bad_response("several entries match the client")
+    QueryError::bad_response("several entries match the client")
 }
 
 fn unexpected() -> QueryError {
-    bad_response("the response is not valid LDAP")
+    QueryError::bad_response("the response is not valid LDAP")
 }
 
 fn connection_lost(error: std::io::Error) -> QueryError {
-    QueryError::ConnectionLost(in_words(deepest_cause(&error)))
+    QueryError::ConnectionLost(explain_tls_error(deepest_cause(&error)))
 }
 
 #[cfg(test)]

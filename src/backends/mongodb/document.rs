@@ -1,13 +1,13 @@
 //! Reads users from documents.
 
 use mongodb::bson::{Bson, Document};
-use portcullis_model::auth::{ProviderError, Reason};
+use portcullis_model::auth::ProviderError;
 use portcullis_model::fields::{KEEPS_SECRETS, Violation, marked, section};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::account::{binary, unix_time};
+use crate::account::{bad_response, binary, unix_time};
 use crate::json;
 
 /// How deep values may be nested.
@@ -220,10 +220,6 @@ fn to_json(value: &Bson, levels: usize) -> Option<Value> {
         Bson::Binary(value) => binary(&value.bytes)?,
         _ => return None,
     })
-}
-
-fn bad_response(why: String) -> ProviderError {
-    ProviderError::new(Reason::BackendBadResponse, why)
 }
 
 #[cfg(test)]

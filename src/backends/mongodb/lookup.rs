@@ -28,7 +28,7 @@ use crate::pool::MAX_CONNECTION_AGE;
 use crate::remote::{LookupResult, RemoteProvider};
 use crate::resilience::Lookup;
 use crate::spelling::StoredName;
-use crate::ssl::{Ssl, in_words};
+use crate::ssl::{Ssl, explain_tls_error};
 use crate::template::Placeholder;
 
 /// Errors that affect all logins: the server is not ready or refuses access.
@@ -343,7 +343,7 @@ fn provider_error(error: &Error) -> ProviderError {
         kind @ (ErrorKind::InvalidResponse { .. } | ErrorKind::Bson(_)) => {
             (Reason::BackendBadResponse, kind.to_string())
         }
-        kind => (Reason::BackendUnavailable, in_words(kind.to_string())),
+        kind => (Reason::BackendUnavailable, explain_tls_error(kind.to_string())),
     };
     ProviderError::new(reason, why)
 }

@@ -19,8 +19,7 @@ use crate::backend::{BackendSettings, Context, Opened, unavailable};
 use crate::pool::QueryError;
 use crate::sql;
 use crate::sql::{
-    PreparedStatement, Purpose, SqlColumn, SqlDriver, SqlRows, SqlSettings, bad_response, read_row, server_message,
-    time_literal,
+    PreparedStatement, QueryPurpose, SqlColumn, SqlDriver, SqlRows, SqlSettings, read_row, server_message, time_literal,
 };
 use crate::ssl::TlsClient;
 
@@ -150,7 +149,7 @@ impl SqlDriver for MySqlDriver {
         connection: &mut MySqlConnection,
         statement: Option<&Statement>,
         values: &[String],
-        purpose: Purpose,
+        purpose: QueryPurpose,
     ) -> Result<Option<SqlRows>, QueryError> {
         let connection = connection.get()?;
         let rows = match statement {
@@ -178,7 +177,7 @@ impl SqlDriver for MySqlDriver {
         let as_utc = time.duration_since(date(1970, 1, 1).at(0, 0, 0, 0)).as_secs();
         let seconds = number(0).filter(|seconds| *seconds > 0);
         let seconds = seconds.or_else(|| as_utc.checked_sub(number(1)?));
-        seconds.ok_or_else(|| bad_response("the server cannot convert `expire_at` to seconds since 1970"))
+        seconds.ok_or_else(|| QueryError::bad_response("the server cannot convert `expire_at` to seconds since 1970"))
     }
 }
 
@@ -213,11 +212,11 @@ impl MySqlDriver {
 
 async fn read_rows<P: Protocol>(
     result: Result<QueryResult<'_, '_, P>, Error>,
-    purpose: Purpose,
+    purpose: QueryPurpose,
 ) -> Result<SqlRows, Error> {
     let mut result = result?;
     let mut rows = SqlRows::default();
-    if purpose == Purpose::Probe {
+    if purpose == QueryPurpose::Probe {
         rows.columns = describe(result.columns_ref());
     }
     while let Some(row) = result.next().await? {
@@ -255,6 +254,6 @@ fn query_error(error: Error, values: &[String]) -> QueryError {
         // The server has lost its Galera cluster, is shutting down, or has closed the connection. A balancer may have another.
         1047 | 1053 | 1927 | 1317 | 4031 => QueryError::ConnectionLost(why),
         // A time limit reported by the server counts as a response.
-        _ => bad_response(why),
+        _ => QueryError::bad_response(why),
     }
 }

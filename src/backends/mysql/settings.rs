@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::address::ServerAddress;
 use crate::expected;
-use crate::sql::{Dialect, SqlSettings};
+use crate::sql::{SqlDialect, SqlSettings};
 
 /// # MySQL
 /// Users in MySQL or MariaDB.
@@ -46,6 +46,6 @@ impl Default for MySqlSettings {
 
 impl Fields for MySqlSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {
-        self.sql.check_query(Dialect::MySql, violations);
+        self.sql.check_query(SqlDialect::MySql, violations);
     }
 }

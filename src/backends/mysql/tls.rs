@@ -12,7 +12,7 @@ use tokio::net::{TcpStream, UnixListener, UnixStream};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::address::Address;
-use crate::ssl::{TlsClient, in_words};
+use crate::ssl::{TlsClient, explain_tls_error};
 
 /// Longest packet during the login, in bytes.
 const MAX_LOGIN_PACKET: usize = 64 << 10;
@@ -48,7 +48,7 @@ pub(super) async fn connect(address: &Address, tls: &TlsClient, options: Opts) -
         }
         // The relay has closed the socket, and knows why.
         Err(error @ Error::Io(_)) => match relay.await {
-            Ok(Err(cause)) => Err(in_words(deepest_cause(&cause))),
+            Ok(Err(cause)) => Err(explain_tls_error(deepest_cause(&cause))),
             _ => Err(deepest_cause(&error)),
         },
         Err(error) => Err(deepest_cause(&error)),

@@ -23,7 +23,7 @@ use super::value::is_readable;
 use crate::Context;
 use crate::address::Address;
 use crate::sql::{SqlColumn, SqlSettings};
-use crate::ssl::in_words;
+use crate::ssl::explain_tls_error;
 
 /// How long a dropped connection may take to send its last message.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -227,5 +227,5 @@ fn is_refusal(error: &Error) -> bool {
 }
 
 fn failure(error: Error) -> String {
-    in_words(deepest_cause(&error))
+    explain_tls_error(deepest_cause(&error))
 }

@@ -21,8 +21,8 @@ use crate::backend::{BackendSettings, Context, Opened, unavailable};
 use crate::pool::QueryError;
 use crate::sql;
 use crate::sql::{
-    PreparedStatement, Purpose, SqlDriver, SqlRows, SqlSettings, bad_response, is_name_column, read_row,
-    server_message, time_literal,
+    PreparedStatement, QueryPurpose, SqlDriver, SqlRows, SqlSettings, is_name_column, read_row, server_message,
+    time_literal,
 };
 
 /// Errors caused by client values that do not fit the parameter's type: too long, out of range, invalid date or
@@ -83,7 +83,7 @@ impl SqlDriver for PostgreSqlDriver {
         connection: &mut PostgreSqlConnection,
         statement: Option<&Statement>,
         values: &[String],
-        purpose: Purpose,
+        purpose: QueryPurpose,
     ) -> Result<Option<SqlRows>, QueryError> {
         // PostgreSQL text cannot contain NUL.
         if values.iter().any(|value| value.contains('\0')) {
@@ -98,7 +98,7 @@ impl SqlDriver for PostgreSqlDriver {
             Err(error) if statement.is_some() && is_statement_lost(&error) => return Ok(None),
             Err(error) => return Err(query_error(&error, values)),
         };
-        if purpose == Purpose::Probe {
+        if purpose == QueryPurpose::Probe {
             rows.columns.clone_from(&connection.columns);
         }
         Ok(Some(rows))
@@ -118,14 +118,14 @@ impl PostgreSqlDriver {
         connection: &PostgreSqlConnection,
         statement: Option<&Statement>,
         values: &[String],
-        purpose: Purpose,
+        purpose: QueryPurpose,
     ) -> Result<SqlRows, Error> {
         // Without parameters, the error is not caused by a client.
         let fits_no_user = |error: &Error| !values.is_empty() && NO_SUCH_VALUE.contains(&code_of(error));
         let parameters = values.iter().map(|value| TextParameter(Some(value))).collect();
         let stream = match self.start(connection, statement, parameters).await {
             // An empty text is no number or UUID. The query must still run, so that the server checks privileges.
-            Err(error) if fits_no_user(&error) && purpose == Purpose::Probe => {
+            Err(error) if fits_no_user(&error) && purpose == QueryPurpose::Probe => {
                 let nulls = values.iter().map(|_| TextParameter(None)).collect();
                 self.start(connection, statement, nulls).await?
             }
@@ -225,6 +225,6 @@ fn query_error(error: &Error, values: &[String]) -> QueryError {
         // A connection pooler has lost its server.
         _ if code.starts_with("08") => QueryError::Failed(ProviderError::new(Reason::BackendUnavailable, why)),
         // A time limit reported by the server counts as a response.
-        _ => bad_response(why),
+        _ => QueryError::bad_response(why),
     }
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::address::ServerAddress;
 use crate::expected;
-use crate::sql::{Dialect, SqlSettings};
+use crate::sql::{SqlDialect, SqlSettings};
 
 /// # PostgreSQL
 /// Users in PostgreSQL.
@@ -36,6 +36,6 @@ pub(crate) struct PostgreSqlSettings {
 
 impl Fields for PostgreSqlSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {
-        self.sql.check_query(Dialect::PostgreSql, violations);
+        self.sql.check_query(SqlDialect::PostgreSql, violations);
     }
 }

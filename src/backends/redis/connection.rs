@@ -5,7 +5,7 @@
 
 use std::io;
 
-use portcullis_model::auth::{ProviderError, Reason, Secret};
+use portcullis_model::auth::Secret;
 use redis::{Cmd, Value as Reply};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -17,7 +17,7 @@ use super::settings::{RedisSettings, RedisType};
 use crate::Context;
 use crate::address::Address;
 use crate::pool::{Connector, QueryError};
-use crate::ssl::{TlsClient, in_words};
+use crate::ssl::{TlsClient, explain_tls_error};
 
 /// Maximum size of a reply in bytes.
 const MAX_REPLY: usize = 512 << 10;
@@ -176,7 +176,7 @@ impl Connector for RedisConnector {
 
     async fn connect(&self) -> Result<RedisConnection, String> {
         let opened = self.open().await;
-        opened.map_err(|error| format!("{}: {}", self.address, in_words(error.to_string())))
+        opened.map_err(|error| format!("{}: {}", self.address, explain_tls_error(error.to_string())))
     }
 
     async fn run(&self, connection: &mut RedisConnection, commands: &Vec<Cmd>) -> Result<Vec<Reply>, QueryError> {
@@ -186,9 +186,9 @@ impl Connector for RedisConnector {
         connection.send_all(commands).await.map_err(|error| match error.kind() {
             io::ErrorKind::FileTooLarge => {
                 let why = format!("the reply has more than {MAX_REPLY} bytes");
-                QueryError::Failed(ProviderError::new(Reason::BackendBadResponse, why))
+                QueryError::bad_response(why)
             }
-            _ => QueryError::ConnectionLost(format!("{}: {}", self.address, in_words(error.to_string()))),
+            _ => QueryError::ConnectionLost(format!("{}: {}", self.address, explain_tls_error(error.to_string()))),
         })
     }
 

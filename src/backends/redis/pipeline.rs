@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use portcullis_model::auth::{ProviderError, Reason};
 use redis::{Cmd, Value as Reply};
 use tokio::runtime::Handle;
@@ -24,7 +24,7 @@ type Caller = oneshot::Sender<Result<Reply, ProviderError>>;
 pub(super) struct Pipeline {
     pub(super) pool: ConnectionPool<RedisConnector>,
     query_timeout: Duration,
-    state: Mutex<Backlog>,
+    backlog: Mutex<Backlog>,
 }
 
 struct Backlog {
@@ -38,20 +38,20 @@ struct Turn(Arc<Pipeline>);
 
 impl Pipeline {
     pub(super) fn new(pool: ConnectionPool<RedisConnector>, connections: usize, query_timeout: Duration) -> Arc<Self> {
-        let state = Mutex::new(Backlog {
+        let backlog = Mutex::new(Backlog {
             free_connections: connections,
             waiting: Vec::new(),
         });
         Arc::new(Self {
             pool,
             query_timeout,
-            state,
+            backlog,
         })
     }
 
     pub(super) async fn run(self: &Arc<Self>, command: Cmd) -> Result<Reply, ProviderError> {
         let turn = {
-            let mut backlog = self.backlog();
+            let mut backlog = self.backlog.lock();
             if let Some(free) = backlog.free_connections.checked_sub(1) {
                 backlog.free_connections = free;
                 Ok((Turn(Arc::clone(self)), vec![command]))
@@ -75,7 +75,7 @@ impl Pipeline {
 
     /// Takes the waiting commands, or gives the connection back if there are none.
     fn next_group(&self) -> Option<Vec<(Cmd, Caller)>> {
-        let mut backlog = self.backlog();
+        let mut backlog = self.backlog.lock();
         backlog.waiting.retain(|(_, caller)| !caller.is_closed());
         if backlog.waiting.is_empty() {
             backlog.free_connections += 1;
@@ -120,10 +120,6 @@ impl Pipeline {
             ))
         };
         timeout(limit, self.pool.run(commands)).await.unwrap_or_else(late)
-    }
-
-    fn backlog(&self) -> MutexGuard<'_, Backlog> {
-        self.state.lock()
     }
 }
 

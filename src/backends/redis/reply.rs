@@ -6,7 +6,7 @@ use redis::{ServerError, Value as Reply};
 use serde_json::{Map, Value};
 
 use super::command::{RedisCommand, RedisVerb, user_field};
-use crate::account::binary;
+use crate::account::{bad_response, binary};
 use crate::json;
 
 impl RedisCommand {
@@ -80,10 +80,6 @@ fn text(name: &str, value: Reply) -> Result<Value, ProviderError> {
         _ => None,
     };
     text.ok_or_else(|| bad_response(format!("`{name}` is not UTF-8 text")))
-}
-
-fn bad_response(why: impl Into<String>) -> ProviderError {
-    ProviderError::new(Reason::BackendBadResponse, why)
 }
 
 /// Distinguishes errors that affect all clients from those of one key.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crc16::{State, XMODEM};
 use futures_util::future::{select_ok, try_join_all};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use portcullis_model::auth::{AuthenticatorKey, Credentials, ProviderError, Reason};
 use redis::{Cmd, ServerError, Value as Reply, from_redis_value, from_redis_value_ref};
 use tokio::time::timeout;
@@ -104,7 +104,7 @@ impl Lookup for RedisServers {
     /// Sends the command for an unknown user. What lies under its key does not matter.
     async fn probe(&self) -> Result<(), ProviderError> {
         // An old master can still respond after a fail-over.
-        let version = self.slots().version;
+        let version = self.slots.lock().version;
         let refreshed = self.refresh(version).await;
         let mut error = match self.send(&Credentials::default()).await {
             Ok(Reply::ServerError(error)) if error.code() != "WRONGTYPE" => provider_error(&error),
@@ -142,7 +142,13 @@ impl RedisServers {
 
     /// Checks that each server of a cluster replies, if only with a redirection.
     async fn reach_all(&self) -> Result<(), ProviderError> {
-        let servers: HashSet<_> = self.slots().ranges.iter().map(|range| range.server.clone()).collect();
+        let servers: HashSet<_> = self
+            .slots
+            .lock()
+            .ranges
+            .iter()
+            .map(|range| range.server.clone())
+            .collect();
         let command = &self.settings.command;
         let commands = vec![command.with_key(&command.key(&Credentials::default()))];
         let shards: Vec<_> = servers
@@ -188,7 +194,7 @@ impl RedisServers {
             match reply {
                 // The slot is being moved: only this command goes to the other server.
                 Ok(Reply::ServerError(error)) if error.code() == "ASK" => commands.insert(0, redis::cmd("ASKING")),
-                Ok(_) => self.slots().assign(slot, &server),
+                Ok(_) => self.slots.lock().assign(slot, &server),
                 Err(_) => {}
             }
         }
@@ -202,7 +208,7 @@ impl RedisServers {
             return pending().await;
         }
         loop {
-            let version = self.slots().version;
+            let version = self.slots.lock().version;
             let _elapsed = timeout(TAKEOVER_INTERVAL, pending::<()>()).await;
             let _refreshed = self.refresh(version).await;
             if self.server_of(slot).await.is_ok_and(|(owner, _)| owner != *server) {
@@ -213,10 +219,10 @@ impl RedisServers {
 
     /// The server of a slot, and the version of the slot map.
     async fn server_of(&self, slot: u16) -> Result<(Address, u64), ProviderError> {
-        if self.slots().version == 0 {
+        if self.slots.lock().version == 0 {
             self.refresh(0).await?;
         }
-        let slots = self.slots();
+        let slots = self.slots.lock();
         let range = slots.ranges.iter().find(|range| range.slots.contains(&slot));
         range
             .map(|range| (range.server.clone(), slots.version))
@@ -227,7 +233,7 @@ impl RedisServers {
     /// down. The first response wins.
     async fn refresh(&self, version: u64) -> Result<(), ProviderError> {
         let _refreshing = self.refreshing.lock().await;
-        if self.slots().is_current(version) {
+        if self.slots.lock().is_current(version) {
             return Ok(());
         }
         let mut servers = match self.settings.redis_type {
@@ -235,7 +241,7 @@ impl RedisServers {
             RedisType::Sentinel | RedisType::Cluster => self.settings.servers.to_vec(),
         };
         if self.is_cluster() {
-            for SlotRange { server, .. } in &self.slots().ranges {
+            for SlotRange { server, .. } in &self.slots.lock().ranges {
                 if servers.len() < MAX_ASKED && !servers.contains(server) {
                     servers.push(server.clone());
                 }
@@ -243,7 +249,7 @@ impl RedisServers {
         }
         let requests = servers.iter().map(|server| Box::pin(self.ranges_from(server)));
         let (ranges, _others) = select_ok(requests).await?;
-        let mut slots = self.slots();
+        let mut slots = self.slots.lock();
         slots.version += 1;
         slots.last_refresh = Some(Instant::now());
         slots
@@ -270,7 +276,7 @@ impl RedisServers {
                     .map_err(|_| unavailable(format!("the sentinel {server} knows no master named `{group}`")))?;
                 let master = Address { host, port };
                 // The sentinel can be outdated. Connecting fails if the server is not a master.
-                let is_known = self.slots().ranges.iter().any(|range| range.server == master);
+                let is_known = self.slots.lock().ranges.iter().any(|range| range.server == master);
                 let limit = if is_known {
                     ROLE_TIMEOUT
                 } else {
@@ -308,12 +314,8 @@ impl RedisServers {
 
     fn pool(&self, server: &Address) -> Arc<RedisShard> {
         let new = || RedisShard::new(&self.connector, server, &self.settings);
-        let mut slots = self.slots();
+        let mut slots = self.slots.lock();
         Arc::clone(slots.pools.entry(server.clone()).or_insert_with(|| Arc::new(new())))
-    }
-
-    fn slots(&self) -> MutexGuard<'_, SlotMap> {
-        self.slots.lock()
     }
 }
 

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use portcullis_model::auth::ProviderError;
 use redis::{Cmd, Value as Reply};
 use tokio::sync::Semaphore;
@@ -61,7 +61,7 @@ impl RedisShard {
                 Err(_elapsed) => self.check_silence()?,
             }
         };
-        self.silent_since().get_or_insert_with(Instant::now);
+        self.silent_since.lock().get_or_insert_with(Instant::now);
         // Fails before the lookup times out, because timeouts would open the circuit breaker for the whole cluster.
         let left = deadline.map_or(self.query_timeout, |end| end.saturating_duration_since(started));
         let frozen = async {
@@ -75,7 +75,7 @@ impl RedisShard {
         };
         tokio::select! {
             reply = self.connections.pool.run(commands) => {
-                *self.silent_since() = None;
+                *self.silent_since.lock() = None;
                 reply.map(last)
             }
             error = frozen => Err(error),
@@ -83,14 +83,10 @@ impl RedisShard {
     }
 
     fn check_silence(&self) -> Result<(), ProviderError> {
-        let silence = self.silent_since().map_or(Duration::ZERO, |since| since.elapsed());
+        let silence = self.silent_since.lock().map_or(Duration::ZERO, |since| since.elapsed());
         if silence < MAX_SILENCE.min(self.query_timeout / 2) {
             return Ok(());
         }
         Err(unavailable(format!("{}: no reply for {silence:.1?}", self.address)))
-    }
-
-    fn silent_since(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.silent_since.lock()
     }
 }

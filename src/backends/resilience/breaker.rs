@@ -10,7 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use portcullis_model::auth::{Clock, Health, Instant, ProviderError, ProviderStatus, Reason};
 use tokio::sync::Notify;
 
@@ -24,14 +24,14 @@ const TRIAL_INTERVAL: Duration = Duration::from_secs(1);
 const MIN_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) struct Breaker {
-    state: Mutex<State>,
+    state: Mutex<BreakerState>,
     clock: Arc<dyn Clock>,
     lookup_timeout: Duration,
     /// Asks for a probe before its time.
     pub(super) probe_early: Notify,
 }
 
-struct State {
+struct BreakerState {
     health: Health,
     /// The status when the last probe ended.
     probed_status: ProviderStatus,
@@ -59,11 +59,11 @@ impl RunningLookup<'_> {
         let breaker = self.breaker;
         match error.map(|error| error.reason) {
             None => {
-                let mut state = breaker.state();
+                let mut state = breaker.state.lock();
                 state.health.last_success = Some(breaker.clock.now());
                 breaker.record_response(&mut state);
             }
-            Some(Reason::BackendBadResponse) => breaker.record_response(&mut breaker.state()),
+            Some(Reason::BackendBadResponse) => breaker.record_response(&mut breaker.state.lock()),
             Some(Reason::BackendTimeout) => breaker.record_timeout(&self),
             // A probe finds out whether the backend is unavailable to everyone.
             Some(_) => breaker.probe_early.notify_one(),
@@ -89,7 +89,7 @@ impl Breaker {
     pub(super) fn new(clock: Arc<dyn Clock>, lookup_timeout: Duration) -> Self {
         let now = clock.instant();
         Self {
-            state: Mutex::new(State {
+            state: Mutex::new(BreakerState {
                 health: Health::new(ProviderStatus::Connecting, String::new(), clock.now()),
                 probed_status: ProviderStatus::Connecting,
                 failed_probes: 0,
@@ -106,14 +106,14 @@ impl Breaker {
 
     /// Fails while the breaker is open, unless a trial is due.
     pub(super) fn check(&self) -> Result<(), ProviderError> {
-        self.state().check(self.clock.instant())
+        self.state.lock().check(self.clock.instant())
     }
 
     /// Like [`Self::check`], for a lookup that runs now. A trial gets half the time, so that the next authenticator of the chain can still
     /// decide.
     pub(super) fn start(&self, client: u64) -> Result<RunningLookup<'_>, ProviderError> {
         let now = self.clock.instant();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.check(now)?;
         state.last_started = now;
         Ok(RunningLookup {
@@ -132,7 +132,7 @@ impl Breaker {
     /// Records the result of a probe. Returns the health if its status has changed since the last probe.
     pub(super) fn record_probe(&self, result: Result<(), ProviderError>) -> Option<Health> {
         let now = self.clock.instant();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.health.probed_at = Some(self.clock.now());
         let is_unreachable = |error: &ProviderError| error.reason != Reason::BackendBadResponse;
         if result.as_ref().is_err_and(is_unreachable) {
@@ -165,15 +165,15 @@ impl Breaker {
 
     /// Whether the breaker is open, or a lookup of this client has timed out and the backend has not responded since.
     pub(super) fn is_silent_for(&self, client: u64) -> bool {
-        let state = self.state();
+        let state = self.state.lock();
         state.is_open() || state.timed_out_clients.contains(&client)
     }
 
     pub(super) fn health(&self) -> Health {
-        self.state().health.clone()
+        self.state.lock().health.clone()
     }
 
-    fn record_response(&self, state: &mut State) {
+    fn record_response(&self, state: &mut BreakerState) {
         let was_open = state.is_open();
         state.failed_probes = 0;
         state.timed_out_clients.clear();
@@ -186,7 +186,7 @@ impl Breaker {
     fn record_timeout(&self, lookup: &RunningLookup<'_>) {
         self.probe_early.notify_one();
         let now = self.clock.instant();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         // The backend has responded to another lookup since.
         if state.last_response.is_some_and(|response| lookup.started <= response) {
             return;
@@ -201,20 +201,16 @@ impl Breaker {
         }
     }
 
-    fn set_status(&self, state: &mut State, status: ProviderStatus, error: &str) {
+    fn set_status(&self, state: &mut BreakerState, status: ProviderStatus, error: &str) {
         if state.health.status != status {
             state.health.since = self.clock.now();
         }
         state.health.status = status;
         error.clone_into(&mut state.health.error);
     }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
 }
 
-impl State {
+impl BreakerState {
     const fn is_unreachable(&self) -> bool {
         self.failed_probes >= PROBES_TO_OPEN
     }

@@ -18,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::breaker::Breaker;
 use super::cache::{CachedResult, LookupCache, LookupOutput, with_jitter};
-use super::limiter::Limiter;
+use super::limiter::LookupLimiter;
 use super::settings::{LookupTimeout, OnMissingValue, RemoteSettings};
 use crate::Context;
 use crate::backend::unavailable;
@@ -60,7 +60,7 @@ pub(crate) trait Lookup: Send + Sync + 'static {
 /// Client of one backend. Dropping it stops its probes.
 pub(crate) struct BackendClient<L: Lookup> {
     backend: Arc<SharedBackend<L>>,
-    limiter: Limiter,
+    limiter: LookupLimiter,
     /// For lookups that may outlast their login: half of the pool.
     detached: Arc<Semaphore>,
     cache: Option<LookupCache<L::Output>>,
@@ -128,7 +128,7 @@ impl<L: Lookup> BackendClient<L> {
         let probes = supervise("backend-probes", state, |(key, backend)| probe(key, backend));
         Ok(Self {
             cache: cache.transpose()?,
-            limiter: Limiter::new(settings.pool_size, settings.max_waiting),
+            limiter: LookupLimiter::new(settings.pool_size, settings.max_waiting),
             detached: Arc::new(Semaphore::new(settings.pool_size / 2)),
             inputs,
             skip_if_missing: settings.on_missing_value == OnMissingValue::Skip,

@@ -8,21 +8,21 @@ use portcullis_model::auth::{ProviderError, Reason};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Each client gets a part of the places, so that one client cannot lock out others.
-pub(super) struct Limiter {
+pub(super) struct LookupLimiter {
     pool_size: usize,
     max_waiting: usize,
-    places: Places,
-    client_places: Mutex<HashMap<u64, Places>>,
+    places: LookupPlaces,
+    client_places: Mutex<HashMap<u64, LookupPlaces>>,
 }
 
 #[derive(Clone)]
-struct Places {
+struct LookupPlaces {
     /// For running and waiting lookups.
     all: Arc<Semaphore>,
     running: Arc<Semaphore>,
 }
 
-impl Places {
+impl LookupPlaces {
     fn new(all: usize, running: usize) -> Self {
         Self {
             all: Arc::new(Semaphore::new(all)),
@@ -36,12 +36,12 @@ pub(super) struct LookupPermit {
     _places: [OwnedSemaphorePermit; 4],
 }
 
-impl Limiter {
+impl LookupLimiter {
     pub(super) fn new(pool_size: usize, max_waiting: usize) -> Self {
         Self {
             pool_size,
             max_waiting,
-            places: Places::new(pool_size + max_waiting, pool_size),
+            places: LookupPlaces::new(pool_size + max_waiting, pool_size),
             client_places: Mutex::default(),
         }
     }
@@ -72,13 +72,13 @@ impl Limiter {
         })
     }
 
-    fn places_of(&self, client: u64) -> Places {
+    fn places_of(&self, client: u64) -> LookupPlaces {
         let all = self.pool_size + self.max_waiting;
         let mut clients = self.client_places.lock();
         if clients.len() > 2 * all {
             clients.retain(|_, places| Arc::strong_count(&places.all) > 1);
         }
-        let new = || Places::new(share(all), share(self.pool_size));
+        let new = || LookupPlaces::new(share(all), share(self.pool_size));
         clients.entry(client).or_insert_with(new).clone()
     }
 
@@ -90,7 +90,7 @@ impl Limiter {
     }
 }
 
-/// Places for one client: three quarters, at least one.
+/// The places for one client: three quarters, at least one.
 fn share(places: usize) -> usize {
     places.saturating_sub((places / 4).max(1)).max(1)
 }
@@ -100,11 +100,11 @@ mod tests {
     use futures_util::FutureExt as _;
     use portcullis_model::auth::Reason;
 
-    use super::Limiter;
+    use super::LookupLimiter;
 
     #[tokio::test]
     async fn lookups_beyond_the_queue_fail_at_once() {
-        let limiter = Limiter::new(1, 1);
+        let limiter = LookupLimiter::new(1, 1);
         let first = limiter.acquire(1).await.ok().unwrap();
         let mut second = Box::pin(limiter.acquire(2));
         assert!((&mut second).now_or_never().is_none());
@@ -121,7 +121,7 @@ mod tests {
 
     #[tokio::test]
     async fn one_client_cannot_use_the_whole_pool() {
-        let limiter = Limiter::new(8, 8);
+        let limiter = LookupLimiter::new(8, 8);
         let permits: Vec<_> = std::iter::from_fn(|| limiter.acquire(1).now_or_never()).collect();
         assert_eq!(permits.len(), 6);
         assert!(limiter.acquire(2).now_or_never().is_some_and(|permit| permit.is_ok()));
@@ -129,7 +129,7 @@ mod tests {
 
     #[tokio::test]
     async fn one_client_cannot_use_the_whole_queue() {
-        let limiter = Limiter::new(2, 6);
+        let limiter = LookupLimiter::new(2, 6);
         let mut lookups: Vec<_> = (0..6).map(|_| Box::pin(limiter.acquire(1))).collect();
         let permits: Vec<_> = lookups.iter_mut().filter_map(|lookup| lookup.now_or_never()).collect();
         assert_eq!(permits.len(), 1);

@@ -27,7 +27,7 @@ const HEADER_BYTES: usize = 5;
 const MAX_REMEMBERED: usize = 524_288;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Exchange {
+pub(super) struct ScramExchange {
     pub(super) id: [u8; 16],
     pub(super) started_at: Timestamp,
     pub(super) chain: String,
@@ -93,7 +93,7 @@ impl ScramUser {
     }
 }
 
-impl Exchange {
+impl ScramExchange {
     /// Like [`Self::seal`], but keeps only the keys of a user that does not fit.
     pub(super) fn seal_within_limit(mut self, keys: &SharedKeys) -> Option<Vec<u8>> {
         let sealed = self.seal(keys)?;
@@ -210,8 +210,8 @@ mod tests {
         }
     }
 
-    fn exchange() -> Exchange {
-        Exchange {
+    fn exchange() -> ScramExchange {
+        ScramExchange {
             id: [7; 16],
             started_at: Timestamp(100_000),
             chain: "global".to_owned(),
@@ -228,7 +228,7 @@ mod tests {
         }
     }
 
-    fn why(opened: Result<Exchange, ScramError>) -> &'static str {
+    fn why(opened: Result<ScramExchange, ScramError>) -> &'static str {
         match opened {
             Err(ScramError::Denied { why, .. }) => why,
             other => panic!("not denied: {other:?}"),
@@ -238,13 +238,13 @@ mod tests {
     #[test]
     fn any_node_with_the_key_opens_an_exchange_for_thirty_seconds() {
         let sealed = exchange().seal(&keys(&[2, 1])).unwrap();
-        let opened = Exchange::open(&sealed, &keys(&[3, 2]), Timestamp(130_000));
+        let opened = ScramExchange::open(&sealed, &keys(&[3, 2]), Timestamp(130_000));
         assert_eq!(opened.unwrap(), exchange());
         for now in [130_001, 94_999] {
-            let late = Exchange::open(&sealed, &keys(&[2]), Timestamp(now));
+            let late = ScramExchange::open(&sealed, &keys(&[2]), Timestamp(now));
             assert_eq!(why(late), "the client took longer than 30 seconds to respond");
         }
-        let unknown = Exchange::open(&sealed, &keys(&[5, 4, 3]), Timestamp(100_000));
+        let unknown = ScramExchange::open(&sealed, &keys(&[5, 4, 3]), Timestamp(100_000));
         assert_eq!(why(unknown), "the exchange was encrypted with a deleted key");
     }
 
@@ -256,7 +256,7 @@ mod tests {
             modified[index] ^= 1;
             for state in [&modified[..], &sealed[..index]] {
                 assert!(
-                    Exchange::open(state, &keys(&[1, 0]), Timestamp(100_000)).is_err(),
+                    ScramExchange::open(state, &keys(&[1, 0]), Timestamp(100_000)).is_err(),
                     "byte {index}"
                 );
             }
@@ -301,7 +301,7 @@ mod tests {
     proptest! {
         #[test]
         fn no_bytes_make_it_panic(bytes in any::<Vec<u8>>()) {
-            assert!(Exchange::open(&bytes, &keys(&[1]), Timestamp(0)).is_err());
+            assert!(ScramExchange::open(&bytes, &keys(&[1]), Timestamp(0)).is_err());
         }
     }
 }

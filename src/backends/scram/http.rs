@@ -1,11 +1,11 @@
 //! Fetches the SCRAM keys of users from an HTTP server.
 
 use portcullis_hash::{Scram, ScramRecord};
-use portcullis_model::auth::{Credentials, ProviderError, Reason};
+use portcullis_model::auth::{Credentials, ProviderError};
 use serde_json::{Map, Value};
 
 use super::exchange::ScramUser;
-use crate::account::identity;
+use crate::account::{bad_response, identity};
 use crate::http::{HttpRequests, RequestOutcome, look_up_test_client, read_fields};
 use crate::remote::note_found;
 use crate::resilience::{Lookup, LookupOutput};
@@ -56,9 +56,8 @@ impl Lookup for KeyLookup {
     }
 }
 
-/// A response without keys means that the user is unknown. One with some of them is an error.
+/// A response without keys means that the user is unknown. A response with only some keys is an error.
 fn read_user(fields: &Map<String, Value>, algorithm: Scram) -> Result<Option<ScramUser>, ProviderError> {
-    let bad_response = |why: String| ProviderError::new(Reason::BackendBadResponse, why);
     if KEY_FIELDS
         .iter()
         .all(|name| fields.get(*name).is_none_or(Value::is_null))

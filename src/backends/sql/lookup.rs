@@ -5,7 +5,7 @@ use std::future::Future;
 use jiff::civil::DateTime;
 use portcullis_model::auth::{AuthenticatorKey, Credentials, ProviderError};
 
-use super::row::{SqlColumn, SqlRows, bad_response, check_columns, check_password_column, local_time};
+use super::row::{SqlColumn, SqlRows, check_columns, check_password_column, local_time};
 use super::settings::SqlSettings;
 use crate::account::unix_time;
 use crate::backend::{Context, Opened};
@@ -43,7 +43,7 @@ pub(crate) trait SqlDriver: Send + Sync + 'static {
         connection: &mut Self::Connection,
         statement: Option<&Self::Statement>,
         values: &[String],
-        purpose: Purpose,
+        purpose: QueryPurpose,
     ) -> impl Future<Output = Result<Option<SqlRows>, QueryError>> + Send;
 
     /// Asks the server for the seconds since 1970 of a time in the zone of the session. Only the server knows the rules of that zone.
@@ -56,13 +56,13 @@ pub(crate) trait SqlDriver: Send + Sync + 'static {
 
 /// Why a query runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum QueryPurpose {
     Login,
     /// All values are empty.
     Probe,
 }
 
-impl Purpose {
+impl QueryPurpose {
     /// Whether an error only says that the empty values of a probe fit no user: it is about data, or a procedure has raised it.
     pub(crate) fn expects(self, sql_state: &str, values: &[String]) -> bool {
         let mut classes = ["02", "21", "22", "23", "45", "P0"].into_iter();
@@ -117,7 +117,7 @@ impl<D: SqlDriver> SqlConnector<D> {
     fn check_parameters(&self, prepared: Option<&PreparedStatement<D::Statement>>) -> Result<(), QueryError> {
         let placeholders = self.driver.settings().statement.placeholders().len();
         match prepared.map(|prepared| prepared.parameters) {
-            Some(parameters) if parameters != placeholders => Err(bad_response(format!(
+            Some(parameters) if parameters != placeholders => Err(QueryError::bad_response(format!(
                 "the query has {placeholders} placeholders, but the database sees {parameters}"
             ))),
             _ => Ok(()),
@@ -128,7 +128,7 @@ impl<D: SqlDriver> SqlConnector<D> {
         &self,
         connection: &mut SqlConnection<D>,
         values: &[String],
-        purpose: Purpose,
+        purpose: QueryPurpose,
     ) -> Result<SqlRows, QueryError> {
         if connection.prepared.is_none() && self.driver.prepares(&connection.connection) {
             self.prepare(connection).await?;
@@ -151,7 +151,7 @@ impl<D: SqlDriver> SqlConnector<D> {
     }
 
     async fn select_user(&self, connection: &mut SqlConnection<D>, values: &[String]) -> Result<SqlRows, QueryError> {
-        let mut rows = self.select(connection, values, Purpose::Login).await?;
+        let mut rows = self.select(connection, values, QueryPurpose::Login).await?;
         if let Some(Ok(row)) = &mut rows.first
             && let Some(expire_at) = row.get_mut("expire_at")
             && let Some(time) = local_time(expire_at)
@@ -176,7 +176,7 @@ impl<D: SqlDriver> SqlConnector<D> {
             check_columns(&prepared.columns)?;
         }
         let values = vec![String::new(); statement.placeholders().len()];
-        let rows = self.select(connection, &values, Purpose::Probe).await?;
+        let rows = self.select(connection, &values, QueryPurpose::Probe).await?;
         match rows.first {
             _ if !rows.columns.is_empty() => check_columns(&rows.columns),
             Some(row) => check_password_column(&row.map_err(QueryError::Failed)?),
@@ -250,8 +250,8 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::{
-        ConnectionPool, DateTime, PreparedStatement, Purpose, QueryError, SqlConnector, SqlDriver, SqlRequest, SqlRows,
-        SqlSettings,
+        ConnectionPool, DateTime, PreparedStatement, QueryError, QueryPurpose, SqlConnector, SqlDriver, SqlRequest,
+        SqlRows, SqlSettings,
     };
 
     /// Counts open statements, and sees a parameter that the settings do not have.
@@ -289,7 +289,7 @@ mod tests {
             (): &mut (),
             _: Option<&()>,
             _: &[String],
-            _: Purpose,
+            _: QueryPurpose,
         ) -> Result<Option<SqlRows>, QueryError> {
             panic!("the statement has other parameters");
         }

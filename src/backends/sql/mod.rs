@@ -7,10 +7,8 @@ mod settings;
 mod statement;
 mod tokens;
 
-pub(super) use self::lookup::{PreparedStatement, Purpose, SqlDriver, open};
+pub(super) use self::lookup::{PreparedStatement, QueryPurpose, SqlDriver, open};
 pub(super) use self::names::is_name_column;
-pub(super) use self::row::{
-    SqlColumn, SqlRows, bad_response, decimal, integer, read_row, server_message, time_literal,
-};
+pub(super) use self::row::{SqlColumn, SqlRows, decimal, integer, read_row, server_message, time_literal};
 pub(super) use self::settings::SqlSettings;
-pub(super) use self::tokens::Dialect;
+pub(super) use self::tokens::SqlDialect;

@@ -6,7 +6,7 @@
 use portcullis_model::auth::Credentials;
 use serde_json::{Map, Value};
 
-use super::tokens::{Dialect, SqlToken, SqlTokenKind};
+use super::tokens::{SqlDialect, SqlToken, SqlTokenKind};
 use crate::spelling::{NAMES, StoredName};
 use crate::template::Placeholder;
 
@@ -65,7 +65,7 @@ struct Operand<'q> {
 
 impl NameColumns {
     /// Returns the template with the added columns. `None` if it has no such comparison, or a form to which no column can be added.
-    pub(super) fn add_to(query: &str, dialect: Dialect) -> Option<(String, Self)> {
+    pub(super) fn add_to(query: &str, dialect: SqlDialect) -> Option<(String, Self)> {
         let tokens = outer_tokens(query, dialect);
         let (_, first) = tokens.first()?;
         let has = |words: &[&str]| tokens.iter().any(|(_, token)| token.is(words));
@@ -86,10 +86,10 @@ impl NameColumns {
             let Comparison { text, column, .. } = comparison;
             // `CONCAT` gives the text of any type. PostgreSQL has no `MIN` for some types.
             let value = match (dialect, is_grouped) {
-                (Dialect::MySql, false) => format!("CASE WHEN {text} THEN CONCAT({column}) END"),
-                (Dialect::MySql, true) => format!("MIN(CASE WHEN {text} THEN CONCAT({column}) END)"),
-                (Dialect::PostgreSql, false) => format!("CASE WHEN {text} THEN {column} END"),
-                (Dialect::PostgreSql, true) => format!("MIN(CASE WHEN {text} THEN CAST({column} AS text) END)"),
+                (SqlDialect::MySql, false) => format!("CASE WHEN {text} THEN CONCAT({column}) END"),
+                (SqlDialect::MySql, true) => format!("MIN(CASE WHEN {text} THEN CONCAT({column}) END)"),
+                (SqlDialect::PostgreSql, false) => format!("CASE WHEN {text} THEN {column} END"),
+                (SqlDialect::PostgreSql, true) => format!("MIN(CASE WHEN {text} THEN CAST({column} AS text) END)"),
             };
             added.push_str(&format!(", {value} AS {COLUMN_PREFIX}{number} "));
             columns.placeholders.push(comparison.placeholder);
@@ -129,7 +129,7 @@ pub(crate) fn is_name_column(column: &str) -> bool {
 }
 
 /// Leaves out spaces, comments, and what is between the parentheses of subqueries.
-fn outer_tokens(query: &str, dialect: Dialect) -> Vec<OuterToken<'_>> {
+fn outer_tokens(query: &str, dialect: SqlDialect) -> Vec<OuterToken<'_>> {
     let mut tokens = dialect.tokens(query);
     tokens.retain(|token| !matches!(token.kind, SqlTokenKind::Space | SqlTokenKind::Comment));
     let mut outer = Vec::new();
@@ -260,7 +260,7 @@ fn text_between<'q>(query: &'q str, tokens: &[OuterToken<'q>], rest: &[OuterToke
 mod tests {
     use proptest::prelude::proptest;
 
-    use super::{Dialect, NameColumns};
+    use super::{NameColumns, SqlDialect};
 
     #[test]
     fn each_comparison_of_a_name_in_the_outer_query_adds_a_column() {
@@ -282,7 +282,7 @@ mod tests {
                 ", MIN(CASE WHEN lower(mail) = lower(${username}) THEN CAST(mail AS text) END) AS portcullis_name_0 FROM",
             ),
         ] {
-            let (extended, columns) = NameColumns::add_to(query, Dialect::PostgreSql).unwrap();
+            let (extended, columns) = NameColumns::add_to(query, SqlDialect::PostgreSql).unwrap();
             assert!(extended.contains(added), "{extended}");
             assert_eq!(columns.placeholders.len(), 1, "{query}");
             assert_eq!(columns.ignores_case, query.contains("lower"), "{query}");
@@ -300,14 +300,14 @@ mod tests {
             "SELECT * FROM u WHERE n = ${username} + 1 OR 1 + n = ${username} OR n >= ${username}",
             "SELECT * FROM u WHERE secret = ${password} # AND n = ${username}",
         ] {
-            assert!(NameColumns::add_to(query, Dialect::MySql).is_none(), "{query}");
+            assert!(NameColumns::add_to(query, SqlDialect::MySql).is_none(), "{query}");
         }
     }
 
     proptest! {
         #[test]
         fn any_conditions_are_read_without_a_panic(text in "(lower|é|[()=.:'\"$#/* ]|--| and |\\$\\{username\\}){0,20}") {
-            for dialect in [Dialect::PostgreSql, Dialect::MySql] {
+            for dialect in [SqlDialect::PostgreSql, SqlDialect::MySql] {
                 let _added = NameColumns::add_to(&format!("SELECT a FROM u WHERE {text}"), dialect);
             }
         }

@@ -1,11 +1,11 @@
 //! Converts rows, numbers and errors of SQL databases.
 
 use jiff::civil::DateTime;
-use portcullis_model::auth::{ProviderError, Reason};
+use portcullis_model::auth::ProviderError;
 use serde_json::{Map, Value};
 
 use super::names::is_name_column;
-use crate::account::{FIELDS, PASSWORD_FIELDS};
+use crate::account::{FIELDS, PASSWORD_FIELDS, bad_response};
 use crate::pool::QueryError;
 
 /// Further rows are read and discarded up to this number, so that the connection can be used again.
@@ -50,9 +50,9 @@ pub(crate) fn read_row<'r>(
         if is_name_column(name) {
             row.entry(name).or_insert_with(|| convert().unwrap_or_default());
         } else if FIELDS.contains(&name) {
-            let value = convert().map_err(|why| provider_error(format!("the column `{name}` {why}")))?;
+            let value = convert().map_err(|why| bad_response(format!("the column `{name}` {why}")))?;
             if row.insert(name.to_owned(), value).is_some() {
-                return Err(provider_error(format!("the query has two columns `{name}`")));
+                return Err(bad_response(format!("the query has two columns `{name}`")));
             }
         }
     }
@@ -76,17 +76,10 @@ pub(super) fn check_columns(columns: &[SqlColumn]) -> Result<(), QueryError> {
 pub(super) fn check_password_column(row: &Map<String, Value>) -> Result<(), QueryError> {
     match PASSWORD_FIELDS.iter().any(|name| row.contains_key(*name)) {
         true => Ok(()),
-        false => Err(bad_response("the query has no column `password_hash` or `password`")),
+        false => Err(QueryError::bad_response(
+            "the query has no column `password_hash` or `password`",
+        )),
     }
-}
-
-/// An error after which the connection can be used again.
-pub(crate) fn bad_response(why: impl Into<String>) -> QueryError {
-    QueryError::Failed(provider_error(why))
-}
-
-fn provider_error(why: impl Into<String>) -> ProviderError {
-    ProviderError::new(Reason::BackendBadResponse, why)
 }
 
 /// The message of a server, unless it may contain the values of a client.

@@ -5,8 +5,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::names::NameColumns;
-use super::statement::Statement;
-use super::tokens::Dialect;
+use super::statement::SqlStatement;
+use super::tokens::SqlDialect;
 use crate::passwords::HashSettings;
 use crate::placeholders::{constant_warning, foreign_warning};
 use crate::resilience::{LookupTimeout, RemoteSettings};
@@ -34,7 +34,7 @@ pub(crate) struct SqlSettings {
     query: String,
     /// The query, once it is checked.
     #[serde(skip)]
-    pub(crate) statement: Statement,
+    pub(crate) statement: SqlStatement,
     /// The columns that `statement` has in addition to `query`.
     #[serde(skip)]
     pub(super) name_columns: NameColumns,
@@ -57,14 +57,14 @@ pub(crate) struct SqlSettings {
 }
 
 impl SqlSettings {
-    pub(crate) fn check_query(&mut self, dialect: Dialect, violations: &mut Vec<Violation>) {
-        match Statement::parse(&self.query, dialect) {
+    pub(crate) fn check_query(&mut self, dialect: SqlDialect, violations: &mut Vec<Violation>) {
+        match SqlStatement::parse(&self.query, dialect) {
             Ok(statement) => self.statement = statement,
             Err(why) => return violations.push(Violation::new("query", why)),
         }
         if self.name_matching != Some(NameMatching::Any)
             && let Some((query, columns)) = NameColumns::add_to(&self.query, dialect)
-            && let Ok(statement) = Statement::parse(&query, dialect)
+            && let Ok(statement) = SqlStatement::parse(&query, dialect)
         {
             (self.statement, self.name_columns) = (statement, columns);
         }
@@ -109,7 +109,7 @@ impl SqlSettings {
 
 #[cfg(test)]
 mod tests {
-    use super::{Dialect, NameMatching, SqlSettings};
+    use super::{NameMatching, SqlDialect, SqlSettings};
 
     fn warnings(query: &str, name_matching: Option<NameMatching>) -> String {
         let mut settings = SqlSettings {
@@ -117,7 +117,7 @@ mod tests {
             name_matching,
             ..SqlSettings::default()
         };
-        settings.check_query(Dialect::MySql, &mut Vec::new());
+        settings.check_query(SqlDialect::MySql, &mut Vec::new());
         settings.warnings().join("\n")
     }
 

@@ -2,12 +2,12 @@
 
 use portcullis_model::auth::Credentials;
 
-use super::tokens::{Dialect, SqlTokenKind};
+use super::tokens::{SqlDialect, SqlTokenKind};
 use crate::template::{Placeholder, Template, TemplatePart};
 
 /// A statement with its placeholders.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Statement {
+pub(crate) struct SqlStatement {
     /// Text before, between and after the parameters.
     pieces: Vec<String>,
     placeholders: Vec<Placeholder>,
@@ -16,10 +16,10 @@ pub(crate) struct Statement {
     pub(super) code: String,
 }
 
-impl Statement {
+impl SqlStatement {
     /// Parses a template. A quoted placeholder (`'${username}'`) becomes a parameter without quotes. Quotes that contain
     /// other text too are refused, because nothing can be bound there. Comments stay as they are.
-    pub(crate) fn parse(text: &str, dialect: Dialect) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str, dialect: SqlDialect) -> Result<Self, String> {
         // Checks the limits.
         Template::parse(text, |_| true)?;
         let mut statement = Self::default();
@@ -43,8 +43,8 @@ impl Statement {
         }
         statement.pieces.push(piece);
         statement.text = statement.with_parameters(|number| match dialect {
-            Dialect::PostgreSql => format!("${number}"),
-            Dialect::MySql => "?".to_owned(),
+            SqlDialect::PostgreSql => format!("${number}"),
+            SqlDialect::MySql => "?".to_owned(),
         });
         Ok(statement)
     }
@@ -100,10 +100,10 @@ mod tests {
     use portcullis_model::auth::{Credentials, Secret};
     use proptest::prelude::{any, proptest};
 
-    use super::{Dialect, Statement};
+    use super::{SqlDialect, SqlStatement};
 
-    fn text(template: &str, dialect: Dialect) -> Result<String, String> {
-        Statement::parse(template, dialect).map(|statement| statement.text().to_owned())
+    fn text(template: &str, dialect: SqlDialect) -> Result<String, String> {
+        SqlStatement::parse(template, dialect).map(|statement| statement.text().to_owned())
     }
 
     #[test]
@@ -113,24 +113,24 @@ mod tests {
             "SELECT a FROM u WHERE n = '${username}' AND c='${.clientid}'",
             "SELECT a FROM u WHERE n = \"${username}\" AND c=\"${clientid}\"",
         ] {
-            let postgres = text(template, Dialect::PostgreSql).unwrap();
+            let postgres = text(template, SqlDialect::PostgreSql).unwrap();
             assert_eq!(postgres, "SELECT a FROM u WHERE n = $1 AND c=$2");
             assert_eq!(
-                text(template, Dialect::MySql).unwrap(),
+                text(template, SqlDialect::MySql).unwrap(),
                 "SELECT a FROM u WHERE n = ? AND c=?"
             );
         }
         let twice = "SELECT ${username}, ${username}, 'it''s', \"a\"\"b\", '' LIMIT 1";
         assert_eq!(
-            text(twice, Dialect::PostgreSql).unwrap(),
+            text(twice, SqlDialect::PostgreSql).unwrap(),
             "SELECT $1, $2, 'it''s', \"a\"\"b\", '' LIMIT 1"
         );
         assert_eq!(
-            text("SELECT '${$}1', 5", Dialect::PostgreSql).unwrap(),
+            text("SELECT '${$}1', 5", SqlDialect::PostgreSql).unwrap(),
             "SELECT '$1', 5"
         );
-        assert_eq!(text("${username}${clientid}", Dialect::MySql).unwrap(), "??");
-        assert_eq!(text("'${username}'", Dialect::MySql).unwrap(), "?");
+        assert_eq!(text("${username}${clientid}", SqlDialect::MySql).unwrap(), "??");
+        assert_eq!(text("'${username}'", SqlDialect::MySql).unwrap(), "?");
     }
 
     #[test]
@@ -145,15 +145,15 @@ mod tests {
             "SELECT `${username}`",
             "SELECT 'a\\'${username}'",
         ] {
-            let refused = text(template, Dialect::MySql);
+            let refused = text(template, SqlDialect::MySql);
             assert!(refused.is_err(), "{template}: {refused:?}");
         }
-        let why = text("SELECT 'mqtt:${username}'", Dialect::PostgreSql).unwrap_err();
+        let why = text("SELECT 'mqtt:${username}'", SqlDialect::PostgreSql).unwrap_err();
         assert!(why.contains("`${username}`") && why.contains("CONCAT"));
-        assert!(text("SELECT E'\\'${username}'", Dialect::PostgreSql).is_err());
+        assert!(text("SELECT E'\\'${username}'", SqlDialect::PostgreSql).is_err());
         // Here the backslash is a normal character, so the quotes are closed before the placeholder.
         assert_eq!(
-            text("SELECT '\\', ${username}", Dialect::PostgreSql).unwrap(),
+            text("SELECT '\\', ${username}", SqlDialect::PostgreSql).unwrap(),
             "SELECT '\\', $1"
         );
     }
@@ -161,31 +161,35 @@ mod tests {
     #[test]
     fn quotes_and_placeholders_in_comments_mean_nothing() {
         for (dialect, before, parameter) in [
-            (Dialect::PostgreSql, "--the device's row, by ${user}\n", "$1"),
-            (Dialect::PostgreSql, "/* a /* \"b */ it's ${username} */", "$1"),
+            (SqlDialect::PostgreSql, "--the device's row, by ${user}\n", "$1"),
+            (SqlDialect::PostgreSql, "/* a /* \"b */ it's ${username} */", "$1"),
             (
-                Dialect::PostgreSql,
+                SqlDialect::PostgreSql,
                 "$$it's$$ || $a$ $$ -- $a$ || a$b$ #> '--' ||",
                 "$1",
             ),
-            (Dialect::MySql, "-- the device's row\n# by ${username}'s name\n", "?"),
-            (Dialect::MySql, "/* a /* it's */ 1--1 + '#' +", "?"),
-            (Dialect::MySql, "/*!50000", "?"),
+            (SqlDialect::MySql, "-- the device's row\n# by ${username}'s name\n", "?"),
+            (SqlDialect::MySql, "/* a /* it's */ 1--1 + '#' +", "?"),
+            (SqlDialect::MySql, "/*!50000", "?"),
         ] {
             let found = text(&format!("SELECT {before} '${{username}}'"), dialect);
             assert_eq!(found, Ok(format!("SELECT {before} {parameter}")));
         }
-        assert!(text("SELECT $$${username}$$", Dialect::PostgreSql).is_err());
+        assert!(text("SELECT $$${username}$$", SqlDialect::PostgreSql).is_err());
     }
 
     #[test]
     fn an_unknown_placeholder_is_refused() {
-        assert!(text("SELECT ${user}", Dialect::MySql).unwrap_err().contains("${user}"));
+        assert!(
+            text("SELECT ${user}", SqlDialect::MySql)
+                .unwrap_err()
+                .contains("${user}")
+        );
     }
 
     #[test]
     fn values_that_are_not_text_match_no_user() {
-        let statement = Statement::parse("SELECT ${username}, ${password}, ${zone}", Dialect::MySql).unwrap();
+        let statement = SqlStatement::parse("SELECT ${username}, ${password}, ${zone}", SqlDialect::MySql).unwrap();
         let mut client = Credentials {
             username: "a'b".to_owned(),
             password: Some(Secret::new("p")),
@@ -199,9 +203,9 @@ mod tests {
     proptest! {
         #[test]
         fn any_text_is_read_or_refused(text in any::<String>(), quotes in "['\"`\\\\$a{}]{0,20}(\\$\\{username\\}['\"`\\\\]?){0,3}") {
-            for dialect in [Dialect::PostgreSql, Dialect::MySql] {
-                let _read = Statement::parse(&text, dialect);
-                let _read = Statement::parse(&quotes, dialect);
+            for dialect in [SqlDialect::PostgreSql, SqlDialect::MySql] {
+                let _read = SqlStatement::parse(&text, dialect);
+                let _read = SqlStatement::parse(&quotes, dialect);
             }
         }
     }

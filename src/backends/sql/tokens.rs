@@ -4,7 +4,7 @@ use crate::template::{Placeholder, Template, TemplatePart};
 
 /// SQL dialect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Dialect {
+pub(crate) enum SqlDialect {
     /// PostgreSQL: `$1`, `E'…'`, dollar quotes and nested comments.
     PostgreSql,
     /// MySQL: `?`, `#` comments, and backslash escapes in quotes.
@@ -54,7 +54,7 @@ impl SqlToken<'_> {
     }
 }
 
-impl Dialect {
+impl SqlDialect {
     /// All parts of the query, in order. Quotes and comments that are not closed end with the query.
     pub(super) fn tokens(self, query: &str) -> Vec<SqlToken<'_>> {
         let mut tokens = Vec::<SqlToken<'_>>::new();

@@ -53,7 +53,7 @@ const EXPLANATIONS: [(&[&str], &str); 9] = [
 ];
 
 /// Says what is wrong and what to do, if the error is one of TLS. Other errors stay as they are.
-pub(crate) fn in_words(error: String) -> String {
+pub(crate) fn explain_tls_error(error: String) -> String {
     let mut explanations = EXPLANATIONS.into_iter();
     match explanations.find(|(parts, _)| parts.iter().any(|part| error.contains(part))) {
         Some((_, words)) => format!("{words} ({error})"),

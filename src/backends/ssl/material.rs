@@ -21,7 +21,7 @@ use super::{Verify, certificate};
 
 /// Certificates and key, as this node has read them. All texts are PEM.
 #[derive(Clone)]
-pub(crate) struct Material {
+pub(crate) struct TlsMaterial {
     pub(super) verify: Verify,
     /// Expected in the server's certificate; empty: the host of the address.
     pub(super) server_name: String,
@@ -32,7 +32,7 @@ pub(crate) struct Material {
     pub(crate) key: String,
 }
 
-impl Material {
+impl TlsMaterial {
     /// For drivers that use rustls. They must connect with [`Self::valid_server_name`], if there is one. May read the system's CA
     /// certificates: must not be called on async threads.
     pub(crate) fn client_config(&self) -> Result<ClientConfig, String> {
@@ -163,7 +163,7 @@ pub(crate) struct TlsClient {
 }
 
 impl TlsClient {
-    pub(super) fn new(material: &Material) -> Result<Self, String> {
+    pub(super) fn new(material: &TlsMaterial) -> Result<Self, String> {
         Ok(Self {
             connector: Arc::new(material.client_config()?).into(),
             server_name: material.valid_server_name().map(str::to_owned),
@@ -182,11 +182,11 @@ impl TlsClient {
 
 #[cfg(test)]
 mod tests {
-    use super::{Material, Verify};
+    use super::{TlsMaterial, Verify};
 
     #[test]
     fn an_expected_name_matters_only_if_certificates_are_verified() {
-        let mut material = Material {
+        let mut material = TlsMaterial {
             verify: Verify::VerifyNone,
             server_name: "*.example.com".to_owned(),
             authorities: String::new(),

@@ -15,28 +15,28 @@ use serde_json::json;
 
 use self::openssl::OpenSslFiles;
 use super::Verify::{VerifyCa, VerifyNone, VerifyPeer};
-use super::{Material, Ssl, Verify, in_words};
+use super::{Ssl, TlsMaterial, Verify, explain_tls_error};
 
 const DAY: u64 = 86_400;
 
 #[test]
 fn certificates_of_the_database_manuals_are_accepted_and_forged_ones_are_not() {
     let files = OpenSslFiles::create().unwrap();
-    let material = |verify: Verify, trusted: &str, name: &str| Material {
+    let material = |verify: Verify, trusted: &str, name: &str| TlsMaterial {
         verify,
         server_name: name.to_owned(),
         authorities: files.read(trusted).unwrap(),
         certificate: String::new(),
         key: String::new(),
     };
-    let error_of = |material: &Material, shown: &str, days: u64| {
+    let error_of = |material: &TlsMaterial, shown: &str, days: u64| {
         let pem = files.read(shown).unwrap();
         let chain: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect();
         let name = ServerName::try_from(material.valid_server_name().unwrap_or("localhost")).unwrap();
         let now = UnixTime::since_unix_epoch(Duration::from_secs(UnixTime::now().as_secs() + days * DAY));
         let verifier = material.verifier(&default_provider()).unwrap();
         let verified = verifier.verify_server_cert(&chain[0], &chain[1..], &name, &[], now);
-        verified.err().map(|error| in_words(error.to_string()))
+        verified.err().map(|error| explain_tls_error(error.to_string()))
     };
     let unknown = Some("no trusted CA");
     let misnamed = Some("does not have its host name");
@@ -90,7 +90,7 @@ fn certificates_of_the_database_manuals_are_accepted_and_forged_ones_are_not() {
         }
     }
     for (key, is_its_key) in [("other.key", true), ("leaf.key", false)] {
-        let client = Material {
+        let client = TlsMaterial {
             certificate: files.read("client.crt").unwrap(),
             key: files.read(key).unwrap(),
             ..material(VerifyPeer, "root.crt", "")
