@@ -11,36 +11,30 @@ mod fuzzing;
 mod http;
 mod messages;
 mod settings;
+mod steps;
 
 use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use portcullis_hash::{Algorithm, Scram, ScramHash, ScramRecord, saslprep};
+use portcullis_hash::{Algorithm, ScramHash};
 use portcullis_model::auth;
 use portcullis_model::auth::{
-    AuthenticatorKey, BackendUsage, BoxFuture, Challenge, ClientIdentity, Credentials, Health, LastLogin, LookupName,
-    LookupSource, PasswordRecord, Provider, ProviderError, ProviderStatus, Reason, Rejection, SharedKeys, Timestamp,
-    UserKind, UserName, UserPresence, Verdict,
+    AuthenticatorKey, BackendUsage, BoxFuture, Credentials, Health, LookupName, LookupSource, Provider, ProviderError,
+    ProviderStatus, SharedKeys, Timestamp, UserKind, UserName, UserPresence, Verdict,
 };
 use portcullis_model::fields::to_json;
 use sha2::{Digest as _, Sha256};
 
-use self::exchange::{ChallengedUser, CompletedExchanges, ScramExchange, ScramUser};
+use self::exchange::{CompletedExchanges, ScramExchange};
 #[cfg(fuzzing)]
 pub use self::fuzzing::rewrite_scram_message;
 use self::http::KeyLookup;
-use self::messages::{ClientFinal, ClientFirst, ScramError, server_final, server_first};
+use self::messages::ClientFirst;
 use self::settings::ScramSettings;
 pub(super) use self::settings::{ScramDatabaseSettings, ScramHttpSettings};
 use super::backend::{BackendSettings, Context, Opened, VersionedSetting, unavailable};
-use super::client_id::wrong_client_id;
 use super::http::HttpRequests;
 use super::namespaces;
 use super::resilience::BackendClient;
-
-/// Random bytes of the server in a nonce.
-const NONCE_BYTES: usize = 18;
 
 impl ScramDatabaseSettings {
     fn source(&self) -> auth::UserSource {
@@ -152,214 +146,6 @@ impl ScramAuthenticator {
         })
     }
 
-    async fn decide(&self, credentials: &Credentials) -> Result<Verdict, ProviderError> {
-        let hash =
-            ScramHash::from_mechanism(&credentials.auth_method).filter(|_| self.supports(&credentials.auth_method));
-        let Some(hash) = hash else {
-            return Ok(Verdict::ignore(Reason::MethodMismatch));
-        };
-        let algorithm = Scram {
-            hash,
-            ..self.settings.scram
-        };
-        let result = if credentials.exchange.is_empty() {
-            self.challenge(credentials, algorithm).await
-        } else {
-            self.check_proof(credentials, algorithm).await
-        };
-        result.or_else(ScramError::into_verdict)
-    }
-
-    /// The first step.
-    async fn challenge(&self, credentials: &Credentials, algorithm: Scram) -> Result<Verdict, ScramError> {
-        if credentials.auth_data.is_empty() {
-            return Ok(Verdict::ignore(Reason::MissingCredential));
-        }
-        let client_first = ClientFirst::parse(&credentials.auth_data)?;
-        let shared_keys = self.shared_keys()?;
-        let username = client_first.username;
-        let user = match &self.users {
-            ScramUsers::BuiltIn(_) => {
-                let user = self.built_in_user(credentials, &username);
-                user.map(|(user, revision)| (user, ChallengedUser::BuiltIn { revision }))
-            }
-            ScramUsers::Http(client) => {
-                let proven = with_username(credentials, &username);
-                if let Some(missing) = client.missing_value(&proven) {
-                    let why = format!("the client has no `{}`", missing.name());
-                    return Ok(Verdict::Ignore(Rejection::new(Reason::MissingCredential, why)));
-                }
-                let user = Option::clone(&client.look_up(&proven).await?.output);
-                user.map(|user| (user.clone(), ChallengedUser::Fetched(Box::new(user))))
-            }
-        };
-        let keys = user.and_then(|(user, challenged)| Some((user.keys(algorithm.hash)?, challenged)));
-        if keys.is_none() && algorithm.hash != self.settings.scram.hash {
-            return Ok(Verdict::ignore(Reason::MethodMismatch));
-        }
-        // Always computed, so that the response time does not reveal whether the user exists.
-        let decoy = algorithm.decoy(shared_keys.decoy.expose(), &username);
-        let (record, user) = keys.unwrap_or((decoy, ChallengedUser::Unknown));
-
-        let mut random = [0; NONCE_BYTES + 16];
-        getrandom::fill(&mut random).map_err(|error| unavailable(format!("no random bytes: {error}")))?;
-        let (nonce, id) = random.split_at(NONCE_BYTES);
-        let nonce = client_first.nonce + &STANDARD.encode(nonce);
-        let server_first = server_first(&nonce, record.salt(), record.parameters().iterations);
-        let exchange = ScramExchange {
-            id: id.try_into().unwrap_or_default(),
-            started_at: self.context.clock.now(),
-            chain: self.key.chain.clone(),
-            authenticator: self.key.id.clone(),
-            settings: self.settings_digest,
-            mechanism: credentials.auth_method.clone(),
-            listener: credentials.listener.clone(),
-            username,
-            user,
-            gs2_header: client_first.gs2_header,
-            nonce,
-            client_first_bare: client_first.bare,
-            server_first: server_first.clone(),
-        };
-        let exchange = exchange.seal_within_limit(&shared_keys);
-        Ok(Verdict::Continue(Challenge {
-            auth_data: server_first.into_bytes(),
-            exchange: exchange.ok_or_else(|| unavailable("the exchange cannot be encrypted"))?,
-        }))
-    }
-
-    /// The second step. The exchange cannot be used again.
-    async fn check_proof(&self, credentials: &Credentials, algorithm: Scram) -> Result<Verdict, ScramError> {
-        let shared_keys = self.shared_keys()?;
-        let exchange = ScramExchange::open(&credentials.exchange, &shared_keys, self.context.clock.now())?;
-        if exchange.chain == self.key.chain && exchange.authenticator != self.key.id {
-            let why = "another authenticator began the exchange";
-            return Ok(Verdict::Ignore(Rejection::new(Reason::MethodMismatch, why)));
-        }
-        if exchange.chain != self.key.chain || exchange.listener != credentials.listener {
-            return Err(ScramError::bad_state("the exchange began on another listener or chain"));
-        }
-        if exchange.settings != self.settings_digest {
-            let why = "the authenticator's settings have changed since the exchange began";
-            return Err(ScramError::bad_state(why));
-        }
-        if exchange.mechanism != credentials.auth_method {
-            return Err(ScramError::bad_state("the exchange began with another mechanism"));
-        }
-        self.completed.add(exchange.id, self.context.clock.instant())?;
-
-        let client_final = ClientFinal::parse(&credentials.auth_data)?;
-        if client_final.channel_binding != exchange.gs2_header.as_bytes() {
-            let why = "`c=` is not the GS2 header of the first message";
-            return Err(ScramError::invalid("channel-bindings-dont-match", why));
-        }
-        if client_final.nonce != exchange.nonce {
-            return Err(ScramError::bad_state("the nonce is not the one of this exchange"));
-        }
-        let user = self.challenged_user(credentials, &exchange)?;
-        let decoy = algorithm.decoy(shared_keys.decoy.expose(), &exchange.username);
-        let keys = user
-            .as_ref()
-            .and_then(|user| user.keys(algorithm.hash))
-            .unwrap_or(decoy);
-        let signed = [
-            &exchange.client_first_bare,
-            &exchange.server_first,
-            &client_final.without_proof,
-        ];
-        let signed = signed.map(String::as_str).join(",");
-        let mut user = user;
-        let prove = |keys: &ScramRecord| keys.prove(signed.as_bytes(), &client_final.proof);
-        let mut signature = prove(&keys);
-        if signature.is_none()
-            && let Some(old) = user.as_mut().and_then(|user| user.old.take())
-        {
-            signature = old.keys(algorithm.hash).as_ref().and_then(prove);
-            user = Some(*old);
-        }
-        // No proof fits the keys of an unknown user.
-        let (Some(signature), Some(mut user)) = (signature, user) else {
-            return Err(ScramError::denied(Reason::ScramBadProof, "invalid-proof", ""));
-        };
-        if matches!(exchange.user, ChallengedUser::FetchedKeys { .. }) {
-            let current = match &self.users {
-                ScramUsers::Http(client) => {
-                    let found = client.look_up(&with_username(credentials, &exchange.username)).await?;
-                    Option::clone(&found.output)
-                }
-                ScramUsers::BuiltIn(_) => None,
-            };
-            let current = current.filter(|current| current.record == user.record);
-            user = current.ok_or(ScramError::bad_state("the user has changed since the exchange began"))?;
-        }
-        self.admit(user, exchange.username, credentials, server_final(&signature))
-    }
-
-    /// The user whose salt the client got, unless it was deleted since.
-    fn challenged_user(
-        &self,
-        credentials: &Credentials,
-        exchange: &ScramExchange,
-    ) -> Result<Option<ScramUser>, ScramError> {
-        let challenged = match &exchange.user {
-            ChallengedUser::Unknown => return Ok(None),
-            ChallengedUser::Fetched(user) => return Ok(Some(ScramUser::clone(user))),
-            ChallengedUser::FetchedKeys { record } => {
-                return Ok(Some(ScramUser {
-                    record: record.clone(),
-                    // It cannot be admitted without the rest.
-                    is_disabled: true,
-                    identity: ClientIdentity::default(),
-                    client_id: String::new(),
-                    old: None,
-                }));
-            }
-            ChallengedUser::BuiltIn { revision } => *revision,
-        };
-        match self.built_in_user(credentials, &exchange.username) {
-            Some((_, revision)) if revision < challenged => {
-                let why = "this node does not have the user's last change yet";
-                Err(ProviderError::new(Reason::NotReady, why).into())
-            }
-            // A rotation keeps the salt, so the challenge still fits.
-            Some((user, revision)) if revision > challenged && user.old.is_none() => {
-                Err(ScramError::bad_state("the user has changed since the exchange began"))
-            }
-            user => Ok(user.map(|(user, _)| user)),
-        }
-    }
-
-    /// Decides about a user with a valid proof.
-    fn admit(
-        &self,
-        user: ScramUser,
-        username: String,
-        credentials: &Credentials,
-        auth_data: Vec<u8>,
-    ) -> Result<Verdict, ScramError> {
-        let denied = |reason, why| Err(ScramError::denied(reason, "other-error", why));
-        let mut identity = user.identity;
-        if user.is_disabled {
-            return denied(Reason::UserDisabled, "");
-        }
-        if identity.expire_at.is_some_and(|time| time <= self.context.clock.now()) {
-            return denied(Reason::CredentialExpired, "");
-        }
-        if let Some(why) = wrong_client_id(&user.client_id, &credentials.client_id) {
-            return denied(Reason::ClientIdMismatch, why);
-        }
-        let claimed = &credentials.username;
-        let is_other = !claimed.is_empty() && saslprep(claimed).ok().as_deref() != Some(&username);
-        if self.settings.bind_username && is_other {
-            let why = "the user name of the connection is not the proven one (`bind_username`)";
-            return denied(Reason::NotAuthorized, why);
-        }
-        identity.subject = Some(username.clone());
-        identity.client_attrs.insert("scram_username".to_owned(), username);
-        identity.auth_data = auth_data;
-        Ok(Verdict::Allow(Box::new(identity)))
-    }
-
     fn locate<'a>(&self, credentials: &'a Credentials, username: &'a str) -> UserName<'a> {
         match self.users {
             ScramUsers::BuiltIn(source) => source.locate(
@@ -375,28 +161,6 @@ impl ScramAuthenticator {
         }
     }
 
-    /// Returns a user of the cluster with its revision.
-    fn built_in_user(&self, credentials: &Credentials, username: &str) -> Option<(ScramUser, u64)> {
-        let name = self.locate(credentials, username);
-        let now = self.context.clock.now();
-        let user = name.find(&*self.context.users, &self.key.chain, &self.key.id)?;
-        let with_keys = |record: &PasswordRecord, is_old| ScramUser {
-            record: record.expose().to_owned(),
-            is_disabled: user.disabled,
-            identity: ClientIdentity::of_user(name, &user, LastLogin::at(now, is_old)),
-            client_id: user.client_id.clone(),
-            old: None,
-        };
-        let old = user.old_password_at(now).map(|old| Box::new(with_keys(old, true)));
-        Some((
-            ScramUser {
-                old,
-                ..with_keys(&user.password, false)
-            },
-            user.revision,
-        ))
-    }
-
     fn shared_keys(&self) -> Result<Arc<SharedKeys>, ProviderError> {
         let keys = self.context.keys.shared_keys();
         keys.ok_or_else(|| unavailable("the cluster has not created its keys yet"))
@@ -408,11 +172,13 @@ impl Provider for ScramAuthenticator {
         Box::pin(self.decide(credentials))
     }
 
-    /// Only the second step has a proof.
+    /// The first step has no name here, because only the second step tests a password.
     fn lookup_name<'a>(&self, credentials: &'a Credentials) -> Option<LookupName<'a>> {
-        let sealed = Some(&credentials.exchange).filter(|sealed| !sealed.is_empty())?;
+        if credentials.exchange.is_empty() {
+            return None;
+        }
         let keys = self.context.keys.shared_keys()?;
-        let exchange = ScramExchange::decrypt(sealed, &keys).ok()?;
+        let exchange = ScramExchange::decrypt(&credentials.exchange, &keys).ok()?;
         if exchange.authenticator != self.key.id {
             return None;
         }

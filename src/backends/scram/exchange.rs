@@ -21,14 +21,16 @@ const VERSION: u8 = 3;
 const NONCE_BYTES: usize = 12;
 /// The longest state that a login request can return.
 const MAX_SEALED_BYTES: usize = 8 << 10;
-/// Version and key id.
+/// The header has the version and the ID of the key.
 const HEADER_BYTES: usize = 5;
 /// Maximum number of remembered exchanges (about 32 MiB): more than a node can complete within their lifetime.
 const MAX_REMEMBERED: usize = 524_288;
 
+pub(super) type ExchangeId = [u8; 16];
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ScramExchange {
-    pub(super) id: [u8; 16],
+    pub(super) id: ExchangeId,
     pub(super) started_at: Timestamp,
     pub(super) chain: String,
     pub(super) authenticator: String,
@@ -37,7 +39,7 @@ pub(super) struct ScramExchange {
     /// The SASL mechanism.
     pub(super) mechanism: String,
     pub(super) listener: String,
-    /// Prepared with SASLprep.
+    /// The user name, prepared with SASLprep.
     pub(super) username: String,
     pub(super) user: ChallengedUser,
     pub(super) gs2_header: String,
@@ -55,9 +57,9 @@ pub(super) enum ChallengedUser {
     BuiltIn {
         revision: u64,
     },
-    /// From an HTTP server, which is not asked again.
+    /// The user comes from an HTTP server, which is not asked again.
     Fetched(Box<ScramUser>),
-    /// From an HTTP server, and too large for the state. The server is asked again for the rest after a valid proof. Version 0.1.0
+    /// The user of an HTTP server is too large for the state. The server is asked again for the rest after a valid proof. Version 0.1.0
     /// refuses such an exchange, as it refuses one that is too large.
     FetchedKeys {
         record: String,
@@ -158,24 +160,29 @@ fn cipher(key: &SealingKey) -> Option<RandomizedNonceKey> {
 
 /// Exchanges that this node has completed and that have not expired, against replays.
 #[derive(Default)]
-pub(super) struct CompletedExchanges(Mutex<Completed>);
+pub(super) struct CompletedExchanges {
+    state: Mutex<CompletedIds>,
+}
 
 #[derive(Default)]
-struct Completed {
-    ids: HashSet<[u8; 16]>,
-    /// Oldest first.
-    order: VecDeque<(Instant, [u8; 16])>,
+struct CompletedIds {
+    ids: HashSet<ExchangeId>,
+    /// The same exchanges, oldest first.
+    order: VecDeque<CompletedExchange>,
+}
+
+struct CompletedExchange {
+    id: ExchangeId,
+    completed_at: Instant,
 }
 
 impl CompletedExchanges {
     /// Fails if the exchange was completed before.
-    pub(super) fn add(&self, id: [u8; 16], now: Instant) -> Result<(), ScramError> {
-        let mut completed = self.0.lock();
-        while let Some((_, oldest)) = completed
-            .order
-            .pop_front_if(|(time, _)| now.since(*time) > 2 * LIFETIME)
-        {
-            completed.ids.remove(&oldest);
+    pub(super) fn add(&self, id: ExchangeId, now: Instant) -> Result<(), ScramError> {
+        let mut completed = self.state.lock();
+        let is_expired = |exchange: &mut CompletedExchange| now.since(exchange.completed_at) > 2 * LIFETIME;
+        while let Some(oldest) = completed.order.pop_front_if(is_expired) {
+            completed.ids.remove(&oldest.id);
         }
         if completed.ids.contains(&id) {
             return Err(ScramError::bad_state("the exchange is already completed"));
@@ -185,7 +192,7 @@ impl CompletedExchanges {
             return Err(ProviderError::new(Reason::Overloaded, why).into());
         }
         completed.ids.insert(id);
-        completed.order.push_back((now, id));
+        completed.order.push_back(CompletedExchange { id, completed_at: now });
         Ok(())
     }
 }
@@ -295,7 +302,7 @@ mod tests {
         assert!(matches!(refused, Err(ScramError::Undecided(error)) if error.reason == Reason::Overloaded));
         clock.advance(Duration::from_secs(61));
         assert!(completed.add([0xff; 16], clock.instant()).is_ok());
-        assert_eq!(completed.0.lock().ids.len(), 1);
+        assert_eq!(completed.state.lock().ids.len(), 1);
     }
 
     proptest! {

@@ -9,15 +9,17 @@ use portcullis_model::auth::{ProviderError, Reason, Rejection, Verdict};
 const MAX_MESSAGE: usize = 4096;
 const MAX_NONCE: usize = 256;
 const MAX_NAME: usize = 1024;
+/// RFC 5802 defines these attributes, so no extension may have their letters.
+const STANDARD_ATTRIBUTES: &[u8] = b"acinprsve";
 
 /// Ends an exchange without a login.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ScramError {
     Denied {
         reason: Reason,
-        /// For the client: a `server-error-value` (RFC 5802, section 7).
+        /// The client gets this `server-error-value` (RFC 5802, section 7).
         server_error: &'static str,
-        /// For operators.
+        /// Operators see this text.
         why: &'static str,
     },
     /// This node cannot decide.
@@ -67,9 +69,9 @@ impl From<ProviderError> for ScramError {
 /// `client-first-message`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ClientFirst {
-    /// The final message repeats it.
+    /// The final message repeats this header.
     pub(super) gs2_header: String,
-    /// Prepared with SASLprep.
+    /// The user name, prepared with SASLprep.
     pub(super) username: String,
     pub(super) nonce: String,
     /// `client-first-message-bare`.
@@ -94,6 +96,7 @@ impl ClientFirst {
                 return Err(ScramError::bad_state(why));
             }
         }
+
         if bare.starts_with("m=") {
             return Err(MANDATORY_EXTENSION);
         }
@@ -103,13 +106,13 @@ impl ClientFirst {
         let username = parse_name(username)?;
         let nonce = attributes.next().and_then(|attribute| attribute.strip_prefix("r="));
         let nonce = nonce.ok_or(ScramError::bad_state("the first message has no `r=` after the name"))?;
-        // Printable ASCII without comma.
         let is_printable = nonce.bytes().all(|byte| byte.is_ascii_graphic() && byte != b',');
         if nonce.is_empty() || nonce.len() > MAX_NONCE || !is_printable {
             let why = "the nonce is empty, longer than 256 bytes or not printable";
             return Err(ScramError::bad_state(why));
         }
         check_extensions(attributes)?;
+
         if !authzid.is_empty() {
             let authzid = authzid.strip_prefix("a=");
             let authzid = authzid.ok_or(ScramError::bad_state("the GS2 header has an unknown attribute"))?;
@@ -180,7 +183,7 @@ fn check_extensions<'m>(attributes: impl Iterator<Item = &'m str>) -> Result<(),
     for attribute in attributes {
         match attribute.as_bytes() {
             [b'm', b'=', ..] => return Err(MANDATORY_EXTENSION),
-            [letter, b'=', _, ..] if letter.is_ascii_alphabetic() && !b"acinprsve".contains(letter) => {}
+            [letter, b'=', _, ..] if letter.is_ascii_alphabetic() && !STANDARD_ATTRIBUTES.contains(letter) => {}
             _ => return Err(ScramError::bad_state("the message has an unexpected attribute")),
         }
     }
