@@ -8,12 +8,18 @@ use portcullis_model::auth::ProviderError;
 use portcullis_model::text::deepest_cause;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-use super::entry::LdapEntry;
+use super::ber::{
+    BOOLEAN, BerElement, ENUMERATED, INTEGER, OCTET_STRING, SEQUENCE, SET, element, expect, next_element,
+};
+use super::entry::{LdapAttribute, LdapEntry};
 use super::query::LdapQuery;
 use crate::address::Address;
 use crate::pool::QueryError;
 use crate::ssl::{TlsClient, explain_tls_error};
 
+const PROTOCOL_VERSION: u8 = 3;
+/// Larger IDs would need a second byte.
+const MAX_MESSAGE_ID: u8 = 127;
 /// Maximum length of a response, in bytes.
 const MAX_MESSAGE: usize = 256 << 10;
 /// Two entries are enough to know that a search is ambiguous.
@@ -28,13 +34,8 @@ pub(super) const INVALID_CREDENTIALS: u32 = 49;
 const BUSY: u32 = 51;
 const UNAVAILABLE: u32 = 52;
 
-// Tags of BER elements.
-const BOOLEAN: u8 = 0x01;
-const INTEGER: u8 = 0x02;
-const OCTET_STRING: u8 = 0x04;
-const ENUMERATED: u8 = 0x0a;
-const SEQUENCE: u8 = 0x30;
-const SET: u8 = 0x31;
+// Tags of the BER elements that LDAP defines.
+const REQUEST_NAME: u8 = 0x80;
 const SIMPLE_PASSWORD: u8 = 0x80;
 const BIND_REQUEST: u8 = 0x60;
 const BIND_RESPONSE: u8 = 0x61;
@@ -55,7 +56,7 @@ pub(super) struct LdapServer {
 
 /// The response to a search.
 pub(super) struct SearchResult {
-    /// Two at most.
+    /// The first matches, at most [`MAX_ENTRIES`].
     pub(super) entries: Vec<LdapEntry>,
     /// Whether parts of the subtree are on other servers.
     pub(super) has_references: bool,
@@ -71,6 +72,16 @@ impl SearchResult {
             _ => Err(refused(&self.result)),
         }
     }
+}
+
+struct LdapMessage<'m> {
+    id: &'m [u8],
+    operation: BerElement<'m>,
+}
+
+struct LdapResponse {
+    tag: u8,
+    content: Vec<u8>,
 }
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -99,7 +110,7 @@ impl LdapConnection {
         }
         let stream = tls.connect(&server.address.host, connection.stream).await;
         let stream = stream.map_err(|error| format!("no TLS: {}", explain_tls_error(deepest_cause(&error))))?;
-        // Without what was received before the handshake, because anyone in the network could have sent it.
+        // Drop the bytes from before the handshake, because anyone in the network could have sent them.
         Ok(Self::new(Box::new(stream)))
     }
 
@@ -119,19 +130,20 @@ impl LdapConnection {
 
     async fn start_tls(&mut self) -> Result<(), String> {
         const OID: &[u8] = b"1.3.6.1.4.1.1466.20037";
-        let request = [element(0x80, OID)];
+        let request = [element(REQUEST_NAME, OID)];
         let result = self.request(EXTENDED_REQUEST, &request, EXTENDED_RESPONSE).await;
-        match result.map_err(|error| ProviderError::from(error).detail)? {
-            result if result.rc == SUCCESS => Ok(()),
-            result => Err(format!("the LDAP server refuses StartTLS: {}", describe(&result))),
+        let result = result.map_err(|error| ProviderError::from(error).detail)?;
+        if result.rc != SUCCESS {
+            return Err(format!("the LDAP server refuses StartTLS: {}", describe(&result)));
         }
+        Ok(())
     }
 
     /// Binds as a user. The caller must refuse empty names and passwords: such a bind succeeds without authentication
     /// (RFC 4513, section 5.1.2).
     pub(super) async fn bind(&mut self, dn: &str, password: &[u8]) -> Result<LdapResult, QueryError> {
         let request = [
-            element(INTEGER, &[3]),
+            element(INTEGER, &[PROTOCOL_VERSION]),
             element(OCTET_STRING, dn.as_bytes()),
             element(SIMPLE_PASSWORD, password),
         ];
@@ -163,15 +175,17 @@ impl LdapConnection {
             element(SEQUENCE, &attributes.concat()),
         ];
         self.send(SEARCH_REQUEST, &request).await?;
+
         let mut entries = Vec::new();
         let mut has_references = false;
         let result = loop {
-            match self.receive().await? {
-                (SEARCH_REFERENCE, _) => has_references = true,
+            let LdapResponse { tag, content } = self.receive().await?;
+            match tag {
+                SEARCH_REFERENCE => has_references = true,
                 // The server ignores the maximum.
-                (SEARCH_ENTRY, _) if entries.len() >= usize::from(MAX_ENTRIES) => return Err(ambiguous()),
-                (SEARCH_ENTRY, content) => entries.push(parse_entry(&content).ok_or_else(unexpected)?),
-                (SEARCH_DONE, content) => break self.finish(&content)?,
+                SEARCH_ENTRY if entries.len() >= usize::from(MAX_ENTRIES) => return Err(ambiguous()),
+                SEARCH_ENTRY => entries.push(parse_entry(&content).ok_or_else(unexpected)?),
+                SEARCH_DONE => break self.finish(&content)?,
                 _ => return Err(unexpected()),
             }
         };
@@ -185,31 +199,44 @@ impl LdapConnection {
     /// Sends a request that has a single response.
     async fn request(&mut self, tag: u8, request: &[Vec<u8>], response_tag: u8) -> Result<LdapResult, QueryError> {
         self.send(tag, request).await?;
-        match self.receive().await? {
-            (tag, content) if tag == response_tag => self.finish(&content),
-            _ => Err(unexpected()),
+        let response = self.receive().await?;
+        if response.tag != response_tag {
+            return Err(unexpected());
         }
+        self.finish(&response.content)
     }
 
     async fn send(&mut self, tag: u8, request: &[Vec<u8>]) -> Result<(), QueryError> {
         self.is_idle = false;
-        self.message_id = self.message_id % 127 + 1;
+        self.message_id = self.message_id % MAX_MESSAGE_ID + 1;
         let request = [element(INTEGER, &[self.message_id]), element(tag, &request.concat())];
         let message = element(SEQUENCE, &request.concat());
-        let sent = async {
-            self.stream.write_all(&message).await?;
-            self.stream.flush().await
-        };
-        sent.await.map_err(connection_lost)
+        self.stream.write_all(&message).await.map_err(connection_lost)?;
+        self.stream.flush().await.map_err(connection_lost)
     }
 
-    /// Waits for a response to the last request. Returns its tag and content.
-    async fn receive(&mut self) -> Result<(u8, Vec<u8>), QueryError> {
-        let message = loop {
+    /// Waits for a response to the last request.
+    async fn receive(&mut self) -> Result<LdapResponse, QueryError> {
+        let message = self.read_message().await?;
+        let LdapMessage { id, operation } = parse_message(&message).ok_or_else(unexpected)?;
+        if id != [self.message_id] {
+            // Servers use the ID 0 to announce that they close the connection.
+            let why = "the LDAP server ended the session";
+            return Err(QueryError::ConnectionLost(why.to_owned()));
+        }
+        Ok(LdapResponse {
+            tag: operation.tag,
+            content: operation.content.to_vec(),
+        })
+    }
+
+    /// Waits until a whole message has arrived.
+    async fn read_message(&mut self) -> Result<BytesMut, QueryError> {
+        loop {
             let mut rest = &*self.received;
             if next_element(&mut rest).is_some() {
                 let length = self.received.len() - rest.len();
-                break self.received.split_to(length);
+                return Ok(self.received.split_to(length));
             }
             if self.received.first().is_some_and(|tag| *tag != SEQUENCE) {
                 return Err(unexpected());
@@ -225,14 +252,7 @@ impl LdapConnection {
                 let why = "the LDAP server closed the connection";
                 return Err(QueryError::ConnectionLost(why.to_owned()));
             }
-        };
-        let (id, tag, content) = parse_message(&message).ok_or_else(unexpected)?;
-        if id != [self.message_id] {
-            // With ID 0, servers announce that they close the connection.
-            let why = "the LDAP server ended the session";
-            return Err(QueryError::ConnectionLost(why.to_owned()));
         }
-        Ok((tag, content.to_vec()))
     }
 
     /// Reads the result of a request.
@@ -248,41 +268,11 @@ impl LdapConnection {
     }
 }
 
-/// Encodes a BER element.
-fn element(tag: u8, content: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(content.len()).unwrap_or(u32::MAX).to_be_bytes();
-    [&[tag, 0x84], &length[..], content].concat()
-}
-
-/// Splits off the first BER element. Returns its tag and content.
-fn next_element<'m>(rest: &mut &'m [u8]) -> Option<(u8, &'m [u8])> {
-    let (&[tag, length], mut after) = rest.split_first_chunk()?;
-    let length = match length {
-        0..0x80 => usize::from(length),
-        // The number of bytes that hold the length.
-        _ => after
-            .split_off(..usize::from(length - 0x80))?
-            .iter()
-            .try_fold(0_usize, |length, byte| {
-                length.checked_mul(256)?.checked_add(usize::from(*byte))
-            })?,
-    };
-    let content = after.split_off(..length)?;
-    *rest = after;
-    Some((tag, content))
-}
-
-/// Splits off an element with this tag. Returns its content.
-fn expect<'m>(rest: &mut &'m [u8], expected: u8) -> Option<&'m [u8]> {
-    next_element(rest).and_then(|(tag, content)| (tag == expected).then_some(content))
-}
-
-/// Returns the ID, the tag and the content of a message.
-fn parse_message(mut message: &[u8]) -> Option<(&[u8], u8, &[u8])> {
+fn parse_message(mut message: &[u8]) -> Option<LdapMessage<'_>> {
     let mut message = expect(&mut message, SEQUENCE)?;
     let id = expect(&mut message, INTEGER)?;
-    let (tag, content) = next_element(&mut message)?;
-    Some((id, tag, content))
+    let operation = next_element(&mut message)?;
+    Some(LdapMessage { id, operation })
 }
 
 fn parse_result(mut content: &[u8]) -> Option<LdapResult> {
@@ -313,7 +303,7 @@ fn parse_entry(mut content: &[u8]) -> Option<LdapEntry> {
         while !set.is_empty() {
             values.push(expect(&mut set, OCTET_STRING)?.to_vec());
         }
-        attributes.push((name, values));
+        attributes.push(LdapAttribute { name, values });
     }
     Some(LdapEntry { dn, attributes })
 }
@@ -354,26 +344,7 @@ fn connection_lost(error: std::io::Error) -> QueryError {
 mod tests {
     use proptest::prelude::{any, prop, proptest};
 
-    use super::{next_element, parse_entry, parse_message, parse_result};
-
-    #[test]
-    fn elements_end_where_their_length_says() {
-        let long = [&[4, 0x82, 1, 0][..], &[7; 256]].concat();
-        let two = [&[2, 1, 5][..], &long].concat();
-        let mut rest = &*two;
-        assert_eq!(next_element(&mut rest), Some((2, &[5][..])));
-        assert_eq!(next_element(&mut rest), Some((4, &[7; 256][..])));
-        for incomplete in [
-            &[][..],
-            &[4],
-            &[4, 1],
-            &[4, 0x82, 1],
-            &[4, 0x89, 1, 1, 1, 1, 1, 1, 1, 1, 1],
-            &long[..99],
-        ] {
-            assert_eq!(next_element(&mut &*incomplete), None, "{incomplete:?}");
-        }
-    }
+    use super::{parse_entry, parse_message, parse_result};
 
     #[test]
     fn invalid_entries_are_refused() {

@@ -15,11 +15,15 @@ pub(super) const IS_ENABLED: &str = "isEnabled";
 /// Maximum number of password hashes of an entry.
 const MAX_PASSWORDS: usize = 8;
 
-/// Not printable, because it can contain hashes.
+/// An entry has no `Debug`, because it can contain hashes.
 pub(super) struct LdapEntry {
     pub(super) dn: String,
-    /// Names and values.
-    pub(super) attributes: Vec<(String, Vec<Vec<u8>>)>,
+    pub(super) attributes: Vec<LdapAttribute>,
+}
+
+pub(super) struct LdapAttribute {
+    pub(super) name: String,
+    pub(super) values: Vec<Vec<u8>>,
 }
 
 impl LdapEntry {
@@ -30,8 +34,11 @@ impl LdapEntry {
         policy: Option<&Self>,
         now: Timestamp,
     ) -> Result<Account, ProviderError> {
-        let lock = self.lock(policy, now).or(self.is_disabled()?.then_some(IS_ENABLED));
-        // With an error, the next authenticator could let a locked user in.
+        let mut lock = self.lock(policy, now);
+        if self.is_disabled()? && lock.is_none() {
+            lock = Some(IS_ENABLED);
+        }
+        // A locked entry must cause no error, or the next authenticator could let its user in.
         if let Some(attribute) = lock {
             return Ok(Account {
                 passwords: self.passwords(settings).unwrap_or_default(),
@@ -117,14 +124,14 @@ impl LdapEntry {
         acl::rules(&Value::Array(rules)).map_err(|why| bad_response(format!("the entry {why}")))
     }
 
-    /// Names are case-insensitive.
+    /// The values of an attribute. Names are case-insensitive.
     pub(super) fn values(&self, name: &str) -> &[Vec<u8>] {
         let mut attributes = self.attributes.iter();
-        let found = attributes.find(|(other, _)| other.eq_ignore_ascii_case(name));
-        found.map_or(&[], |(_, values)| values)
+        let found = attributes.find(|attribute| attribute.name.eq_ignore_ascii_case(name));
+        found.map_or(&[], |attribute| &attribute.values)
     }
 
-    /// Empty if the value is not text.
+    /// The first value of an attribute. A value that is not UTF-8 counts as empty.
     pub(super) fn first_text(&self, name: &str) -> Option<&str> {
         let value = self.values(name).first()?;
         Some(std::str::from_utf8(value).unwrap_or_default())
@@ -171,14 +178,15 @@ fn expiry(lifetime: &str, now: Timestamp) -> Result<Timestamp, ProviderError> {
 mod tests {
     use portcullis_model::auth::{ClientIdentity, ProviderError, Reason, Timestamp};
 
-    use super::LdapEntry;
+    use super::{LdapAttribute, LdapEntry};
     use crate::ldap::settings::LdapSettings;
 
     fn entry(attributes: &[(&str, &[&str])]) -> LdapEntry {
         let bytes = |values: &[&str]| values.iter().map(|value| value.as_bytes().to_vec()).collect();
-        let attributes = attributes
-            .iter()
-            .map(|(name, values)| ((*name).to_owned(), bytes(values)));
+        let attributes = attributes.iter().map(|(name, values)| LdapAttribute {
+            name: (*name).to_owned(),
+            values: bytes(values),
+        });
         LdapEntry {
             dn: "uid=ada,dc=io".to_owned(),
             attributes: attributes.collect(),

@@ -6,30 +6,31 @@ use portcullis_model::auth::Timestamp;
 
 use super::entry::LdapEntry;
 
-/// Set by the password policy of OpenLDAP, ApacheDS and OpenDJ.
+/// The password policy of OpenLDAP, ApacheDS and OpenDJ sets this attribute.
 const LOCKED_TIME: &str = "pwdAccountLockedTime";
-/// Its value if only an administrator can unlock the account.
+/// The value of [`LOCKED_TIME`] if only an administrator can unlock the account.
 const LOCKED_FOREVER: &str = "000001010000Z";
 /// The DN of the entry's own policy.
 pub(super) const POLICY: &str = "pwdPolicySubentry";
 /// An attribute of a policy, in seconds. 0: until an administrator unlocks the account.
 pub(super) const LOCKOUT_DURATION: &str = "pwdLockoutDuration";
-/// Locked if true: 389 DS and FreeIPA, OpenDJ, eDirectory.
+/// An entry is locked if one of these attributes is true: 389 DS and FreeIPA, OpenDJ, eDirectory.
 const FLAGS: [&str; 4] = [
     "nsAccountLock",
     "ds-pwp-account-disabled",
     "loginDisabled",
     "lockedByIntruder",
 ];
-/// Locked before this time: OpenLDAP, 389 DS.
+/// An entry is locked before this time: OpenLDAP, 389 DS.
 const STARTS: [&str; 2] = ["pwdStartTime", UNLOCK_TIME];
-/// Locked from this time on: OpenLDAP, FreeIPA.
+/// An entry is locked from this time on: OpenLDAP, FreeIPA.
 const ENDS: [&str; 2] = ["pwdEndTime", "krbPrincipalExpiration"];
-/// 389 DS sets it to the start of 1970 if only an administrator can unlock the account, who resets the count.
+/// 389 DS sets this time to the start of 1970 if only an administrator can unlock the account, who resets the count.
 const UNLOCK_TIME: &str = "accountUnlockTime";
 const RETRY_COUNT: &str = "passwordRetryCount";
-/// Active Directory and Samba. The bit with the value 2 disables the account.
+/// The flags of an account in Active Directory and Samba.
 const ACCOUNT_CONTROL: &str = "userAccountControl";
+const ACCOUNT_DISABLED_FLAG: i64 = 2;
 
 /// The attributes to ask for. Servers ignore those that they do not know.
 pub(super) fn attributes() -> impl Iterator<Item = &'static str> {
@@ -46,26 +47,38 @@ impl LdapEntry {
     /// The attribute that locks the entry now. A lockout lasts forever unless `policy` has a duration. A time that cannot be read locks.
     pub(super) fn lock(&self, policy: Option<&Self>, now: Timestamp) -> Option<&'static str> {
         let now = i64::try_from(now.0 / 1000).unwrap_or(i64::MAX);
-        let number = |entry: &Self, name: &str| entry.first_text(name)?.parse::<i64>().ok();
-        let duration = policy.and_then(|policy| number(policy, LOCKOUT_DURATION));
-        let duration = duration.filter(|seconds| *seconds > 0 && self.has_lockout());
-        let locks = |name: &&str| {
-            let Some(value) = self.first_text(name) else {
-                return false;
-            };
-            let time = generalized_time(value);
-            match *name {
-                LOCKED_TIME => time
-                    .zip(duration)
-                    .is_none_or(|(start, duration)| now < start.saturating_add(duration)),
-                UNLOCK_TIME if time == Some(0) => number(self, RETRY_COUNT) != Some(0),
-                ACCOUNT_CONTROL => number(self, name).is_some_and(|bits| bits & 2 != 0),
-                _ if STARTS.contains(name) => time.is_none_or(|start| now < start),
-                _ if ENDS.contains(name) => time.is_none_or(|end| end <= now),
-                _ => FLAGS.contains(name) && value.eq_ignore_ascii_case("true"),
-            }
+        attributes().find(|name| self.is_locked_by(name, policy, now))
+    }
+
+    /// `now` counts seconds since 1970.
+    fn is_locked_by(&self, name: &str, policy: Option<&Self>, now: i64) -> bool {
+        let Some(value) = self.first_text(name) else {
+            return false;
         };
-        attributes().find(locks)
+        let time = generalized_time(value);
+        match name {
+            LOCKED_TIME => self.lockout_end(time, policy).is_none_or(|end| now < end),
+            UNLOCK_TIME if time == Some(0) => self.number(RETRY_COUNT) != Some(0),
+            ACCOUNT_CONTROL => self
+                .number(name)
+                .is_some_and(|flags| flags & ACCOUNT_DISABLED_FLAG != 0),
+            _ if STARTS.contains(&name) => time.is_none_or(|start| now < start),
+            _ if ENDS.contains(&name) => time.is_none_or(|end| end <= now),
+            _ => FLAGS.contains(&name) && value.eq_ignore_ascii_case("true"),
+        }
+    }
+
+    /// Returns `None` if the lockout has no known end.
+    fn lockout_end(&self, start: Option<i64>, policy: Option<&Self>) -> Option<i64> {
+        let duration = policy?.number(LOCKOUT_DURATION)?;
+        if duration <= 0 || !self.has_lockout() {
+            return None;
+        }
+        Some(start?.saturating_add(duration))
+    }
+
+    fn number(&self, name: &str) -> Option<i64> {
+        self.first_text(name)?.parse().ok()
     }
 }
 
@@ -78,7 +91,9 @@ fn generalized_time(text: &str) -> Option<i64> {
         "Z" => 0,
         _ => format!("{zone:0<5}").parse::<i32>().ok()?,
     };
-    let offset = Offset::from_seconds((offset / 100).checked_mul(3600)?.checked_add(offset % 100 * 60)?).ok()?;
+    let hours = offset / 100;
+    let minutes = offset % 100;
+    let offset = Offset::from_seconds(hours.checked_mul(3600)?.checked_add(minutes * 60)?).ok()?;
     // The last hours of the year 9999 are beyond the range.
     Some(offset.to_timestamp(local).map_or(i64::MAX, |time| time.as_second()))
 }
@@ -86,6 +101,7 @@ fn generalized_time(text: &str) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::{LdapEntry, Timestamp};
+    use crate::ldap::entry::LdapAttribute;
 
     /// 2030-01-01, 00:00 UTC.
     const NOW: Timestamp = Timestamp(1_893_456_000_000);
@@ -93,7 +109,10 @@ mod tests {
     fn entry(name: &str, value: &str) -> LdapEntry {
         LdapEntry {
             dn: String::new(),
-            attributes: vec![(name.to_owned(), vec![value.into()])],
+            attributes: vec![LdapAttribute {
+                name: name.to_owned(),
+                values: vec![value.into()],
+            }],
         }
     }
 

@@ -26,14 +26,25 @@ use crate::template::{Placeholder, Template, distinct};
 
 /// Results of a bind that concern the account, besides `invalidCredentials`: 389 DS, FreeIPA and eDirectory answer `constraintViolation`
 /// and `unwillingToPerform` for locked accounts; others `inappropriateAuthentication` or `insufficientAccessRights`.
-const ACCOUNT_REFUSED: [u32; 4] = [19, 53, 48, 50];
+const ACCOUNT_REFUSED: [u32; 4] = [
+    19, // constraintViolation
+    53, // unwillingToPerform
+    48, // inappropriateAuthentication
+    50, // insufficientAccessRights
+];
+
+const LDAP_PORT: u16 = 389;
+const LDAPS_PORT: u16 = 636;
 
 impl BackendSettings for LdapSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
-        let hashes = (self.method.r#type == LdapMethodType::Hash).then(|| HashSettings {
-            allow_legacy_hashes: self.allow_legacy_hashes.unwrap_or(true),
-            ..HashSettings::default()
-        });
+        let hashes = match self.method.r#type {
+            LdapMethodType::Hash => Some(HashSettings {
+                allow_legacy_hashes: self.allow_legacy_hashes.unwrap_or(true),
+                ..HashSettings::default()
+            }),
+            LdapMethodType::Bind => None,
+        };
         let remote = self.remote.clone();
         let timeout = self.query_timeout;
         let lookup = LdapLookup::new(*self, context)?;
@@ -96,14 +107,10 @@ impl LdapLookup {
 
     /// The password policy of an entry: its own, or the only one of its domain, because servers do not say which is the default.
     async fn policy_of(&self, entry: &LdapEntry) -> Option<LdapEntry> {
-        let query = entry.first_text(POLICY).map_or_else(
-            || {
-                let domain = name_parts(&entry.dn).filter(|[name, _]| name.eq_ignore_ascii_case("dc"));
-                let domain: Vec<_> = domain.map(|part| part.join("=")).collect();
-                LdapQuery::new(&domain.join(","), "(objectClass=pwdPolicy)")
-            },
-            LdapQuery::entry,
-        );
+        let query = match entry.first_text(POLICY) {
+            Some(dn) => LdapQuery::entry(dn),
+            None => LdapQuery::new(&domain_of(&entry.dn), "(objectClass=pwdPolicy)"),
+        };
         self.search(query?).await.ok()?.single().ok()?
     }
 
@@ -132,6 +139,7 @@ impl LdapLookup {
         if entry.dn.is_empty() {
             return Err(bad_response("the entry has no DN to bind as"));
         }
+
         let is_disabled = entry.is_disabled()?;
         let dn = entry.dn.clone();
         let bound = self.binds.run(&BindRequest { dn, password }).await;
@@ -146,7 +154,7 @@ impl LdapLookup {
                 Some(refusal) => Verdict::Deny(refusal),
                 None => Verdict::Allow(Box::new(entry.identity(&self.settings, self.clock.now())?)),
             },
-            // With an error, the next authenticator could let a disabled user in.
+            // An error would pass the disabled user to the next authenticator.
             Err(_) if is_disabled => {
                 Verdict::Deny(Rejection::new(Reason::BadUsernameOrPassword, "the user is disabled"))
             }
@@ -170,22 +178,25 @@ impl Lookup for LdapLookup {
             return Ok(LookupResult::impossible(credentials));
         };
         let found = self.search(query).await?;
-        let note = match found.has_references {
-            true => "no matching entry; the server refers to others, which are not asked",
-            false => "no matching entry",
+        let note = if found.has_references {
+            "no matching entry; the server refers to others, which are not asked"
+        } else {
+            "no matching entry"
         };
         let Some(entry) = found.single()? else {
             credentials.trace.note(|| note.to_owned());
             return Ok(LookupResult::Unknown);
         };
+
         self.has_found.store(true, Ordering::Relaxed);
-        let names = entry.attributes.iter().map(|(name, _)| name.as_str());
+        let names = entry.attributes.iter().map(|attribute| attribute.name.as_str());
         note_found("an entry", names, &credentials.trace);
         match self.settings.method.r#type {
             LdapMethodType::Hash => {
-                let policy = match entry.has_lockout() {
-                    true => self.policy_of(&entry).await,
-                    false => None,
+                let policy = if entry.has_lockout() {
+                    self.policy_of(&entry).await
+                } else {
+                    None
                 };
                 let mut account = entry.account(&self.settings, policy.as_ref(), self.clock.now())?;
                 account.refusal = account.refusal.or_else(|| self.spelling_refusal(&entry, credentials));
@@ -201,10 +212,17 @@ impl Lookup for LdapLookup {
     }
 }
 
+/// The `dc` parts of a distinguished name.
+fn domain_of(dn: &str) -> String {
+    let parts = name_parts(dn).filter(|[name, _]| name.eq_ignore_ascii_case("dc"));
+    let parts: Vec<_> = parts.map(|part| part.join("=")).collect();
+    parts.join(",")
+}
+
 fn server(settings: &LdapSettings, context: &Context) -> Result<LdapServer, String> {
     let LdapSettings { ssl, starttls, .. } = settings;
     let Address { host, port } = settings.server.0.clone();
-    let default_port = if ssl.enable { 636 } else { 389 };
+    let default_port = if ssl.enable { LDAPS_PORT } else { LDAP_PORT };
     let tls = if ssl.enable || *starttls {
         Some(ssl.client(&context.secrets_dir)?)
     } else {
@@ -262,13 +280,14 @@ impl Connector for SearchConnector {
         }
         let mut connection = LdapConnection::open(&self.server).await?;
         let result = connection.bind(&self.username, self.password.expose()).await;
-        match result.map_err(|error| ProviderError::from(error).detail)? {
-            result if result.rc == SUCCESS => Ok(connection),
-            result => Err(format!(
+        let result = result.map_err(|error| ProviderError::from(error).detail)?;
+        if result.rc != SUCCESS {
+            return Err(format!(
                 "the LDAP server refuses `username` and `password`: {}",
                 describe(&result)
-            )),
+            ));
         }
+        Ok(connection)
     }
 
     async fn run(&self, connection: &mut LdapConnection, query: &LdapQuery) -> Result<SearchResult, QueryError> {

@@ -1,5 +1,6 @@
 //! LDAP: users in a directory.
 
+mod ber;
 mod connection;
 mod entry;
 mod locks;

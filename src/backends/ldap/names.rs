@@ -6,7 +6,7 @@ use portcullis_model::auth::Credentials;
 use regex::Regex;
 
 use super::entry::LdapEntry;
-use super::query::{name_parts, unescape};
+use super::query::{attribute_and_value, name_parts, unescape};
 use crate::spelling::{NAMES, StoredName};
 use crate::template::{Placeholder, Template, TemplatePart};
 
@@ -33,21 +33,19 @@ pub(super) struct NameAttribute {
 impl NameAttribute {
     pub(super) fn all_in(base: &str, filter: &str) -> Vec<Self> {
         let conditions = EQUALITY.iter().flat_map(|equality| equality.captures_iter(filter));
-        let conditions = conditions.map(|found| found.extract::<2>().1);
+        let conditions = conditions.map(attribute_and_value);
         let mut all = Vec::new();
         for [attribute, value] in name_parts(base).chain(conditions) {
             let alias = ALIASES.iter().find(|(alias, _)| alias.eq_ignore_ascii_case(attribute));
+            let attribute = alias.map_or(attribute, |(_, first)| first);
             let value = Template::parse_strictly(value.trim()).unwrap_or_default();
-            all.extend(
-                value
-                    .placeholders()
-                    .filter(|name| NAMES.contains(name))
-                    .map(|name| Self {
-                        attribute: alias.map_or(attribute, |(_, first)| first).to_owned(),
-                        placeholder: name.clone(),
-                        value: value.clone(),
-                    }),
-            );
+            for placeholder in value.placeholders().filter(|name| NAMES.contains(name)) {
+                all.push(Self {
+                    attribute: attribute.to_owned(),
+                    placeholder: placeholder.clone(),
+                    value: value.clone(),
+                });
+            }
         }
         all
     }
@@ -57,21 +55,15 @@ impl NameAttribute {
         let in_dn = name_parts(&entry.dn).filter(|[name, _]| name.eq_ignore_ascii_case(&self.attribute));
         let values = entry.values(&self.attribute).iter();
         let values = values.map(|value| String::from_utf8_lossy(value).into_owned());
-        let (before, after) = self.text_around(credentials);
-        let name = |value: String| {
-            let (start, rest) = value.split_at_checked(before.len())?;
-            let (name, end) = rest.split_at_checked(rest.len().checked_sub(after.len())?)?;
-            let is_framed = start.to_lowercase() == before.to_lowercase() && end.to_lowercase() == after.to_lowercase();
-            StoredName::if_similar(&self.placeholder, name, credentials).filter(|_| is_framed)
-        };
+        let values = values.chain(in_dn.map(|[_, value]| unescape(value)));
+
+        let around = self.text_around(credentials);
         values
-            .chain(in_dn.map(|[_, value]| unescape(value)))
-            .filter_map(name)
+            .filter_map(|value| StoredName::if_similar(&self.placeholder, around.strip_from(&value)?, credentials))
             .collect()
     }
 
-    /// The rest of the value, before and after the name.
-    fn text_around(&self, credentials: &Credentials) -> (String, String) {
+    fn text_around(&self, credentials: &Credentials) -> TextAround {
         let text = |part: &TemplatePart| match part {
             TemplatePart::Text(text) => unescape(text),
             TemplatePart::Value(other) => {
@@ -84,22 +76,45 @@ impl NameAttribute {
             .parts()
             .splitn(2, is_name)
             .map(|side| side.iter().map(text).collect::<String>());
-        (sides.next().unwrap_or_default(), sides.next().unwrap_or_default())
+        TextAround {
+            before: sides.next().unwrap_or_default(),
+            after: sides.next().unwrap_or_default(),
+        }
+    }
+}
+
+/// The rest of a compared value, before and after the name of the client.
+struct TextAround {
+    before: String,
+    after: String,
+}
+
+impl TextAround {
+    /// Returns the name in a stored value, if the value has this text around it. Case is ignored.
+    fn strip_from<'v>(&self, value: &'v str) -> Option<&'v str> {
+        let (start, rest) = value.split_at_checked(self.before.len())?;
+        let name_length = rest.len().checked_sub(self.after.len())?;
+        let (name, end) = rest.split_at_checked(name_length)?;
+        if start.to_lowercase() != self.before.to_lowercase() || end.to_lowercase() != self.after.to_lowercase() {
+            return None;
+        }
+        Some(name)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::{Credentials, LdapEntry, NameAttribute};
+    use crate::ldap::entry::LdapAttribute;
 
     #[test]
     fn stored_names_come_from_the_compared_attributes_and_the_dn() {
         let entry = LdapEntry {
             dn: r"cn=King\2C Ada+uid=d-ada,ou=ADA,dc=test".to_owned(),
-            attributes: vec![(
-                "MAIL".to_owned(),
-                vec![b"Ada@Example.com".into(), b"al@example.com".into()],
-            )],
+            attributes: vec![LdapAttribute {
+                name: "MAIL".to_owned(),
+                values: vec![b"Ada@Example.com".into(), b"al@example.com".into()],
+            }],
         };
         for (base, filter, given, expected) in [
             ("cn=${username},dc=test", "(a=b)", "king, ada", &["King, Ada"][..]),

@@ -21,12 +21,15 @@ impl LdapLookup {
         let is_constant = example.base == base;
         let found = self.search(example).await?;
         if found.result.rc != NO_SUCH_OBJECT {
-            return Ok(found.single().map(drop)?);
+            found.single()?;
+            return Ok(());
         }
         if !is_constant {
             // The user that searches may see the entries of clients, but not the one above them.
-            let is_known = base.is_empty() || self.has_found.load(Ordering::Relaxed);
-            let Some(parent) = LdapQuery::entry(&base).filter(|_| !is_known) else {
+            if base.is_empty() || self.has_found.load(Ordering::Relaxed) {
+                return Ok(());
+            }
+            let Some(parent) = LdapQuery::entry(&base) else {
                 return Ok(());
             };
             if self.search(parent).await?.result.rc != NO_SUCH_OBJECT {
@@ -38,7 +41,7 @@ impl LdapLookup {
         )))
     }
 
-    /// For the method `hash`: fails if the directory has clients, and shows the password of none.
+    /// Fails if the method is `hash`, and the directory has clients but shows the password of none.
     pub(super) async fn check_passwords(&self) -> Result<(), ProviderError> {
         let Some(attribute) = &self.settings.method.password_attribute else {
             return Ok(());

@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use ldap3::asn1::{ASNTag as _, write};
 use ldap3::{dn_escape, ldap_escape};
 use portcullis_model::auth::Credentials;
-use regex::Regex;
+use regex::{Captures, Regex};
 
 use crate::template::{Placeholder, Template};
 
@@ -88,17 +88,7 @@ impl QueryTemplate {
         let Some((_, rest)) = base.rsplit_once(EXAMPLE) else {
             return base;
         };
-        let mut is_escaped = false;
-        let comma = rest.find(|character| {
-            let is_comma = character == ',' && !is_escaped;
-            is_escaped = character == '\\' && !is_escaped;
-            is_comma
-        });
-        comma
-            .and_then(|at| rest.get(at + 1..))
-            .unwrap_or_default()
-            .trim()
-            .to_owned()
+        after_first_comma(rest).trim().to_owned()
     }
 
     /// The filter for all clients at once.
@@ -111,10 +101,29 @@ impl QueryTemplate {
     }
 }
 
+/// The text after the first comma that is not escaped. It is empty without such a comma.
+fn after_first_comma(dn: &str) -> &str {
+    let mut characters = dn.chars();
+    while let Some(character) = characters.next() {
+        if character == ',' {
+            break;
+        }
+        if character == '\\' {
+            characters.next();
+        }
+    }
+    characters.as_str()
+}
+
 /// The attributes of a distinguished name, with their escaped values.
 pub(super) fn name_parts(dn: &str) -> impl Iterator<Item = [&str; 2]> {
     let parts = NAME_PART.iter().flat_map(move |part| part.captures_iter(dn));
-    parts.map(|found| found.extract::<2>().1)
+    parts.map(attribute_and_value)
+}
+
+pub(super) fn attribute_and_value(found: Captures<'_>) -> [&str; 2] {
+    let (_whole, groups) = found.extract();
+    groups
 }
 
 /// Reads a value with escapes such as `\2c` and `\,`.
@@ -139,10 +148,12 @@ pub(super) fn unescape(value: &str) -> String {
 pub(super) fn parse_base(text: &str) -> Result<Template, String> {
     let template = parse(text)?;
     let is_dn = DN.as_ref().is_some_and(|dn| dn.is_match(&example(&template)));
-    is_dn.then_some(template).ok_or_else(|| {
-        "must be a distinguished name such as `ou=${zone},dc=example,dc=com`, with placeholders only in values"
-            .to_owned()
-    })
+    if !is_dn {
+        let why =
+            "must be a distinguished name such as `ou=${zone},dc=example,dc=com`, with placeholders only in values";
+        return Err(why.to_owned());
+    }
+    Ok(template)
 }
 
 pub(super) fn parse_filter(text: &str) -> Result<Template, String> {
@@ -150,10 +161,11 @@ pub(super) fn parse_filter(text: &str) -> Result<Template, String> {
     if text.matches('(').count() > MAX_CONDITIONS {
         return Err(format!("must not have more than {MAX_CONDITIONS} conditions"));
     }
-    encode_filter(&example(&template)).map(|_| template).ok_or_else(|| {
-        r"must be a filter such as `(&(objectClass=person)(uid=${username}))`, with placeholders only in values. Write `\28` for `(` in a value"
-            .to_owned()
-    })
+    if encode_filter(&example(&template)).is_none() {
+        let why = r"must be a filter such as `(&(objectClass=person)(uid=${username}))`, with placeholders only in values. Write `\28` for `(` in a value";
+        return Err(why.to_owned());
+    }
+    Ok(template)
 }
 
 fn parse(text: &str) -> Result<Template, String> {

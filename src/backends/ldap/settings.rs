@@ -162,8 +162,10 @@ impl Fields for LdapMethod {
     fn check(&mut self, violations: &mut Vec<Violation>) {
         let is_bind = self.r#type == LdapMethodType::Bind;
         if is_bind {
-            // The default is for `hash`.
-            self.password_attribute = self.password_attribute.take().filter(|name| name != "userPassword");
+            // Remove the default, which applies only to the method `hash`.
+            if self.password_attribute.as_deref() == Some("userPassword") {
+                self.password_attribute = None;
+            }
             if self.bind_password.is_empty() {
                 "${password}".clone_into(&mut self.bind_password);
             }
@@ -182,7 +184,7 @@ impl Fields for LdapMethod {
             check_attribute(field, name, violations);
         }
         match Template::parse_strictly(&self.bind_password) {
-            // One password would let everyone in.
+            // A constant password would let everyone in.
             Ok(template) if is_bind && template.placeholders().next().is_none() => {
                 violations.push(Violation::new(
                     "bind_password",
@@ -213,8 +215,10 @@ impl Fields for LdapSettings {
         }
         self.name_attributes = NameAttribute::all_in(&self.base_dn, &normalize_filter(&self.filter));
         if self.method.r#type == LdapMethodType::Bind {
-            // The default is for `hash`.
-            self.allow_legacy_hashes.take_if(|is_allowed| *is_allowed);
+            // Remove the default, which applies only to the method `hash`.
+            if self.allow_legacy_hashes == Some(true) {
+                self.allow_legacy_hashes = None;
+            }
             let field = ("allow_legacy_hashes", self.allow_legacy_hashes.is_some(), false);
             check_dependent("method.type", &[field], violations);
         }
@@ -230,7 +234,7 @@ impl Fields for LdapSettings {
     }
 }
 
-/// The default, because directories make few other hashes.
+/// Legacy hashes are accepted by default, because directories make few other hashes.
 fn accept_legacy_hashes() -> Option<bool> {
     Some(true)
 }
