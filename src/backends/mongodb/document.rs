@@ -12,7 +12,7 @@ use crate::json;
 
 /// How deep values may be nested.
 const MAX_DEPTH: usize = 16;
-/// As seconds, this number is after the year 9999. As milliseconds, it is in 1979.
+/// Times from this number on count milliseconds. It means a year after 9999 as seconds, and 1979 as milliseconds.
 const MIN_MILLISECONDS: f64 = 3e11;
 const ALL: &[&str] = &[
     "password_hash_field",
@@ -82,17 +82,18 @@ impl DocumentFields {
 
     pub(super) fn check(&self, violations: &mut Vec<Violation>) {
         for (field, path) in self.paths() {
-            let why = if path.is_empty() {
-                (field == "password_hash").then_some("must not be empty")
+            let why = if path.is_empty() && field == "password_hash" {
+                "must not be empty"
+            } else if !path.is_empty() && !is_valid_path(path) {
+                "must be the name of a field: `name` or `outer.inner`"
             } else {
-                let is_path = !path.contains(['$', '\0']) && !path.split('.').any(str::is_empty);
-                (!is_path).then_some("must be the name of a field: `name` or `outer.inner`")
+                continue;
             };
-            violations.extend(why.map(|why| Violation::new(format!("{field}_field"), why)));
+            violations.push(Violation::new(format!("{field}_field"), why));
         }
     }
 
-    /// Selects these fields, and those with names.
+    /// Selects the fields of a user, and the fields in `names`, which have its stored names.
     pub(super) fn projection<'p>(&'p self, names: impl Iterator<Item = &'p str>) -> Document {
         let paths = self.paths().into_iter().map(|(_, path)| path).chain(names);
         let paths: Vec<_> = paths.filter(|path| !path.is_empty()).collect();
@@ -112,31 +113,39 @@ impl DocumentFields {
     pub(super) fn read(&self, document: &Document) -> Result<Map<String, Value>, ProviderError> {
         let mut user = Map::new();
         for (field, path) in self.paths() {
-            match find(document, path) {
-                Some(value) => {
-                    let value = to_json(value, MAX_DEPTH);
-                    let value = value.ok_or_else(|| bad_response(format!("the document's `{path}` cannot be read")))?;
-                    // A field with the default name can be one of the application that owns the collection.
-                    let is_foreign = path == field
-                        && match field {
-                            "acl" => is_foreign_acl(&value),
-                            "expire_at" => value == 0,
-                            _ => false,
-                        };
-                    if !is_foreign {
-                        user.insert(
-                            field.to_owned(),
-                            if field == "expire_at" { in_seconds(value) } else { value },
-                        );
-                    }
-                }
-                None if field == "password_hash" => {
+            let Some(value) = find(document, path) else {
+                if field == "password_hash" {
                     return Err(bad_response(format!("the document has no `{path}`")));
                 }
-                None => {}
+                continue;
+            };
+            let Some(mut value) = to_json(value, MAX_DEPTH) else {
+                return Err(bad_response(format!("the document's `{path}` cannot be read")));
+            };
+
+            let has_default_name = path == field;
+            if has_default_name && belongs_to_application(field, &value) {
+                continue;
             }
+            if field == "expire_at" {
+                value = in_seconds(value);
+            }
+            user.insert(field.to_owned(), value);
         }
         Ok(user)
+    }
+}
+
+fn is_valid_path(path: &str) -> bool {
+    !path.contains(['$', '\0']) && !path.split('.').any(str::is_empty)
+}
+
+/// The application that owns the collection can use the name of one of our fields for something else.
+fn belongs_to_application(field: &str, value: &Value) -> bool {
+    match field {
+        "acl" => is_foreign_acl(value),
+        "expire_at" => *value == 0,
+        _ => false,
     }
 }
 
@@ -166,8 +175,10 @@ fn resembles_rules(value: &Value) -> bool {
 
 /// JavaScript programs store times as milliseconds.
 fn in_seconds(time: Value) -> Value {
-    let millis = time.as_f64().filter(|number| *number >= MIN_MILLISECONDS);
-    millis.map_or(time, |millis| unix_time((millis / 1000.0) as i64))
+    match time.as_f64() {
+        Some(millis) if millis >= MIN_MILLISECONDS => unix_time((millis / 1000.0) as i64),
+        _ => time,
+    }
 }
 
 /// The texts in a field, which may be a list or be inside of one.
@@ -175,7 +186,8 @@ pub(super) fn texts<'d>(document: &'d Document, path: &str) -> Vec<&'d str> {
     let (outer, inner) = path.split_once('.').unwrap_or((path, ""));
     let values = match document.get(outer) {
         Some(Bson::Array(items)) => items.as_slice(),
-        other => other.map_or(&[][..], std::slice::from_ref),
+        Some(value) => std::slice::from_ref(value),
+        None => &[],
     };
     let texts = values.iter().flat_map(|value| match value {
         Bson::String(text) if inner.is_empty() => vec![text.as_str()],
@@ -207,7 +219,7 @@ fn to_json(value: &Bson, levels: usize) -> Option<Value> {
         Bson::String(text) | Bson::Symbol(text) => Value::from(text.as_str()),
         Bson::ObjectId(id) => Value::from(id.to_hex()),
         Bson::Decimal128(number) => Value::from(number.to_string()),
-        // Never 0, which can mean that there is no expiry.
+        // A date never becomes 0, which can mean that there is no expiry.
         Bson::DateTime(time) => unix_time(time.timestamp_millis().div_euclid(1000).max(1)),
         Bson::Timestamp(time) => Value::from(time.time),
         Bson::Array(items) => Value::Array(items.iter().map(|item| to_json(item, levels)).collect::<Option<_>>()?),

@@ -112,8 +112,13 @@ pub(super) fn inputs(filter: &JsonObject) -> Vec<Placeholder> {
     distinct(found.iter())
 }
 
-/// The fields that a filter compares with a name of the client.
-pub(super) fn name_fields(filter: &JsonObject) -> Vec<(String, Placeholder)> {
+/// A field that a filter compares with a name of the client.
+pub(super) struct NameField {
+    pub(super) path: String,
+    pub(super) placeholder: Placeholder,
+}
+
+pub(super) fn name_fields(filter: &JsonObject) -> Vec<NameField> {
     let mut found = Vec::new();
     for (path, value) in filter {
         if let ("$and" | "$or", Value::Array(parts)) = (path.as_str(), value) {
@@ -124,7 +129,10 @@ pub(super) fn name_fields(filter: &JsonObject) -> Vec<(String, Placeholder)> {
             && NAMES.contains(placeholder)
             && !path.starts_with('$')
         {
-            found.push((path.clone(), placeholder.clone()));
+            found.push(NameField {
+                path: path.clone(),
+                placeholder: placeholder.clone(),
+            });
         }
     }
     found

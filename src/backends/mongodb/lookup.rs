@@ -1,25 +1,20 @@
 //! Looks users up in a MongoDB collection.
 
-use std::fs::File;
-use std::io;
-use std::io::Write as _;
-use std::os::fd::AsRawFd as _;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use mongodb::bson::{Document, doc};
 use mongodb::error::{CommandError, Error, ErrorKind};
-use mongodb::options::{ClientOptions, ReadPreference, SelectionCriteria, ServerAddress, Tls, TlsOptions};
+use mongodb::options::{ClientOptions, ReadPreference, SelectionCriteria, ServerAddress, Tls};
 use mongodb::{Client, Collection};
-use portcullis_model::auth::{AuthenticatorKey, Credentials, ProviderError, Reason, Secret};
-use rustix::fs::{MemfdFlags, memfd_create};
+use portcullis_model::auth::{AuthenticatorKey, Credentials, ProviderError, Reason, Rejection, Secret};
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout};
 
 use super::document::texts;
-use super::filter;
+use super::filter::{self, NameField};
 use super::settings::{MongoSettings, MongoType, ReadMode};
+use super::tls::TlsFiles;
 use crate::account::bad_response;
 use crate::backend::{BackendSettings, Context, Opened, unavailable};
 use crate::egress;
@@ -28,7 +23,7 @@ use crate::pool::MAX_CONNECTION_AGE;
 use crate::remote::{LookupResult, RemoteProvider};
 use crate::resilience::Lookup;
 use crate::spelling::StoredName;
-use crate::ssl::{Ssl, explain_tls_error};
+use crate::ssl::explain_tls_error;
 use crate::template::Placeholder;
 
 /// Errors that affect all logins: the server is not ready or refuses access.
@@ -60,9 +55,9 @@ struct MongoUsers {
     settings: MongoSettings,
     password: Secret,
     tls: Option<TlsFiles>,
-    name_fields: Vec<(String, Placeholder)>,
+    name_fields: Vec<NameField>,
     projection: Document,
-    /// Set by the first lookup, because the servers can be in DNS.
+    /// The first lookup creates the client, because the servers can be in DNS.
     client: OnceCell<ArcSwap<MongoClient>>,
 }
 
@@ -105,18 +100,10 @@ impl Lookup for MongoUsers {
         let user = document.as_ref().map(|document| self.settings.document.read(document));
         let algorithm = &self.settings.hashes.password_hash_algorithm;
         let mut found = LookupResult::from_fields(user.transpose()?, "document", algorithm, credentials)?;
-        // The collation of a collection can ignore case and accents.
-        if let (LookupResult::Account(account), Some(document)) = (&mut found, &document) {
-            let mut names = Vec::new();
-            for (path, placeholder) in &self.name_fields {
-                let texts = texts(document, path).into_iter();
-                names.extend(texts.filter_map(|text| StoredName::if_similar(placeholder, text, credentials)));
-            }
-            account.refusal = self
-                .settings
-                .name_matching
-                .unwrap_or_default()
-                .refusal(&names, credentials);
+        if let LookupResult::Account(account) = &mut found
+            && let Some(document) = &document
+        {
+            account.refusal = self.spelling_refusal(document, credentials);
         }
         Ok(found)
     }
@@ -144,11 +131,15 @@ impl MongoUsers {
     /// Reads files, so it must not run on an async thread. Does not connect.
     fn new(settings: MongoSettings, context: &Context) -> Result<Self, String> {
         let ssl = &settings.ssl;
-        let tls = ssl.enable.then(|| TlsFiles::new(ssl, context)).transpose()?;
+        let tls = if ssl.enable {
+            Some(TlsFiles::new(ssl, context)?)
+        } else {
+            None
+        };
         let name_fields = filter::name_fields(&settings.filter);
         let projection = settings
             .document
-            .projection(name_fields.iter().map(|(path, _)| path.as_str()));
+            .projection(name_fields.iter().map(|field| field.path.as_str()));
         Ok(Self {
             password: settings.password.resolve(&context.secrets_dir)?,
             settings,
@@ -157,6 +148,18 @@ impl MongoUsers {
             projection,
             client: OnceCell::new(),
         })
+    }
+
+    /// The collation of a collection can ignore case and accents.
+    fn spelling_refusal(&self, document: &Document, credentials: &Credentials) -> Option<Rejection> {
+        let mut names = Vec::new();
+        for field in &self.name_fields {
+            for text in texts(document, &field.path) {
+                names.extend(StoredName::if_similar(&field.placeholder, text, credentials));
+            }
+        }
+        let matching = self.settings.name_matching.unwrap_or_default();
+        matching.refusal(&names, credentials)
     }
 
     /// If the query is dropped, the driver closes its connection.
@@ -170,7 +173,7 @@ impl MongoUsers {
         self.find(collection, filter.unwrap_or_default()).await.map(drop)
     }
 
-    /// To a query, a collection that does not exist looks empty. True if the server does not tell.
+    /// Tells a missing collection from an empty one. Returns true if the server does not list its collections.
     async fn exists(&self, collection: &Collection<Document>) -> Result<bool, Error> {
         if self.find(collection, Document::new()).await?.is_some() {
             return Ok(true);
@@ -179,10 +182,10 @@ impl MongoUsers {
         let names = database
             .list_collection_names()
             .filter(doc! {"name": collection.name()});
-        Ok(!names
-            .authorized_collections(true)
-            .await
-            .is_ok_and(|names| names.is_empty()))
+        match names.authorized_collections(true).await {
+            Ok(names) => Ok(!names.is_empty()),
+            Err(_) => Ok(true),
+        }
     }
 
     async fn collection(&self) -> Result<Collection<Document>, Error> {
@@ -201,41 +204,40 @@ impl MongoUsers {
     /// Replaces an old client, so that a server that has moved is followed. The old one stays if a new one does not work: it may know
     /// members of a replica set that the settings do not name.
     async fn renew_client(&self) {
-        let Some(current) = self
-            .client
-            .get()
-            .filter(|client| client.load().renew_at <= Instant::now())
-        else {
+        let Some(current) = self.client.get() else {
             return;
         };
-        let renewed = async {
-            let client = self.new_client().await.ok()?;
-            self.find_no_user(&client.collection).await.ok().map(|()| client)
-        };
+        if current.load().renew_at > Instant::now() {
+            return;
+        }
+
         let limit = (*self.settings.remote.connect_timeout).min(*self.settings.query_timeout);
-        let renewed = timeout(limit, renewed).await.ok().flatten();
-        current.store(Arc::new(renewed.unwrap_or_else(|| MongoClient {
-            collection: current.load().collection.clone(),
-            renew_at: Instant::now() + MAX_CONNECTION_AGE,
-        })));
+        let client = match timeout(limit, self.new_tested_client()).await {
+            Ok(Ok(renewed)) => renewed,
+            Ok(Err(_)) | Err(_) => MongoClient {
+                collection: current.load().collection.clone(),
+                renew_at: Instant::now() + MAX_CONNECTION_AGE,
+            },
+        };
+        current.store(Arc::new(client));
     }
 
-    async fn options(&self) -> Result<ClientOptions, Error> {
-        let MongoSettings {
-            mongo_type,
-            srv_record,
-            username,
-            auth_source,
-            topology,
-            remote,
-            ..
-        } = &self.settings;
-        let servers = match mongo_type {
+    async fn new_tested_client(&self) -> Result<MongoClient, Error> {
+        let client = self.new_client().await?;
+        self.find_no_user(&client.collection).await?;
+        Ok(client)
+    }
+
+    /// Finds the servers, and checks that this node may connect to them.
+    async fn options_with_hosts(&self) -> Result<ClientOptions, Error> {
+        let servers = match self.settings.mongo_type {
             MongoType::Single => std::slice::from_ref(&self.settings.server.0),
             MongoType::Rs | MongoType::Sharded => &self.settings.servers,
         };
-        let mut options = match servers.first() {
-            Some(first) if *srv_record => ClientOptions::parse(format!("mongodb+srv://{}/", first.host)).await?,
+        let options = match servers.first() {
+            Some(first) if self.settings.srv_record => {
+                ClientOptions::parse(format!("mongodb+srv://{}/", first.host)).await?
+            }
             _ => {
                 let hosts = servers.iter().map(|server| ServerAddress::Tcp {
                     host: server.host.clone(),
@@ -251,15 +253,31 @@ impl MongoUsers {
                 found.into_iter().flatten().try_for_each(egress::check_address)?;
             }
         }
+        Ok(options)
+    }
+
+    async fn options(&self) -> Result<ClientOptions, Error> {
+        let MongoSettings {
+            mongo_type,
+            srv_record,
+            username,
+            auth_source,
+            topology,
+            remote,
+            ..
+        } = &self.settings;
+        let mut options = self.options_with_hosts().await?;
+
         let selection_timeout = topology.server_selection_timeout_ms.map(|timeout| *timeout);
         options.app_name = Some("portcullis".to_owned());
         options.connect_timeout = Some(*remote.connect_timeout);
-        // Shorter than the query timeout, so that the error contains the cause.
+        // The default is shorter than the query timeout, so that the error contains the cause.
         options.server_selection_timeout = Some(selection_timeout.unwrap_or(*self.settings.query_timeout / 2));
         options.heartbeat_freq = topology.heartbeat_frequency_ms.map(|interval| *interval);
         options.local_threshold = topology.local_threshold_ms.map(|window| *window);
-        // One more connection for health checks.
+        // Health checks get one more connection.
         options.max_pool_size = u32::try_from(remote.pool_size + 1).ok();
+
         options.direct_connection = Some(*mongo_type == MongoType::Single && !srv_record);
         if *mongo_type == MongoType::Rs {
             options.repl_set_name = Some(self.settings.replica_set_name.clone());
@@ -270,6 +288,7 @@ impl MongoUsers {
                 options: Default::default(),
             },
         }));
+
         if !username.is_empty() {
             // DNS can name the authentication database.
             let credential = options.credential.get_or_insert_default();
@@ -285,46 +304,6 @@ impl MongoUsers {
     }
 }
 
-/// In-memory files with certificates and the key, because the driver accepts only file names. They never reach the disk and disappear when
-/// closed.
-struct TlsFiles {
-    accepts_any_certificate: bool,
-    authorities: File,
-    certificate: Option<File>,
-}
-
-impl TlsFiles {
-    fn new(ssl: &Ssl, context: &Context) -> Result<Self, String> {
-        let material = ssl.material(&context.secrets_dir)?;
-        let certificate = [&*material.certificate, &material.key].concat();
-        let certificate = (!certificate.is_empty()).then(|| memory_file(&certificate));
-        Ok(Self {
-            accepts_any_certificate: ssl.trusts_anyone(),
-            authorities: memory_file(&material.trusted_pem()?).map_err(|error| error.to_string())?,
-            certificate: certificate.transpose().map_err(|error| error.to_string())?,
-        })
-    }
-
-    fn options(&self) -> Tls {
-        let mut options = TlsOptions::default();
-        options.allow_invalid_certificates = Some(self.accepts_any_certificate);
-        options.ca_file_path = Some(path_of(&self.authorities));
-        options.cert_key_file_path = self.certificate.as_ref().map(path_of);
-        Tls::Enabled(options)
-    }
-}
-
-fn memory_file(contents: &str) -> io::Result<File> {
-    let mut file = File::from(memfd_create("portcullis-tls", MemfdFlags::CLOEXEC)?);
-    file.write_all(contents.as_bytes())?;
-    Ok(file)
-}
-
-/// A path that only this process can open.
-fn path_of(file: &File) -> PathBuf {
-    PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()))
-}
-
 fn provider_error(error: &Error) -> ProviderError {
     let (reason, why) = match &*error.kind {
         ErrorKind::Command(CommandError {
@@ -334,9 +313,10 @@ fn provider_error(error: &Error) -> ProviderError {
             ..
         }) => {
             // A time limit reported by the server counts as a response.
-            let reason = match UNAVAILABLE.contains(code) {
-                true => Reason::BackendUnavailable,
-                false => Reason::BackendBadResponse,
+            let reason = if UNAVAILABLE.contains(code) {
+                Reason::BackendUnavailable
+            } else {
+                Reason::BackendBadResponse
             };
             (reason, format!("the server replied {code_name} ({code}): {message}"))
         }
@@ -346,17 +326,4 @@ fn provider_error(error: &Error) -> ProviderError {
         kind => (Reason::BackendUnavailable, explain_tls_error(kind.to_string())),
     };
     ProviderError::new(reason, why)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{memory_file, path_of};
-
-    #[test]
-    fn a_memory_file_can_be_read_by_its_path_several_times() {
-        let file = memory_file("pem").unwrap();
-        for _ in 0..2 {
-            assert_eq!(std::fs::read_to_string(path_of(&file)).unwrap(), "pem");
-        }
-    }
 }

@@ -4,5 +4,6 @@ mod document;
 mod filter;
 mod lookup;
 mod settings;
+mod tls;
 
 pub(super) use self::settings::MongoSettings;
