@@ -149,6 +149,14 @@ impl Ssl {
         TlsClient::new(&self.material(secrets_dir)?)
     }
 
+    /// Like [`Self::client`]. Returns `None` if TLS is off.
+    pub(super) fn client_if_enabled(&self, secrets_dir: &Path) -> Result<Option<TlsClient>, String> {
+        if !self.enable {
+            return Ok(None);
+        }
+        self.client(secrets_dir).map(Some)
+    }
+
     /// Whether certificates or keys are given, and none is named.
     fn has_only_values(&self) -> bool {
         let all = [&self.cacertfile, &self.certfile, &self.keyfile];

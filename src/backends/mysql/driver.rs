@@ -28,6 +28,20 @@ const MAX_PACKET: usize = 4 << 20;
 /// Idle timeout of the driver in seconds. Lost connections are detected when used.
 const IDLE_TIMEOUT: usize = 28_800;
 
+/// After these errors, a statement must be prepared again.
+const STATEMENT_LOST: [u16; 2] = [
+    1243, // The statement is unknown.
+    1615, // Its table has changed.
+];
+/// After these errors, a new connection may reach another server through a balancer.
+const CONNECTION_LOST: [u16; 5] = [
+    1047, // The server has lost its Galera cluster.
+    1053, // The server is shutting down.
+    1317, // The query was interrupted.
+    1927, // The connection was killed.
+    4031, // The server has closed an idle connection.
+];
+
 struct MySqlDriver {
     settings: SqlSettings,
     server: Address,
@@ -35,12 +49,14 @@ struct MySqlDriver {
     tls: Option<TlsClient>,
 }
 
-/// `None` only while dropping.
-struct MySqlConnection(Option<Conn>);
+struct MySqlConnection {
+    /// `drop` takes the connection out.
+    inner: Option<Conn>,
+}
 
 impl Drop for MySqlConnection {
     fn drop(&mut self) {
-        if let Some(connection) = self.0.take() {
+        if let Some(connection) = self.inner.take() {
             // The driver would read all pending rows in the background. Instead, sends a quit message if possible without waiting,
             // and closes.
             let _at_once = connection.disconnect().now_or_never();
@@ -51,16 +67,15 @@ impl Drop for MySqlConnection {
 impl MySqlConnection {
     fn get(&mut self) -> Result<&mut Conn, QueryError> {
         let closed = || QueryError::ConnectionLost("the connection is closed".to_owned());
-        self.0.as_mut().ok_or_else(closed)
+        self.inner.as_mut().ok_or_else(closed)
     }
 }
 
 impl BackendSettings for MySqlSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
-        let ssl = &self.sql.ssl;
-        let tls = ssl.enable.then(|| ssl.client(&context.secrets_dir));
+        let tls = self.sql.ssl.client_if_enabled(&context.secrets_dir);
         let driver = MySqlDriver {
-            tls: tls.transpose().map_err(unavailable)?,
+            tls: tls.map_err(unavailable)?,
             options: options(&self, context).map_err(unavailable)?,
             server: self.server.0,
             settings: self.sql,
@@ -90,7 +105,7 @@ fn options(settings: &MySqlSettings, context: &Context) -> Result<Opts, String> 
         .tcp_nodelay(true)
         // Never switch to a Unix socket that the server reports.
         .prefer_socket(false)
-        // Set here, so that the driver does not query them.
+        // Without these two values, the driver would ask the server for them.
         .max_allowed_packet(Some(MAX_PACKET))
         .wait_timeout(Some(IDLE_TIMEOUT))
         // Each connection has one statement, which the pool keeps.
@@ -122,7 +137,9 @@ impl SqlDriver for MySqlDriver {
                 Err(error) => return Err(deepest_cause(&error)),
             }
         }
-        Ok(MySqlConnection(Some(connection)))
+        Ok(MySqlConnection {
+            inner: Some(connection),
+        })
     }
 
     async fn prepare(
@@ -158,8 +175,7 @@ impl SqlDriver for MySqlDriver {
         };
         match rows {
             Ok(rows) => Ok(Some(rows)),
-            // The statement is unknown, or its table has changed.
-            Err(Error::Server(error)) if statement.is_some() && matches!(error.code, 1243 | 1615) => Ok(None),
+            Err(Error::Server(error)) if statement.is_some() && STATEMENT_LOST.contains(&error.code) => Ok(None),
             Err(Error::Server(error)) if purpose.expects(&error.state, values) => Ok(Some(SqlRows::default())),
             Err(error) => Err(query_error(error, values)),
         }
@@ -173,10 +189,17 @@ impl SqlDriver for MySqlDriver {
         let row: Result<Option<Row>, _> = connection.get()?.query_first(query).await;
         let row = row.map_err(|error| query_error(error, &[]))?;
         let number = |index: usize| row.as_ref()?.get_opt::<i64, _>(index)?.ok();
-        // Many servers convert no time after 2038. For those, today's offset is used.
+        let converted = number(0);
+        let offset_today = number(1);
+        if let Some(seconds) = converted
+            && seconds > 0
+        {
+            return Ok(seconds);
+        }
+
+        // Many servers convert no time after 2038. Such a time gets today's offset from UTC.
         let as_utc = time.duration_since(date(1970, 1, 1).at(0, 0, 0, 0)).as_secs();
-        let seconds = number(0).filter(|seconds| *seconds > 0);
-        let seconds = seconds.or_else(|| as_utc.checked_sub(number(1)?));
+        let seconds = offset_today.and_then(|offset| as_utc.checked_sub(offset));
         seconds.ok_or_else(|| QueryError::bad_response("the server cannot convert `expire_at` to seconds since 1970"))
     }
 }
@@ -250,10 +273,9 @@ fn query_error(error: Error, values: &[String]) -> QueryError {
         return QueryError::ConnectionLost(deepest_cause(&error));
     };
     let why = server_message(&state, &message, values);
-    match code {
-        // The server has lost its Galera cluster, is shutting down, or has closed the connection. A balancer may have another.
-        1047 | 1053 | 1927 | 1317 | 4031 => QueryError::ConnectionLost(why),
-        // A time limit reported by the server counts as a response.
-        _ => QueryError::bad_response(why),
+    if CONNECTION_LOST.contains(&code) {
+        return QueryError::ConnectionLost(why);
     }
+    // A time limit reported by the server counts as a response.
+    QueryError::bad_response(why)
 }

@@ -32,7 +32,7 @@ struct MySqlPacket {
 /// Connects and logs in.
 pub(super) async fn connect(address: &Address, tls: &TlsClient, options: Opts) -> Result<Conn, String> {
     let server = address.connect().await.map_err(|error| error.to_string())?;
-    // An abstract name, which needs no file system.
+    // The socket has an abstract name, which needs no file system.
     let name = format!("\0portcullis-mysql-{}", uuid::Uuid::new_v4());
     let listener = UnixListener::bind(&name).map_err(|error| error.to_string())?;
     let tls = tls.clone();
@@ -42,7 +42,7 @@ pub(super) async fn connect(address: &Address, tls: &TlsClient, options: Opts) -
     }));
     match Conn::new(OptsBuilder::from_opts(options).socket(Some(name))).await {
         Ok(connection) => {
-            // It ends when the driver closes its socket.
+            // The relay ends when the driver closes its socket.
             relay.detach();
             Ok(connection)
         }
@@ -77,6 +77,7 @@ async fn relay(mut driver: UnixStream, mut server: TcpStream, tls: &TlsClient, h
         ));
     }
     greeting.write(&mut driver).await?;
+
     let mut login = MySqlPacket::read(&mut driver).await?;
     if let Some(flags) = login.payload.get_mut(1) {
         *flags |= SSL_FLAG;
@@ -86,34 +87,43 @@ async fn relay(mut driver: UnixStream, mut server: TcpStream, tls: &TlsClient, h
         payload: login.payload.iter().copied().take(SSL_REQUEST_LENGTH).collect(),
     };
     request.write(&mut server).await?;
-    let (mut from_server, mut to_server) = split(tls.connect(host, server).await?);
-    let (mut from_driver, mut to_driver) = driver.split();
-    let requests = async {
-        let mut packet = login;
-        // Each command starts with the number 0.
-        while packet.sequence != 0 {
-            packet.sequence = packet.sequence.wrapping_add(1);
-            packet.write(&mut to_server).await?;
-            packet = MySqlPacket::read(&mut from_driver).await?;
-        }
-        packet.write(&mut to_server).await?;
-        copy(&mut from_driver, &mut to_server).await?;
-        to_server.shutdown().await
-    };
-    let responses = async {
-        loop {
-            let mut packet = MySqlPacket::read(&mut from_server).await?;
-            packet.sequence = packet.sequence.wrapping_sub(1);
-            packet.write(&mut to_driver).await?;
-            if matches!(packet.payload.first(), Some(&(OK | ERR))) {
-                return copy(&mut from_server, &mut to_driver).await.map(drop);
-            }
-        }
-    };
+
+    let (from_server, to_server) = split(tls.connect(host, server).await?);
+    let (from_driver, to_driver) = driver.split();
     tokio::select! {
-        ended = requests => ended,
-        ended = responses => ended,
+        ended = relay_requests(login, from_driver, to_server) => ended,
+        ended = relay_responses(from_server, to_driver) => ended,
     }
+}
+
+async fn relay_requests(
+    login: MySqlPacket,
+    mut driver: impl AsyncRead + Unpin,
+    mut server: impl AsyncWrite + Unpin,
+) -> io::Result<()> {
+    let mut packet = login;
+    // The first command after the login has the number 0.
+    while packet.sequence != 0 {
+        packet.sequence = packet.sequence.wrapping_add(1);
+        packet.write(&mut server).await?;
+        packet = MySqlPacket::read(&mut driver).await?;
+    }
+    packet.write(&mut server).await?;
+    copy(&mut driver, &mut server).await?;
+    server.shutdown().await
+}
+
+async fn relay_responses(mut server: impl AsyncRead + Unpin, mut driver: impl AsyncWrite + Unpin) -> io::Result<()> {
+    loop {
+        let mut packet = MySqlPacket::read(&mut server).await?;
+        packet.sequence = packet.sequence.wrapping_sub(1);
+        packet.write(&mut driver).await?;
+        if matches!(packet.payload.first(), Some(&(OK | ERR))) {
+            break;
+        }
+    }
+    copy(&mut server, &mut driver).await?;
+    Ok(())
 }
 
 /// After the versions and their final NUL come the connection ID (4 bytes), a nonce (8), a filler (1) and the capabilities.

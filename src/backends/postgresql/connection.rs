@@ -33,16 +33,24 @@ const OWN_STATEMENTS: &str =
 
 pub(super) struct PostgreSqlServer {
     address: Address,
-    /// With the name that is sent, and expected in the certificate.
-    tls: Option<(MakeRustlsConnect, String)>,
+    tls: Option<PostgreSqlTls>,
     config: Config,
-    /// Set once a pooler has refused a transaction.
+    /// Whether a pooler has refused a transaction.
     has_no_transactions: AtomicBool,
 }
 
+#[derive(Clone)]
+struct PostgreSqlTls {
+    connector: MakeRustlsConnect,
+    /// The name that is sent, and expected in the certificate.
+    server_name: String,
+}
+
 pub(super) struct PostgreSqlConnection {
-    /// Dropped before `closer`, so that the driver sends its last message.
+    /// The client is dropped before `closer`, so that the driver sends its last message.
     pub(super) client: Client,
+    local_port: u16,
+    /// Whether the query runs as a prepared statement.
     pub(super) prepares: bool,
     /// The columns of the query, if it is not prepared. Empty if they are unknown.
     pub(super) columns: Vec<SqlColumn>,
@@ -74,8 +82,11 @@ impl PostgreSqlServer {
         if sql.ssl.enable {
             config.ssl_mode(SslMode::Require);
             let material = sql.ssl.material(&context.secrets_dir)?;
-            let name = material.valid_server_name().unwrap_or(&server.host).to_owned();
-            tls = Some((MakeRustlsConnect::new(material.client_config()?), name));
+            let server_name = material.valid_server_name().unwrap_or(&server.host).to_owned();
+            tls = Some(PostgreSqlTls {
+                connector: MakeRustlsConnect::new(material.client_config()?),
+                server_name,
+            });
         }
         Ok(Self {
             address: server.0.clone(),
@@ -86,24 +97,32 @@ impl PostgreSqlServer {
     }
 
     pub(super) async fn connect(&self, settings: &SqlSettings) -> Result<PostgreSqlConnection, String> {
-        let (mut connection, port) = self.open().await?;
+        let mut connection = self.open().await?;
         let limit = format!("statement_timeout = {}", settings.query_timeout.as_millis());
-        let is_direct = is_direct(&connection.client, port).await.map_err(failure)?;
+        let is_direct = is_direct(&connection.client, connection.local_port)
+            .await
+            .map_err(failure)?;
         if is_direct {
             let set = format!("SET {limit}");
             run_if_supported(&connection.client, &set).await.map_err(failure)?;
             connection.prepares = !settings.disable_prepared_statements;
         }
+
         if !connection.prepares && !self.has_no_transactions.load(Ordering::Relaxed) {
             let begin = format!("BEGIN; SET LOCAL {limit}");
             let described = describe(&connection.client, &begin, settings.statement.text()).await;
             match described {
-                Ok(Some(columns)) => (connection.columns, connection.begin) = (columns, (!is_direct).then_some(begin)),
+                Ok(Some(columns)) => {
+                    connection.columns = columns;
+                    if !is_direct {
+                        connection.begin = Some(begin);
+                    }
+                }
                 Ok(None) => {}
                 // PgBouncer has closed the connection.
                 Err(error) if deepest_cause(&error).contains("statement pooling") => {
                     self.has_no_transactions.store(true, Ordering::Relaxed);
-                    (connection, _) = self.open().await?;
+                    connection = self.open().await?;
                 }
                 Err(error) => return Err(failure(error)),
             }
@@ -111,13 +130,13 @@ impl PostgreSqlServer {
         Ok(connection)
     }
 
-    /// Connects and logs in. Also returns the local port.
-    async fn open(&self) -> Result<(PostgreSqlConnection, u16), String> {
+    /// Connects and logs in.
+    async fn open(&self) -> Result<PostgreSqlConnection, String> {
         let stream = self.address.connect().await.map_err(|error| error.to_string())?;
-        let port = stream.local_addr().map_err(|error| error.to_string())?.port();
+        let local_port = stream.local_addr().map_err(|error| error.to_string())?.port();
         let (client, task) = match self.tls.clone() {
-            Some((mut tls, name)) => {
-                let Ok(tls) = MakeTlsConnect::<TcpStream>::make_tls_connect(&mut tls, &name);
+            Some(mut tls) => {
+                let Ok(tls) = MakeTlsConnect::<TcpStream>::make_tls_connect(&mut tls.connector, &tls.server_name);
                 let (client, connection) = self.config.connect_raw(stream, tls).await.map_err(failure)?;
                 (client, tokio::spawn(async { drop(connection.await) }))
             }
@@ -130,14 +149,14 @@ impl PostgreSqlServer {
             task: Some(AbortOnDropHandle::new(task)),
             is_running: false,
         };
-        let connection = PostgreSqlConnection {
+        Ok(PostgreSqlConnection {
             client,
+            local_port,
             prepares: false,
             columns: Vec::new(),
             begin: None,
             closer,
-        };
-        Ok((connection, port))
+        })
     }
 }
 
@@ -152,7 +171,8 @@ impl PostgreSqlConnection {
             let _unanswered = self.client.batch_execute(statement).now_or_never();
         };
         send(begin);
-        join(request, async { send("COMMIT") }).await.0
+        let (response, ()) = join(request, async { send("COMMIT") }).await;
+        response
     }
 
     /// Notes whether the server is working on a statement.
@@ -164,8 +184,12 @@ impl PostgreSqlConnection {
 impl Drop for Closer {
     fn drop(&mut self) {
         // A running statement would delay the last message.
-        let task = self.task.take().filter(|_| !self.is_running);
-        if let (Some(task), Ok(runtime)) = (task, Handle::try_current()) {
+        if self.is_running {
+            return;
+        }
+        if let Some(task) = self.task.take()
+            && let Ok(runtime) = Handle::try_current()
+        {
             runtime.spawn(async { timeout(CLOSE_TIMEOUT, task).await.is_ok() });
         }
     }
@@ -184,7 +208,8 @@ async fn is_direct(client: &Client, port: u16) -> Result<bool, Error> {
 /// work behind a pooler only within a transaction. `None` if the server does not support `begin`.
 async fn describe(client: &Client, begin: &str, query: &str) -> Result<Option<Vec<SqlColumn>>, Error> {
     if !run_if_supported(client, begin).await? {
-        return run_if_supported(client, "ROLLBACK").await.map(|_| None);
+        run_if_supported(client, "ROLLBACK").await?;
+        return Ok(None);
     }
     let described = async {
         let columns = columns_of(&client.prepare(query).await?);
@@ -223,6 +248,7 @@ pub(super) fn columns_of(statement: &Statement) -> Vec<SqlColumn> {
 /// Whether the server has refused a statement, and the connection can be used again.
 fn is_refusal(error: &Error) -> bool {
     let code = error.code().map(|state| state.code());
+    // The class 08 has the errors of connections, and 57P those of a server that ends the session.
     code.is_some_and(|code| !code.starts_with("08") && !code.starts_with("57P"))
 }
 

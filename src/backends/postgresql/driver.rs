@@ -175,7 +175,7 @@ fn code_of(error: &Error) -> &str {
 /// A parameter of any type, which the server parses like a quoted literal, or NULL.
 struct TextParameter<'a>(Option<&'a String>);
 
-/// Hidden, because the driver logs parameters.
+/// Hides the value, because the driver logs parameters.
 impl fmt::Debug for TextParameter<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a value of the client")

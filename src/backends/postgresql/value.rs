@@ -60,7 +60,7 @@ fn read(kind: &Type, raw: &[u8]) -> Option<Value> {
         Type::TIMESTAMP => local_time(i64::from_be_bytes(raw.try_into().ok()?).div_euclid(MICROS)),
         Type::DATE => local_time(i64::from(i32::from_be_bytes(raw.try_into().ok()?)) * DAY),
         Type::JSON => serde_json::from_slice(raw).ok()?,
-        // After the format version.
+        // The first byte is the version of the format.
         Type::JSONB => serde_json::from_slice(raw.strip_prefix(&[1])?).ok()?,
         Type::UUID => Value::from(uuid::Uuid::from_slice(raw).ok()?.to_string()),
         Type::TEXT | Type::VARCHAR | Type::NAME | Type::UNKNOWN | Type::CHAR => text(raw)?,
@@ -83,10 +83,8 @@ pub(super) fn is_readable(kind: &Type) -> bool {
 
 /// A time without a zone as text, from seconds since 2000. `infinity` and years after 9999 mean "never".
 fn local_time(seconds: i64) -> Value {
-    match date(2000, 1, 1)
-        .at(0, 0, 0, 0)
-        .checked_add(SignedDuration::from_secs(seconds))
-    {
+    let epoch = date(2000, 1, 1).at(0, 0, 0, 0);
+    match epoch.checked_add(SignedDuration::from_secs(seconds)) {
         Ok(time) => Value::from(time.to_string()),
         Err(_) if seconds > 0 => Value::Null,
         Err(_) => unix_time(0),
@@ -100,22 +98,27 @@ fn text(raw: &[u8]) -> Option<Value> {
 /// Reads a decimal number: the number of digit groups, the power of 10,000 of the first group, the sign, the display scale, and the groups of
 /// four digits.
 fn numeric(raw: &[u8]) -> Option<Value> {
+    const POSITIVE: u16 = 0;
+    const NEGATIVE: u16 = 0x4000;
+
     let pairs = raw.chunks_exact(2).map(|pair| pair.try_into().map(u16::from_be_bytes));
     let shorts: Vec<u16> = pairs.collect::<Result<_, _>>().ok()?;
     let [count, weight, sign, _shown, groups @ ..] = shorts.as_slice() else {
         return None;
     };
     let weight = weight.cast_signed();
-    let sign = match sign {
-        0 => "",
-        0x4000 => "-",
-        // Not a number, or infinite.
+    let sign = match *sign {
+        POSITIVE => "",
+        NEGATIVE => "-",
+        // The other signs mean NaN or infinity.
         _ => return None,
     };
     let is_valid = groups.len() == usize::from(*count) && groups.iter().all(|group| *group < 10_000);
     if !is_valid || weight.unsigned_abs() > MAX_DIGIT_GROUPS {
         return None;
     }
+
+    // Groups of zeros between the decimal point and the stored groups are not sent.
     let groups_of = |number: i16| usize::try_from(number).unwrap_or(0);
     let mut digits = "0000".repeat(groups_of(-1 - weight));
     digits.extend(groups.iter().map(|group| format!("{group:04}")));

@@ -16,7 +16,7 @@ use crate::template::{Placeholder, distinct};
 
 /// The driver of one database, with the settings of one authenticator.
 pub(crate) trait SqlDriver: Send + Sync + 'static {
-    /// Dropping it closes it, even during a query.
+    /// Dropping a connection closes it, even during a query.
     type Connection: Send + 'static;
     type Statement: Send + Sync;
 
@@ -65,8 +65,15 @@ pub(crate) enum QueryPurpose {
 impl QueryPurpose {
     /// Whether an error only says that the empty values of a probe fit no user: it is about data, or a procedure has raised it.
     pub(crate) fn expects(self, sql_state: &str, values: &[String]) -> bool {
-        let mut classes = ["02", "21", "22", "23", "45", "P0"].into_iter();
-        self == Self::Probe && !values.is_empty() && classes.any(|class| sql_state.starts_with(class))
+        const CLASSES: [&str; 6] = [
+            "02", // no data
+            "21", // cardinality violation
+            "22", // data exception
+            "23", // integrity constraint violation
+            "45", // unhandled user-defined exception
+            "P0", // PL/pgSQL error
+        ];
+        self == Self::Probe && !values.is_empty() && CLASSES.into_iter().any(|class| sql_state.starts_with(class))
     }
 }
 
@@ -106,7 +113,7 @@ enum SqlRequest {
 }
 
 impl<D: SqlDriver> SqlConnector<D> {
-    /// Keeps also a statement that cannot be used. Otherwise each login would leave another one open, until the database refuses more.
+    /// Keeps even a statement that cannot be used. Otherwise each login would leave another one open, until the database refuses more.
     async fn prepare(&self, connection: &mut SqlConnection<D>) -> Result<(), QueryError> {
         let previous = connection.prepared.take().map(|prepared| prepared.statement);
         connection.prepared = Some(self.driver.prepare(&mut connection.connection, previous).await?);
@@ -133,6 +140,7 @@ impl<D: SqlDriver> SqlConnector<D> {
         if connection.prepared.is_none() && self.driver.prepares(&connection.connection) {
             self.prepare(connection).await?;
         }
+        // A statement that the server has lost gets a second attempt.
         for _ in 0..2 {
             self.check_parameters(connection.prepared.as_ref())?;
             let statement = connection.prepared.as_ref().map(|prepared| &prepared.statement);
@@ -156,10 +164,12 @@ impl<D: SqlDriver> SqlConnector<D> {
             && let Some(expire_at) = row.get_mut("expire_at")
             && let Some(time) = local_time(expire_at)
         {
-            *expire_at = unix_time(match time.year() {
-                ..1970 => 0,
-                _ => self.driver.unix_seconds(&mut connection.connection, time).await?,
-            });
+            let seconds = if time.year() < 1970 {
+                0
+            } else {
+                self.driver.unix_seconds(&mut connection.connection, time).await?
+            };
+            *expire_at = unix_time(seconds);
         }
         Ok(rows)
     }
@@ -172,13 +182,17 @@ impl<D: SqlDriver> SqlConnector<D> {
             self.check_parameters(connection.prepared.as_ref())?;
         }
         // The columns of a procedure are known only when it runs.
-        if let Some(prepared) = connection.prepared.as_ref().filter(|_| !statement.is_call()) {
+        if !statement.is_call()
+            && let Some(prepared) = &connection.prepared
+        {
             check_columns(&prepared.columns)?;
         }
         let values = vec![String::new(); statement.placeholders().len()];
         let rows = self.select(connection, &values, QueryPurpose::Probe).await?;
+        if !rows.columns.is_empty() {
+            return check_columns(&rows.columns);
+        }
         match rows.first {
-            _ if !rows.columns.is_empty() => check_columns(&rows.columns),
             Some(row) => check_password_column(&row.map_err(QueryError::Failed)?),
             None => Ok(()),
         }
@@ -234,7 +248,9 @@ impl<D: SqlDriver> Lookup for ConnectionPool<SqlConnector<D>> {
             .map(|row| settings.name_columns.take(row, inputs, credentials));
         let algorithm = &settings.hashes.password_hash_algorithm;
         let mut found = LookupResult::from_fields(row, "row", algorithm, credentials)?;
-        if let (LookupResult::Account(account), Some(names)) = (&mut found, names) {
+        if let LookupResult::Account(account) = &mut found
+            && let Some(names) = names
+        {
             account.refusal = settings.name_matching().refusal(&names, credentials);
         }
         Ok(found)

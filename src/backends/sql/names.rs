@@ -43,8 +43,12 @@ pub(super) struct NameColumns {
     pub(super) ignores_case: bool,
 }
 
-/// A token outside of subqueries, and the number of parentheses around it.
-type OuterToken<'q> = (usize, SqlToken<'q>);
+/// A token outside of subqueries.
+struct OuterToken<'q> {
+    token: SqlToken<'q>,
+    /// The number of parentheses around the token.
+    depth: usize,
+}
 
 /// A comparison of a column with a name of the client.
 struct Comparison<'q> {
@@ -54,10 +58,26 @@ struct Comparison<'q> {
     ignores_case: bool,
 }
 
+impl Comparison<'_> {
+    /// The SQL for the value of the column in a row for which the comparison is true.
+    fn stored_name_expression(&self, dialect: SqlDialect, is_grouped: bool) -> String {
+        let Self { text, column, .. } = self;
+        let name = match dialect {
+            // `CONCAT` gives the text of any type.
+            SqlDialect::MySql => format!("CONCAT({column})"),
+            // PostgreSQL has no `MIN` for some types.
+            SqlDialect::PostgreSql if is_grouped => format!("CAST({column} AS text)"),
+            SqlDialect::PostgreSql => (*column).to_owned(),
+        };
+        let value = format!("CASE WHEN {text} THEN {name} END");
+        if is_grouped { format!("MIN({value})") } else { value }
+    }
+}
+
 /// One side of a comparison: a column or a placeholder, with functions around it.
 struct Operand<'q> {
     text: &'q str,
-    /// Without the functions.
+    /// The text without the functions.
     inner: &'q str,
     placeholder: Option<Placeholder>,
     changes_case: bool,
@@ -67,8 +87,8 @@ impl NameColumns {
     /// Returns the template with the added columns. `None` if it has no such comparison, or a form to which no column can be added.
     pub(super) fn add_to(query: &str, dialect: SqlDialect) -> Option<(String, Self)> {
         let tokens = outer_tokens(query, dialect);
-        let (_, first) = tokens.first()?;
-        let has = |words: &[&str]| tokens.iter().any(|(_, token)| token.is(words));
+        let first = tokens.first()?.token;
+        let has = |words: &[&str]| tokens.iter().any(|outer| outer.token.is(words));
         if !first.is(&["select", "with"]) || has(&["union", "intersect", "except", "into", "over"]) {
             return None;
         }
@@ -78,24 +98,20 @@ impl NameColumns {
         let (conditions, _) = split_at_word(conditions, &AFTER_WHERE).unwrap_or((conditions, &[]));
         let is_grouped = split_at_word(from, &["group"]).is_some() || outputs.windows(2).any(is_aggregate);
 
-        let (head, tail) = query.split_at(from.first()?.1.start);
+        let (head, tail) = query.split_at(from.first()?.token.start);
         let mut added = String::new();
         let mut columns = Self::default();
         let comparisons = (0..conditions.len()).filter_map(|at| comparison(query, conditions.get(at..)?));
         for (number, comparison) in comparisons.take(MAX_COLUMNS).enumerate() {
-            let Comparison { text, column, .. } = comparison;
-            // `CONCAT` gives the text of any type. PostgreSQL has no `MIN` for some types.
-            let value = match (dialect, is_grouped) {
-                (SqlDialect::MySql, false) => format!("CASE WHEN {text} THEN CONCAT({column}) END"),
-                (SqlDialect::MySql, true) => format!("MIN(CASE WHEN {text} THEN CONCAT({column}) END)"),
-                (SqlDialect::PostgreSql, false) => format!("CASE WHEN {text} THEN {column} END"),
-                (SqlDialect::PostgreSql, true) => format!("MIN(CASE WHEN {text} THEN CAST({column} AS text) END)"),
-            };
+            let value = comparison.stored_name_expression(dialect, is_grouped);
             added.push_str(&format!(", {value} AS {COLUMN_PREFIX}{number} "));
             columns.placeholders.push(comparison.placeholder);
             columns.ignores_case |= comparison.ignores_case;
         }
-        (!added.is_empty()).then(|| ([head, &added, tail].concat(), columns))
+        if added.is_empty() {
+            return None;
+        }
+        Some(([head, &added, tail].concat(), columns))
     }
 
     /// Removes the names from a row. Without added columns, those named `username` and `clientid` count, if they are among `inputs`.
@@ -116,8 +132,10 @@ impl NameColumns {
         }
         for placeholder in &NAMES {
             let is_needed = inputs.contains(placeholder) && !names.iter().any(|name| name.placeholder == *placeholder);
-            let text = take(&placeholder.name()).filter(|_| is_needed);
-            names.extend(text.and_then(|text| StoredName::if_similar(placeholder, &text, credentials)));
+            let text = take(&placeholder.name());
+            if is_needed && let Some(text) = text {
+                names.extend(StoredName::if_similar(placeholder, &text, credentials));
+            }
         }
         names
     }
@@ -143,9 +161,11 @@ fn outer_tokens(query: &str, dialect: SqlDialect) -> Vec<OuterToken<'_>> {
             subquery_depth = subquery_depth.or(Some(depth));
         }
         if subquery_depth.is_none() {
-            outer.push((depth, token));
+            outer.push(OuterToken { token, depth });
         }
-        depth += usize::from(token.is(&["("]));
+        if token.is(&["("]) {
+            depth += 1;
+        }
     }
     outer
 }
@@ -156,21 +176,22 @@ fn split_at_word<'t, 'q>(
     words: &[&str],
 ) -> Option<(&'t [OuterToken<'q>], &'t [OuterToken<'q>])> {
     // `u.group` is a column, and `IS DISTINCT FROM` an operator.
-    let mut is_keyword = true;
-    let at = tokens.iter().position(|(depth, token)| {
-        let is_found = is_keyword && *depth == 0 && token.is(words);
-        is_keyword = !token.is(&[".", "distinct", "as"]);
-        is_found
-    })?;
-    Some(tokens.split_at(at))
+    let mut can_be_keyword = true;
+    for (index, outer) in tokens.iter().enumerate() {
+        if can_be_keyword && outer.depth == 0 && outer.token.is(words) {
+            return Some(tokens.split_at(index));
+        }
+        can_be_keyword = !outer.token.is(&[".", "distinct", "as"]);
+    }
+    None
 }
 
 fn is_aggregate(pair: &[OuterToken<'_>]) -> bool {
-    let [(_, name), (_, next)] = pair else {
+    let [name, next] = pair else {
         return false;
     };
-    let name = name.text.to_ascii_lowercase();
-    next.is(&["("]) && (AGGREGATES.contains(&name.as_str()) || name.ends_with("agg"))
+    let name = name.token.text.to_ascii_lowercase();
+    next.token.is(&["("]) && (AGGREGATES.contains(&name.as_str()) || name.ends_with("agg"))
 }
 
 /// Reads a whole condition after the first token.
@@ -200,16 +221,18 @@ fn operand<'t, 'q>(query: &'q str, tokens: &'t [OuterToken<'q>]) -> Option<(Oper
     let mut inner = after(tokens, &["binary"]).unwrap_or(tokens);
     let mut functions = 0;
     let mut changes_case = false;
-    while let [(_, name), (_, open), rest @ ..] = inner
-        && open.is(&["("])
-        && (name.is(&CASE_FUNCTIONS) || name.is(&["trim"]))
+    while let [name, open, rest @ ..] = inner
+        && open.token.is(&["("])
+        && (name.token.is(&CASE_FUNCTIONS) || name.token.is(&["trim"]))
         && functions < MAX_FUNCTIONS
     {
-        changes_case |= name.is(&CASE_FUNCTIONS);
-        (inner, functions) = (rest, functions + 1);
+        changes_case |= name.token.is(&CASE_FUNCTIONS);
+        inner = rest;
+        functions += 1;
     }
-    let ((_, first), others) = inner.split_first()?;
-    let placeholder = first.placeholder();
+
+    let (first, others) = inner.split_first()?;
+    let placeholder = first.token.placeholder();
     let mut rest = if placeholder.is_some() {
         others
     } else {
@@ -219,6 +242,7 @@ fn operand<'t, 'q>(query: &'q str, tokens: &'t [OuterToken<'q>]) -> Option<(Oper
         rest = after_name(qualified)?;
     }
     let inner = text_between(query, inner, rest)?;
+
     for _ in 0..functions {
         rest = after(after_suffix(rest), &[")"])?;
     }
@@ -234,13 +258,14 @@ fn operand<'t, 'q>(query: &'q str, tokens: &'t [OuterToken<'q>]) -> Option<(Oper
 
 /// The tokens after the first, if that is one of these words.
 fn after<'t, 'q>(tokens: &'t [OuterToken<'q>], words: &[&str]) -> Option<&'t [OuterToken<'q>]> {
-    let ((_, first), rest) = tokens.split_first()?;
-    first.is(words).then_some(rest)
+    let (first, rest) = tokens.split_first()?;
+    first.token.is(words).then_some(rest)
 }
 
 fn after_name<'t, 'q>(tokens: &'t [OuterToken<'q>]) -> Option<&'t [OuterToken<'q>]> {
-    let ((_, first), rest) = tokens.split_first()?;
-    (first.kind == SqlTokenKind::Word || first.text.starts_with(['"', '`'])).then_some(rest)
+    let (first, rest) = tokens.split_first()?;
+    let is_name = first.token.kind == SqlTokenKind::Word || first.token.text.starts_with(['"', '`']);
+    is_name.then_some(rest)
 }
 
 /// Skips `::type` or `COLLATE name`.
@@ -249,10 +274,11 @@ fn after_suffix<'t, 'q>(tokens: &'t [OuterToken<'q>]) -> &'t [OuterToken<'q>] {
     name.and_then(after_name).unwrap_or(tokens)
 }
 
-/// The text of the tokens up to `rest`, with which they end.
+/// The text of the tokens before `rest`, which must be the end of `tokens`.
 fn text_between<'q>(query: &'q str, tokens: &[OuterToken<'q>], rest: &[OuterToken<'q>]) -> Option<&'q str> {
     let tokens = tokens.get(..tokens.len() - rest.len())?;
-    let ((_, first), (_, last)) = (tokens.first()?, tokens.last()?);
+    let first = tokens.first()?.token;
+    let last = tokens.last()?.token;
     query.get(first.start..last.start + last.text.len())
 }
 

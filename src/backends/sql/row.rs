@@ -19,7 +19,7 @@ pub(crate) struct SqlRows {
     pub(super) count: usize,
     /// Whether the connection has unread rows.
     pub(crate) has_more: bool,
-    /// Only for probes, and empty if the driver does not know them.
+    /// A probe gets the columns of its result, if the driver knows them.
     pub(crate) columns: Vec<SqlColumn>,
 }
 
@@ -74,12 +74,12 @@ pub(super) fn check_columns(columns: &[SqlColumn]) -> Result<(), QueryError> {
 }
 
 pub(super) fn check_password_column(row: &Map<String, Value>) -> Result<(), QueryError> {
-    match PASSWORD_FIELDS.iter().any(|name| row.contains_key(*name)) {
-        true => Ok(()),
-        false => Err(QueryError::bad_response(
-            "the query has no column `password_hash` or `password`",
-        )),
+    if PASSWORD_FIELDS.iter().any(|name| row.contains_key(*name)) {
+        return Ok(());
     }
+    Err(QueryError::bad_response(
+        "the query has no column `password_hash` or `password`",
+    ))
 }
 
 /// The message of a server, unless it may contain the values of a client.
@@ -114,7 +114,12 @@ pub(crate) fn decimal(text: &str) -> Value {
 /// Reads a date or a time without a zone. Drivers convert such columns to text.
 pub(super) fn local_time(value: &Value) -> Option<DateTime> {
     let text = value.as_str().filter(|text| text.contains('-'))?;
-    text.parse().ok().filter(|_| text.parse::<jiff::Timestamp>().is_err())
+    let time = text.parse().ok()?;
+    let has_zone = text.parse::<jiff::Timestamp>().is_ok();
+    if has_zone {
+        return None;
+    }
+    Some(time)
 }
 
 /// A time in quotes, as all SQL databases read it.

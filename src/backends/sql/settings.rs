@@ -60,28 +60,35 @@ impl SqlSettings {
     pub(crate) fn check_query(&mut self, dialect: SqlDialect, violations: &mut Vec<Violation>) {
         match SqlStatement::parse(&self.query, dialect) {
             Ok(statement) => self.statement = statement,
-            Err(why) => return violations.push(Violation::new("query", why)),
+            Err(why) => {
+                violations.push(Violation::new("query", why));
+                return;
+            }
         }
         if self.name_matching != Some(NameMatching::Any)
             && let Some((query, columns)) = NameColumns::add_to(&self.query, dialect)
             && let Ok(statement) = SqlStatement::parse(&query, dialect)
         {
-            (self.statement, self.name_columns) = (statement, columns);
+            self.statement = statement;
+            self.name_columns = columns;
         }
     }
 
     pub(super) fn name_matching(&self) -> NameMatching {
-        self.name_matching.unwrap_or(match self.name_columns.ignores_case {
-            true => NameMatching::IgnoreCase,
-            false => NameMatching::Exact,
-        })
+        match self.name_matching {
+            Some(chosen) => chosen,
+            None if self.name_columns.ignores_case => NameMatching::IgnoreCase,
+            None => NameMatching::Exact,
+        }
     }
 
     pub(crate) fn warnings(&self) -> Vec<String> {
         let mut warnings = [self.hashes.warnings(), self.ssl.warnings("ssl", self.ssl.enable)].concat();
         let foreign = foreign_warning("query", &self.statement.code);
         warnings.extend(foreign.or_else(|| constant_warning("query", self.statement.placeholders())));
-        warnings.extend(self.spelling_warning().filter(|_| self.name_matching.is_none()));
+        if self.name_matching.is_none() {
+            warnings.extend(self.spelling_warning());
+        }
         warnings
     }
 
@@ -97,13 +104,14 @@ impl SqlSettings {
                     .to_owned(),
             );
         }
-        (!self.name_columns.placeholders.contains(&used)).then(|| {
-            format!(
-                "`query` does not show which column it compares with `${{{name}}}`. If the database ignores case, `ada` can log in \
-                 as `ADA` and gets the topics of that spelling. Return the stored name in a column `{name}`, and set \
-                 `name_matching` to `exact` to confirm it"
-            )
-        })
+        if self.name_columns.placeholders.contains(&used) {
+            return None;
+        }
+        Some(format!(
+            "`query` does not show which column it compares with `${{{name}}}`. If the database ignores case, `ada` can log in \
+             as `ADA` and gets the topics of that spelling. Return the stored name in a column `{name}`, and set \
+             `name_matching` to `exact` to confirm it"
+        ))
     }
 }
 

@@ -49,7 +49,7 @@ impl SqlStatement {
         Ok(statement)
     }
 
-    /// Whether it calls a stored procedure.
+    /// Whether the statement calls a stored procedure.
     pub(super) fn is_call(&self) -> bool {
         let first = self.code.trim_start().get(..4);
         first.is_some_and(|word| word.eq_ignore_ascii_case("call"))

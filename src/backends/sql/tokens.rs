@@ -33,12 +33,12 @@ pub(super) struct SqlToken<'q> {
 }
 
 impl SqlToken<'_> {
-    /// Whether it is one of these keywords or symbols.
+    /// Whether the token is one of these keywords or symbols.
     pub(super) fn is(&self, words: &[&str]) -> bool {
         words.iter().any(|word| self.text.eq_ignore_ascii_case(word))
     }
 
-    /// The placeholder that it consists of, with or without quotes.
+    /// The placeholder that the token consists of, with or without quotes.
     pub(super) fn placeholder(&self) -> Option<Placeholder> {
         let text = match self.kind {
             SqlTokenKind::Placeholder => self.text,
@@ -63,17 +63,20 @@ impl SqlDialect {
             let follows_e = tokens.last().is_some_and(|last| last.is(&["e"]));
             let (kind, length) = self.next_token(first, rest, follows_e);
             let start = query.len() - rest.len();
-            let text;
-            (text, rest) = rest.split_at(length);
+            let (text, after) = rest.split_at(length);
+            rest = after;
             tokens.push(SqlToken { kind, text, start });
         }
         tokens
     }
 
-    /// The kind and the length of the token at the start of the text.
+    /// The kind and the length of the token at the start of the text. `follows_e` marks PostgreSQL's `E'…'`, which has escapes.
     fn next_token(self, first: char, text: &str, follows_e: bool) -> (SqlTokenKind, usize) {
         let is_mysql = self == Self::MySql;
-        if let Some(length) = self.comment_length(text) {
+        if let Some(length) = self
+            .line_comment_length(text)
+            .or_else(|| self.block_comment_length(text))
+        {
             return (SqlTokenKind::Comment, length);
         }
         match first {
@@ -91,26 +94,44 @@ impl SqlDialect {
         }
     }
 
-    fn comment_length(self, text: &str) -> Option<usize> {
+    fn line_comment_length(self, text: &str) -> Option<usize> {
         let is_mysql = self == Self::MySql;
-        // In MySQL, `1--1` is a subtraction.
-        let is_comment = |after: &str| !is_mysql || !after.starts_with(|next: char| next > ' ');
-        if text.strip_prefix("--").is_some_and(is_comment) || is_mysql && text.starts_with('#') {
-            let end = text.find(|next: char| next == '\n' || next == '\r' && !is_mysql);
-            return Some(end.unwrap_or(text.len()));
+        let is_comment = match text.strip_prefix("--") {
+            // MySQL needs a space after the dashes, because `1--1` is a subtraction there.
+            Some(after) => !is_mysql || !after.starts_with(|next: char| next > ' '),
+            None => is_mysql && text.starts_with('#'),
+        };
+        if !is_comment {
+            return None;
         }
+        let end = if is_mysql {
+            text.find('\n')
+        } else {
+            text.find(['\n', '\r'])
+        };
+        Some(end.unwrap_or(text.len()))
+    }
+
+    fn block_comment_length(self, text: &str) -> Option<usize> {
+        let is_mysql = self == Self::MySql;
         let mut rest = text.strip_prefix("/*")?.as_bytes();
-        // MySQL and MariaDB run what is in these.
+        // MySQL and MariaDB run the text in `/*! … */` and `/*M! … */`.
         if is_mysql && (rest.starts_with(b"!") || rest.starts_with(b"M!")) {
             return None;
         }
         let mut depth = 1_usize;
         while depth > 0 {
-            (depth, rest) = match rest {
+            rest = match rest {
                 [] => break,
-                [b'*', b'/', after @ ..] => (depth - 1, after),
-                [b'/', b'*', after @ ..] if !is_mysql => (depth + 1, after),
-                [_, after @ ..] => (depth, after),
+                [b'*', b'/', after @ ..] => {
+                    depth -= 1;
+                    after
+                }
+                [b'/', b'*', after @ ..] if !is_mysql => {
+                    depth += 1;
+                    after
+                }
+                [_, after @ ..] => after,
             };
         }
         Some(text.len() - rest.len())
@@ -124,7 +145,7 @@ fn is_in_word(character: char) -> bool {
 /// Names can contain dollar signs.
 fn word_length(text: &str) -> usize {
     let is_end = |(at, next): &(usize, char)| match next {
-        '$' => text.split_at(*at).1.starts_with("${"),
+        '$' => text.get(*at..).is_some_and(|rest| rest.starts_with("${")),
         _ => !is_in_word(*next),
     };
     text.char_indices().find(is_end).map_or(text.len(), |(at, _)| at)
@@ -148,7 +169,7 @@ fn placeholder_length(text: &str) -> Option<usize> {
     after.strip_prefix('}').map(|after| text.len() - after.len())
 }
 
-/// `$$…$$` or `$tag$…$tag$`.
+/// The length of `$$…$$` or `$tag$…$tag$`.
 fn dollar_quoted_length(text: &str) -> Option<usize> {
     let tag = text.strip_prefix('$')?;
     let inner = tag.trim_start_matches(is_in_word).strip_prefix('$')?;
