@@ -56,6 +56,7 @@ impl RedisCommand {
                 "must begin with HGET, HMGET, HGETALL or GET, not with `{name}`"
             ));
         };
+
         let Some((key, fields)) = arguments.split_first() else {
             return Err(format!("has no key after {}", verb.name()));
         };
@@ -68,6 +69,7 @@ impl RedisCommand {
             })
         };
         let fields = fields.iter().map(known).collect::<Result<Vec<_>, _>>()?;
+
         let is_password = |field: &&str| matches!(*field, "password_hash" | "password");
         match verb {
             RedisVerb::HGetAll | RedisVerb::Get if !fields.is_empty() => {
@@ -81,7 +83,7 @@ impl RedisCommand {
         }
     }
 
-    /// Its placeholders.
+    /// The placeholders of the key.
     pub(super) fn inputs(&self) -> Vec<Placeholder> {
         distinct(self.key.placeholders())
     }
@@ -129,6 +131,8 @@ fn split(text: &str) -> Result<Vec<Vec<u8>>, &'static str> {
 
 /// Adds the text before the closing quote to the argument. Returns the rest.
 fn read_quoted<'a>(text: &'a [u8], quote: u8, argument: &mut Vec<u8>) -> Result<&'a [u8], &'static str> {
+    const BELL: u8 = 7;
+    const BACKSPACE: u8 = 8;
     let mut rest = text;
     loop {
         let (byte, after) = match rest {
@@ -147,8 +151,8 @@ fn read_quoted<'a>(text: &'a [u8], quote: u8, argument: &mut Vec<u8>) -> Result<
                     b'n' => b'\n',
                     b'r' => b'\r',
                     b't' => b'\t',
-                    b'b' => 8,
-                    b'a' => 7,
+                    b'b' => BACKSPACE,
+                    b'a' => BELL,
                     other => *other,
                 };
                 (byte, after)

@@ -42,20 +42,19 @@ pub(super) struct RedisConnection {
 }
 
 impl RedisConnector {
-    /// For servers with users. Reads files: must not be called on async threads.
+    /// A connector for the servers with users. Reads files: must not be called on async threads.
     pub(super) fn new(settings: &RedisSettings, context: &Context) -> Result<Self, String> {
-        let ssl = &settings.ssl;
         Ok(Self {
             address: Address::default(),
             username: settings.username.clone(),
             password: settings.password.resolve(&context.secrets_dir)?,
             database: settings.database,
             needs_master: settings.redis_type == RedisType::Sentinel,
-            tls: ssl.enable.then(|| ssl.client(&context.secrets_dir)).transpose()?,
+            tls: settings.ssl.client_if_enabled(&context.secrets_dir)?,
         })
     }
 
-    /// For sentinels, which have their own users.
+    /// A connector for sentinels, which have their own users.
     pub(super) fn with_login(&self, username: &str, password: Secret) -> Self {
         Self {
             username: username.to_owned(),
@@ -66,7 +65,7 @@ impl RedisConnector {
         }
     }
 
-    /// For the server with this address.
+    /// A connector for the server with this address.
     pub(super) fn at(&self, address: &Address) -> Self {
         Self {
             address: address.clone(),
@@ -125,9 +124,9 @@ impl RedisConnection {
     /// Sends commands in one write, and returns their replies.
     async fn send_all(&mut self, commands: &[Cmd]) -> io::Result<Vec<Reply>> {
         let mut packed = Vec::new();
-        commands
-            .iter()
-            .for_each(|command| command.write_packed_command(&mut packed));
+        for command in commands {
+            command.write_packed_command(&mut packed);
+        }
         self.stream.write_all(&packed).await?;
         self.stream.flush().await?;
         // The parser does not report where a reply ends. An array header before the replies lets it parse them all at once.
@@ -155,7 +154,7 @@ pub(super) fn last(mut replies: Vec<Reply>) -> Reply {
 
 /// Parses a reply. `None` if it is incomplete.
 fn parse(bytes: &[u8]) -> io::Result<Option<Reply>> {
-    // Not parsed after each packet of a long reply.
+    // This check avoids parsing a long reply again after each packet.
     if !bytes.ends_with(b"\r\n") {
         return Ok(None);
     }
@@ -171,7 +170,7 @@ impl Connector for RedisConnector {
     type Connection = RedisConnection;
     /// Commands that are sent together.
     type Query = Vec<Cmd>;
-    /// One for each command.
+    /// One reply for each command.
     type Output = Vec<Reply>;
 
     async fn connect(&self) -> Result<RedisConnection, String> {

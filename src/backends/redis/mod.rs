@@ -7,5 +7,6 @@ mod reply;
 mod servers;
 mod settings;
 mod shard;
+mod slots;
 
 pub(super) use self::settings::RedisSettings;

@@ -19,7 +19,10 @@ use crate::pool::ConnectionPool;
 /// Lookups in progress for each connection.
 pub(super) const DEPTH: usize = 16;
 
-type Caller = oneshot::Sender<Result<Reply, ProviderError>>;
+struct WaitingCommand {
+    command: Cmd,
+    caller: oneshot::Sender<Result<Reply, ProviderError>>,
+}
 
 pub(super) struct Pipeline {
     pub(super) pool: ConnectionPool<RedisConnector>,
@@ -29,12 +32,21 @@ pub(super) struct Pipeline {
 
 struct Backlog {
     free_connections: usize,
-    /// Bounded by the limits of the authenticator.
-    waiting: Vec<(Cmd, Caller)>,
+    /// The limits of the authenticator bound this list.
+    waiting: Vec<WaitingCommand>,
 }
 
 /// The right to use a connection. It passes to the waiting commands when it is dropped.
-struct Turn(Arc<Pipeline>);
+struct ConnectionTurn {
+    pipeline: Arc<Pipeline>,
+}
+
+enum Dispatch {
+    /// A connection is free, so the caller sends its command itself.
+    Now { turn: ConnectionTurn, command: Cmd },
+    /// The command waits for the next group.
+    Queued(oneshot::Receiver<Result<Reply, ProviderError>>),
+}
 
 impl Pipeline {
     pub(super) fn new(pool: ConnectionPool<RedisConnector>, connections: usize, query_timeout: Duration) -> Arc<Self> {
@@ -50,33 +62,41 @@ impl Pipeline {
     }
 
     pub(super) async fn run(self: &Arc<Self>, command: Cmd) -> Result<Reply, ProviderError> {
-        let turn = {
-            let mut backlog = self.backlog.lock();
-            if let Some(free) = backlog.free_connections.checked_sub(1) {
-                backlog.free_connections = free;
-                Ok((Turn(Arc::clone(self)), vec![command]))
-            } else {
-                // Drops the commands of logins that have timed out. Otherwise the queue would grow while the server hangs.
-                if backlog.waiting.len() == backlog.waiting.capacity() {
-                    backlog.waiting.retain(|(_, caller)| !caller.is_closed());
-                }
-                let (caller, reply) = oneshot::channel();
-                backlog.waiting.push((command, caller));
-                Err(reply)
+        match self.dispatch(command) {
+            Dispatch::Now { turn, command } => {
+                let replies = self.pool.run(&vec![command]).await;
+                drop(turn);
+                replies.map(last)
             }
-        };
-        match turn {
-            Ok((_turn, commands)) => self.pool.run(&commands).await.map(last),
-            Err(reply) => reply
+            Dispatch::Queued(reply) => reply
                 .await
                 .unwrap_or_else(|_| Err(unavailable("the lookup was interrupted"))),
         }
     }
 
-    /// Takes the waiting commands, or gives the connection back if there are none.
-    fn next_group(&self) -> Option<Vec<(Cmd, Caller)>> {
+    fn dispatch(self: &Arc<Self>, command: Cmd) -> Dispatch {
         let mut backlog = self.backlog.lock();
-        backlog.waiting.retain(|(_, caller)| !caller.is_closed());
+        if backlog.free_connections > 0 {
+            backlog.free_connections -= 1;
+            let turn = ConnectionTurn {
+                pipeline: Arc::clone(self),
+            };
+            return Dispatch::Now { turn, command };
+        }
+
+        // Drops the commands of logins that have timed out. Otherwise the queue would grow while the server hangs.
+        if backlog.waiting.len() == backlog.waiting.capacity() {
+            backlog.waiting.retain(|waiting| !waiting.caller.is_closed());
+        }
+        let (caller, reply) = oneshot::channel();
+        backlog.waiting.push(WaitingCommand { command, caller });
+        Dispatch::Queued(reply)
+    }
+
+    /// Takes the waiting commands, or gives the connection back if there are none.
+    fn next_group(&self) -> Option<Vec<WaitingCommand>> {
+        let mut backlog = self.backlog.lock();
+        backlog.waiting.retain(|waiting| !waiting.caller.is_closed());
         if backlog.waiting.is_empty() {
             backlog.free_connections += 1;
             return None;
@@ -84,49 +104,58 @@ impl Pipeline {
         Some(std::mem::take(&mut backlog.waiting))
     }
 
-    async fn send_groups(self: Arc<Self>, first: Vec<(Cmd, Caller)>) {
+    async fn send_groups(self: Arc<Self>, first: Vec<WaitingCommand>) {
         let mut next = Some(first);
         while let Some(group) = next {
-            let (commands, callers): (Vec<_>, Vec<_>) = group.into_iter().unzip();
-            match self.send(&commands).await {
-                Ok(replies) => callers
-                    .into_iter()
-                    .zip(replies)
-                    .for_each(|(caller, reply)| drop(caller.send(Ok(reply)))),
-                // The replies were too large. That must fail only the lookup that it is due to.
-                Err(error) if error.reason == Reason::BackendBadResponse => {
-                    for (command, caller) in commands
-                        .into_iter()
-                        .zip(callers)
-                        .filter(|(_, caller)| !caller.is_closed())
-                    {
-                        let _ = caller.send(self.send(&vec![command]).await.map(last));
+            self.send_group(group).await;
+            next = self.next_group();
+        }
+    }
+
+    async fn send_group(&self, group: Vec<WaitingCommand>) {
+        let (commands, callers): (Vec<_>, Vec<_>) = group
+            .into_iter()
+            .map(|waiting| (waiting.command, waiting.caller))
+            .unzip();
+        match self.send(&commands).await {
+            Ok(replies) => {
+                for (caller, reply) in callers.into_iter().zip(replies) {
+                    let _ = caller.send(Ok(reply));
+                }
+            }
+            // The replies were too large. Each command is repeated alone, so that only the large one fails.
+            Err(error) if error.reason == Reason::BackendBadResponse => {
+                for (command, caller) in commands.into_iter().zip(callers) {
+                    if !caller.is_closed() {
+                        let reply = self.send(&vec![command]).await.map(last);
+                        let _ = caller.send(reply);
                     }
                 }
-                Err(error) => callers
-                    .into_iter()
-                    .for_each(|caller| drop(caller.send(Err(error.clone())))),
             }
-            next = self.next_group();
+            Err(error) => {
+                for caller in callers {
+                    let _ = caller.send(Err(error.clone()));
+                }
+            }
         }
     }
 
     async fn send(&self, commands: &Vec<Cmd>) -> Result<Vec<Reply>, ProviderError> {
         let limit = self.query_timeout;
-        let late = |_| {
-            Err(ProviderError::new(
-                Reason::BackendTimeout,
-                format!("no response within {limit:?}"),
-            ))
+        let Ok(replies) = timeout(limit, self.pool.run(commands)).await else {
+            let why = format!("no response within {limit:?}");
+            return Err(ProviderError::new(Reason::BackendTimeout, why));
         };
-        timeout(limit, self.pool.run(commands)).await.unwrap_or_else(late)
+        replies
     }
 }
 
-impl Drop for Turn {
+impl Drop for ConnectionTurn {
     fn drop(&mut self) {
-        if let (Some(group), Ok(runtime)) = (self.0.next_group(), Handle::try_current()) {
-            runtime.spawn(Arc::clone(&self.0).send_groups(group));
+        if let Some(group) = self.pipeline.next_group()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(Arc::clone(&self.pipeline).send_groups(group));
         }
     }
 }

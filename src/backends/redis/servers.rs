@@ -2,22 +2,21 @@
 
 use std::collections::{HashMap, HashSet};
 use std::future::pending;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crc16::{State, XMODEM};
 use futures_util::future::{select_ok, try_join_all};
 use parking_lot::Mutex;
 use portcullis_model::auth::{AuthenticatorKey, Credentials, ProviderError, Reason};
-use redis::{Cmd, ServerError, Value as Reply, from_redis_value, from_redis_value_ref};
-use tokio::time::timeout;
+use redis::{Cmd, Value as Reply, from_redis_value};
+use tokio::time::{sleep, timeout};
 
 use super::connection::{RedisConnector, last};
 use super::pipeline::DEPTH;
 use super::reply::provider_error;
 use super::settings::{RedisSettings, RedisType};
 use super::shard::RedisShard;
+use super::slots::{SlotRange, cluster_slots, redirection, slot_of};
 use crate::address::Address;
 use crate::backend::{BackendSettings, Context, Opened, unavailable};
 use crate::placeholders::{constant_warning, foreign_warning};
@@ -26,7 +25,6 @@ use crate::remote::{LookupResult, RemoteProvider};
 use crate::resilience::Lookup;
 use crate::template::Placeholder;
 
-const CLUSTER_SLOTS: u16 = 16384;
 /// Maximum number of servers that a command is sent to.
 const MAX_ATTEMPTS: usize = 6;
 /// Number of cluster servers that are asked for the slots, unless more are configured.
@@ -55,13 +53,13 @@ struct SlotMap {
     last_refresh: Option<Instant>,
     /// The first range with a slot counts.
     ranges: Vec<SlotRange>,
-    pools: HashMap<Address, Arc<RedisShard>>,
+    shards: HashMap<Address, Arc<RedisShard>>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct SlotRange {
-    slots: RangeInclusive<u16>,
+struct SlotOwner {
     server: Address,
+    /// The version of the slot map that names this server.
+    version: u64,
 }
 
 impl BackendSettings for RedisSettings {
@@ -73,9 +71,10 @@ impl BackendSettings for RedisSettings {
             // Each server has `pool_size` places of its own.
             remote.pool_size *= MAX_ASKED;
         } else {
-            // These wait in the pipeline instead of the queue.
+            // This many lookups wait in the pipeline instead of the queue.
             let gathered = remote.max_waiting.min(remote.pool_size * (DEPTH - 1));
-            (remote.pool_size, remote.max_waiting) = (remote.pool_size + gathered, remote.max_waiting - gathered);
+            remote.pool_size += gathered;
+            remote.max_waiting -= gathered;
         }
         let servers = RedisServers::new(*self, context).map_err(unavailable)?;
         RemoteProvider::open(key, servers, &remote, timeout, Some(hashes), context)
@@ -115,7 +114,7 @@ impl Lookup for RedisServers {
             Err(error) => error,
         };
         if self.is_cluster() && refreshed.is_ok() {
-            // Its other servers may work.
+            // The other servers of the cluster may work, so the circuit breaker must stay closed.
             error.reason = Reason::BackendBadResponse;
         }
         Err(error)
@@ -142,6 +141,9 @@ impl RedisServers {
 
     /// Checks that each server of a cluster replies, if only with a redirection.
     async fn reach_all(&self) -> Result<(), ProviderError> {
+        if !self.is_cluster() {
+            return Ok(());
+        }
         let servers: HashSet<_> = self
             .slots
             .lock()
@@ -151,14 +153,9 @@ impl RedisServers {
             .collect();
         let command = &self.settings.command;
         let commands = vec![command.with_key(&command.key(&Credentials::default()))];
-        let shards: Vec<_> = servers
-            .iter()
-            .filter(|_| self.is_cluster())
-            .map(|server| self.pool(server))
-            .collect();
-        try_join_all(shards.iter().map(|shard| shard.run(&commands, None)))
-            .await
-            .map(drop)
+        let shards: Vec<_> = servers.iter().map(|server| self.shard(server)).collect();
+        try_join_all(shards.iter().map(|shard| shard.run(&commands, None))).await?;
+        Ok(())
     }
 
     /// Sends the command for a client to the server of its key.
@@ -166,36 +163,44 @@ impl RedisServers {
         let key = self.settings.command.key(credentials);
         let command = self.settings.command.with_key(&key);
         let slot = slot_of(&key);
-        let (mut server, mut version) = self.server_of(slot).await?;
+        let SlotOwner {
+            mut server,
+            mut version,
+        } = self.server_of(slot).await?;
         let mut commands = vec![command.clone()];
         for _ in 0..MAX_ATTEMPTS {
-            let pool = self.pool(&server);
+            let shard = self.shard(&server);
             let reply = tokio::select! {
                 biased;
-                reply = pool.run(&commands, credentials.deadline.of_work().map(Into::into)) => reply,
+                reply = shard.run(&commands, credentials.deadline.of_work().map(Into::into)) => reply,
                 () = self.wait_for_takeover(slot, &server) => Err(unavailable(format!("{server}: no reply"))),
             };
-            let next = match &reply {
-                Ok(Reply::ServerError(error)) if self.is_cluster() => redirection(error, &server),
+            match &reply {
+                Ok(Reply::ServerError(error)) if self.is_cluster() => {
+                    let Some(target) = redirection(error, &server) else {
+                        return reply;
+                    };
+                    if error.code() == "ASK" {
+                        // The slot is being moved: only this command goes to the other server.
+                        commands = vec![redis::cmd("ASKING"), command.clone()];
+                    } else {
+                        self.slots.lock().assign(slot, &target);
+                        commands = vec![command.clone()];
+                    }
+                    server = target;
+                }
                 Err(error) if error.reason != Reason::BackendBadResponse => {
                     // If no other server has taken over, this error counts.
                     let _refreshed = self.refresh(version).await;
-                    let successor;
-                    (successor, version) = self.server_of(slot).await?;
-                    (successor != server).then_some(successor)
+                    let owner = self.server_of(slot).await?;
+                    if owner.server == server {
+                        return reply;
+                    }
+                    server = owner.server;
+                    version = owner.version;
+                    commands = vec![command.clone()];
                 }
-                _ => None,
-            };
-            let Some(next) = next else {
-                return reply;
-            };
-            server = next;
-            commands = vec![command.clone()];
-            match reply {
-                // The slot is being moved: only this command goes to the other server.
-                Ok(Reply::ServerError(error)) if error.code() == "ASK" => commands.insert(0, redis::cmd("ASKING")),
-                Ok(_) => self.slots.lock().assign(slot, &server),
-                Err(_) => {}
+                _ => return reply,
             }
         }
         let why = format!("slot {slot} of the cluster was redirected {MAX_ATTEMPTS} times");
@@ -203,29 +208,32 @@ impl RedisServers {
     }
 
     /// Returns when another server has the slot. A frozen server causes no error that would tell.
+    #[expect(clippy::disallowed_methods, reason = "no server announces a takeover")]
     async fn wait_for_takeover(&self, slot: u16, server: &Address) {
         if self.settings.redis_type == RedisType::Single {
             return pending().await;
         }
         loop {
             let version = self.slots.lock().version;
-            let _elapsed = timeout(TAKEOVER_INTERVAL, pending::<()>()).await;
+            sleep(TAKEOVER_INTERVAL).await;
             let _refreshed = self.refresh(version).await;
-            if self.server_of(slot).await.is_ok_and(|(owner, _)| owner != *server) {
+            if self.server_of(slot).await.is_ok_and(|owner| owner.server != *server) {
                 return;
             }
         }
     }
 
-    /// The server of a slot, and the version of the slot map.
-    async fn server_of(&self, slot: u16) -> Result<(Address, u64), ProviderError> {
+    async fn server_of(&self, slot: u16) -> Result<SlotOwner, ProviderError> {
         if self.slots.lock().version == 0 {
             self.refresh(0).await?;
         }
         let slots = self.slots.lock();
         let range = slots.ranges.iter().find(|range| range.slots.contains(&slot));
         range
-            .map(|range| (range.server.clone(), slots.version))
+            .map(|range| SlotOwner {
+                server: range.server.clone(),
+                version: slots.version,
+            })
             .ok_or_else(|| unavailable(format!("no server of the cluster has slot {slot}")))
     }
 
@@ -253,7 +261,7 @@ impl RedisServers {
         slots.version += 1;
         slots.last_refresh = Some(Instant::now());
         slots
-            .pools
+            .shards
             .retain(|server, _| ranges.iter().any(|range| range.server == *server));
         slots.ranges = ranges;
         Ok(())
@@ -261,31 +269,9 @@ impl RedisServers {
 
     /// Asks a server of the settings or the cluster who has which slots.
     async fn ranges_from(&self, server: &Address) -> Result<Vec<SlotRange>, ProviderError> {
-        let all_slots = |server: Address| {
-            let slots = 0..=CLUSTER_SLOTS - 1;
-            vec![SlotRange { slots, server }]
-        };
         match self.settings.redis_type {
-            RedisType::Single => Ok(all_slots(server.clone())),
-            RedisType::Sentinel => {
-                let group = &self.settings.sentinel;
-                let mut command = redis::cmd("SENTINEL");
-                command.arg("GET-MASTER-ADDR-BY-NAME").arg(group);
-                let reply = self.ask(&self.sentinel_connector, server, vec![command]).await?;
-                let (host, port) = from_redis_value(reply)
-                    .map_err(|_| unavailable(format!("the sentinel {server} knows no master named `{group}`")))?;
-                let master = Address { host, port };
-                // The sentinel can be outdated. Connecting fails if the server is not a master.
-                let is_known = self.slots.lock().ranges.iter().any(|range| range.server == master);
-                let limit = if is_known {
-                    ROLE_TIMEOUT
-                } else {
-                    *self.settings.remote.connect_timeout
-                };
-                let confirmed = timeout(limit, self.ask(&self.connector, &master, Vec::new())).await;
-                confirmed.map_err(|_| unavailable(format!("{master}: no reply within {limit:?}")))??;
-                Ok(all_slots(master))
-            }
+            RedisType::Single => Ok(vec![SlotRange::all(server.clone())]),
+            RedisType::Sentinel => Ok(vec![SlotRange::all(self.master_from(server).await?)]),
             RedisType::Cluster => {
                 let command = redis::cmd("CLUSTER").arg("SLOTS").take();
                 let reply = self.ask(&self.connector, server, vec![command]).await?;
@@ -294,6 +280,28 @@ impl RedisServers {
                     .ok_or_else(|| unavailable(format!("{server} does not know the slots of its cluster")))
             }
         }
+    }
+
+    /// Asks a sentinel for the master, and has the master confirm its role.
+    async fn master_from(&self, server: &Address) -> Result<Address, ProviderError> {
+        let group = &self.settings.sentinel;
+        let mut command = redis::cmd("SENTINEL");
+        command.arg("GET-MASTER-ADDR-BY-NAME").arg(group);
+        let reply = self.ask(&self.sentinel_connector, server, vec![command]).await?;
+        let (host, port) = from_redis_value(reply)
+            .map_err(|_| unavailable(format!("the sentinel {server} knows no master named `{group}`")))?;
+        let master = Address { host, port };
+
+        // The sentinel can be outdated. Connecting fails if the server is not a master.
+        let is_known = self.slots.lock().ranges.iter().any(|range| range.server == master);
+        let limit = if is_known {
+            ROLE_TIMEOUT
+        } else {
+            *self.settings.remote.connect_timeout
+        };
+        let confirmed = timeout(limit, self.ask(&self.connector, &master, Vec::new())).await;
+        confirmed.map_err(|_| unavailable(format!("{master}: no reply within {limit:?}")))??;
+        Ok(master)
     }
 
     /// Sends commands on a connection of their own. Requests that are abandoned would close the connections of a shared pool.
@@ -305,17 +313,19 @@ impl RedisServers {
     ) -> Result<Reply, ProviderError> {
         let limit = self.settings.query_timeout;
         let pool = ConnectionPool::new(connector.at(server), &self.settings.remote, limit);
-        let reply = timeout(*limit, pool.run(&commands)).await;
-        match last(reply.map_err(|_| unavailable(format!("{server}: no reply within {:?}", *limit)))??) {
+        let Ok(replies) = timeout(*limit, pool.run(&commands)).await else {
+            return Err(unavailable(format!("{server}: no reply within {:?}", *limit)));
+        };
+        match last(replies?) {
             Reply::ServerError(error) => Err(provider_error(&error)),
             reply => Ok(reply),
         }
     }
 
-    fn pool(&self, server: &Address) -> Arc<RedisShard> {
+    fn shard(&self, server: &Address) -> Arc<RedisShard> {
         let new = || RedisShard::new(&self.connector, server, &self.settings);
         let mut slots = self.slots.lock();
-        Arc::clone(slots.pools.entry(server.clone()).or_insert_with(|| Arc::new(new())))
+        Arc::clone(slots.shards.entry(server.clone()).or_insert_with(|| Arc::new(new())))
     }
 }
 
@@ -334,55 +344,6 @@ impl SlotMap {
     }
 }
 
-/// Hash slot of a key. Only the part in the first braces counts.
-fn slot_of(key: &[u8]) -> u16 {
-    let tag = || {
-        let from = key.iter().position(|byte| *byte == b'{')? + 1;
-        let rest = key.get(from..)?;
-        let length = rest.iter().position(|byte| *byte == b'}')?;
-        rest.get(..length).filter(|tag| !tag.is_empty())
-    };
-    State::<XMODEM>::calculate(tag().unwrap_or(key)) % CLUSTER_SLOTS
-}
-
-/// Parses the reply of a server to `CLUSTER SLOTS`: first slot, last slot, master, replicas.
-fn cluster_slots(reply: Reply, server: &Address) -> Option<Vec<SlotRange>> {
-    let entries: Vec<Vec<Reply>> = from_redis_value(reply).ok()?;
-    let range = |entry: &Vec<Reply>| {
-        let [first, last, Reply::Array(master), ..] = entry.as_slice() else {
-            return None;
-        };
-        let [host, port, ..] = master.as_slice() else {
-            return None;
-        };
-        let host: Option<String> = from_redis_value_ref(host).ok()?;
-        Some(SlotRange {
-            slots: from_redis_value_ref(first).ok()?..=from_redis_value_ref(last).ok()?,
-            server: address(&host.unwrap_or_default(), from_redis_value_ref(port).ok()?, server),
-        })
-    };
-    entries.iter().map(range).collect()
-}
-
-/// Target of a `MOVED` or `ASK` error, such as `MOVED 3999 10.0.0.2:6379`.
-fn redirection(error: &ServerError, server: &Address) -> Option<Address> {
-    if !matches!(error.code(), "MOVED" | "ASK") {
-        return None;
-    }
-    let (_slot, target) = error.details()?.split_once(' ')?;
-    let (host, port) = target.rsplit_once(':')?;
-    Some(address(host, port.parse().ok()?, server))
-}
-
-/// An address in a reply. An empty host means that of the server that has replied.
-fn address(host: &str, port: u16, server: &Address) -> Address {
-    let host = if host.is_empty() { &server.host } else { host };
-    Address {
-        host: host.to_owned(),
-        port,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::path::Path;
@@ -392,12 +353,11 @@ mod tests {
 
     use portcullis_model::auth::{Credentials, Reason, TestClock};
     use portcullis_model::fields::read;
-    use redis::{Value as Reply, parse_redis_value};
     use serde_json::json;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
 
-    use super::{Address, Lookup as _, MIN_REFRESH_INTERVAL, RedisServers, cluster_slots, redirection, slot_of};
+    use super::{Lookup as _, MIN_REFRESH_INTERVAL, RedisServers};
     use crate::testing::context;
 
     #[tokio::test]
@@ -429,62 +389,5 @@ mod tests {
         let intervals = started.elapsed().as_millis() / MIN_REFRESH_INTERVAL.as_millis();
         assert!(u128::from(requests.load(Ordering::Relaxed)) <= intervals + 1);
         server.abort();
-    }
-
-    fn server() -> Address {
-        Address {
-            host: "10.0.0.9".to_owned(),
-            port: 1,
-        }
-    }
-
-    #[test]
-    fn keys_have_the_slots_that_redis_gives_them() {
-        for (key, slot) in [
-            ("123456789", 12739),
-            ("foo", 12182),
-            ("{user1000}.following", 3443),
-            ("user1000", 3443),
-            ("foo{}{bar}", 8363),
-            ("foo{{bar}}zap", 4015),
-            ("", 0),
-        ] {
-            assert_eq!(slot_of(key.as_bytes()), slot, "{key}");
-        }
-    }
-
-    #[test]
-    fn the_slots_of_a_cluster_are_read() {
-        let read = |text: &str| cluster_slots(parse_redis_value(text.as_bytes()).unwrap(), &server());
-        let found = read(
-            "*2\r\n*3\r\n:0\r\n:5460\r\n*2\r\n$9\r\n127.0.0.1\r\n:7000\r\n*4\r\n:5461\r\n:16383\r\n*2\r\n$0\r\n\r\n:7001\r\n*2\r\n$1\r\nx\r\n:7\r\n",
-        );
-        let found = found.unwrap().into_iter();
-        let shown: Vec<_> = found.map(|range| (range.slots, range.server.to_string())).collect();
-        assert_eq!(
-            shown,
-            [
-                (0..=5460, "127.0.0.1:7000".to_owned()),
-                (5461..=16383, "10.0.0.9:7001".to_owned())
-            ]
-        );
-        for text in ["+OK\r\n", "*1\r\n:1\r\n", "*1\r\n*1\r\n:1\r\n"] {
-            assert!(read(text).is_none(), "{text:?}");
-        }
-    }
-
-    #[test]
-    fn a_redirection_names_another_server() {
-        let target = |line: &str| {
-            let Reply::ServerError(error) = parse_redis_value(format!("-{line}\r\n").as_bytes()).unwrap() else {
-                panic!("no error");
-            };
-            redirection(&error, &server()).map(|server| server.to_string())
-        };
-        assert_eq!(target("MOVED 1 10.0.0.2:7001").unwrap(), "10.0.0.2:7001");
-        assert_eq!(target("ASK 1 :7001").unwrap(), "10.0.0.9:7001");
-        assert_eq!(target("MOVED 1 ::1:7001").unwrap(), "[::1]:7001");
-        assert_eq!(target("MOVED 1 nowhere"), None);
-        assert_eq!(target("ERR 1 10.0.0.2:7001"), None);
     }
 }

@@ -1,6 +1,5 @@
 //! The connections and places of one Redis server, so that a frozen server of a cluster does not delay the users of the others.
 
-use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +8,7 @@ use parking_lot::Mutex;
 use portcullis_model::auth::ProviderError;
 use redis::{Cmd, Value as Reply};
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::connection::{RedisConnector, last};
 use super::pipeline::Pipeline;
@@ -26,7 +25,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) struct RedisShard {
     address: Address,
     connections: Arc<Pipeline>,
-    /// Only in a cluster. Otherwise the limits and the circuit breaker of the authenticator are those of its one server.
+    /// Only the servers of a cluster have places. Otherwise the limits and the circuit breaker of the authenticator are those of its one server.
     places: Option<Semaphore>,
     query_timeout: Duration,
     /// When the first command since the last reply was sent.
@@ -64,21 +63,24 @@ impl RedisShard {
         self.silent_since.lock().get_or_insert_with(Instant::now);
         // Fails before the lookup times out, because timeouts would open the circuit breaker for the whole cluster.
         let left = deadline.map_or(self.query_timeout, |end| end.saturating_duration_since(started));
-        let frozen = async {
-            let _elapsed = timeout_at(started + left.min(self.query_timeout) * 3 / 4, pending::<()>()).await;
-            loop {
-                if let Err(error) = self.check_silence() {
-                    return error;
-                }
-                let _elapsed = timeout(CHECK_INTERVAL, pending::<()>()).await;
-            }
-        };
+        let earliest_failure = started + left.min(self.query_timeout) * 3 / 4;
         tokio::select! {
             reply = self.connections.pool.run(commands) => {
                 *self.silent_since.lock() = None;
                 reply.map(last)
             }
-            error = frozen => Err(error),
+            error = self.wait_until_frozen(earliest_failure) => Err(error),
+        }
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "a frozen server causes no event to wait for")]
+    async fn wait_until_frozen(&self, earliest: Instant) -> ProviderError {
+        sleep_until(earliest).await;
+        loop {
+            if let Err(error) = self.check_silence() {
+                return error;
+            }
+            sleep(CHECK_INTERVAL).await;
         }
     }
 
