@@ -138,8 +138,8 @@ impl Breaker {
         if result.as_ref().is_err_and(is_unreachable) {
             state.failed_probes = state.failed_probes.saturating_add(1);
         } else {
-            // A server can accept connections and not respond to lookups. Then only a response closes the breaker, or that no lookup has
-            // run for longer than a response may take.
+            // A server can accept connections and not respond to lookups. So a probe closes the breaker only after an outage,
+            // or if the last timeout is long ago.
             let is_back = state.failed_probes > 0;
             let is_long_ago = now.since(state.last_timeout) > self.lookup_timeout + 2 * TRIAL_INTERVAL;
             if is_back || is_long_ago {
@@ -147,6 +147,7 @@ impl Breaker {
             }
             state.failed_probes = 0;
         }
+
         match result {
             Ok(()) if state.is_open() => {}
             Ok(()) => {
@@ -158,6 +159,7 @@ impl Breaker {
             }
             Err(error) => self.set_status(&mut state, ProviderStatus::Disconnected, &error.detail),
         }
+
         let has_changed = state.health.status != state.probed_status;
         state.probed_status = state.health.status;
         has_changed.then(|| state.health.clone())

@@ -68,7 +68,7 @@ impl<T: LookupOutput> Expiry<Vec<u8>, Arc<T>> for CacheSettings {
 /// The output of a lookup.
 pub(crate) struct CachedResult<T> {
     pub(crate) output: Arc<T>,
-    /// Whether it comes from the cache, and may be outdated.
+    /// Whether the output comes from the cache, and may be outdated.
     pub(crate) is_cached: bool,
 }
 

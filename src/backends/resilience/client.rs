@@ -12,13 +12,14 @@ use portcullis_model::auth::{
     Phase, ProviderError, ProviderStatus, Reason,
 };
 use portcullis_model::tasks::supervise;
-use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::breaker::Breaker;
 use super::cache::{CachedResult, LookupCache, LookupOutput, with_jitter};
-use super::limiter::LookupLimiter;
+use super::limiter::{LookupCounts, LookupLimiter, LookupPermit};
 use super::settings::{LookupTimeout, OnMissingValue, RemoteSettings};
 use crate::Context;
 use crate::backend::unavailable;
@@ -29,7 +30,8 @@ use crate::timeouts::WaitBudget;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum interval of probes that failed lookups cause.
 const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(250);
-/// A lookup whose login waits less continues without it. Otherwise the breaker could not tell a hanging backend from a short deadline.
+/// If a login has less time than this, its lookup continues after the login has ended.
+/// Otherwise the breaker could not tell a hanging backend from a short deadline.
 const SHORT_WAIT: Duration = Duration::from_secs(2);
 
 /// Looks clients up in a backend. [`BackendClient`] drops lookups that take too long. The connection of a dropped lookup must be closed, or
@@ -61,7 +63,7 @@ pub(crate) trait Lookup: Send + Sync + 'static {
 pub(crate) struct BackendClient<L: Lookup> {
     backend: Arc<SharedBackend<L>>,
     limiter: LookupLimiter,
-    /// For lookups that may outlast their login: half of the pool.
+    /// Limits the lookups that may outlast their login to half of the pool.
     detached: Arc<Semaphore>,
     cache: Option<LookupCache<L::Output>>,
     inputs: Vec<Placeholder>,
@@ -84,7 +86,8 @@ impl<L: Lookup> SharedBackend<L> {
     /// Runs a lookup until the deadline, and tells the breaker how it ended.
     async fn ask(
         &self,
-        (client, credentials): (u64, &Credentials),
+        client: u64,
+        credentials: &Credentials,
         deadline: Instant,
         timeout_reason: Reason,
     ) -> Result<L::Output, ProviderError> {
@@ -113,10 +116,11 @@ impl<L: Lookup> BackendClient<L> {
     ) -> Result<Self, ProviderError> {
         let runtime = tokio::runtime::Handle::try_current().map_err(|error| unavailable(error.to_string()))?;
         let inputs = lookup.inputs();
-        let cache = settings
-            .cache
-            .enable
-            .then(|| LookupCache::new(&settings.cache, inputs.clone()));
+        let cache = if settings.cache.enable {
+            Some(LookupCache::new(&settings.cache, inputs.clone())?)
+        } else {
+            None
+        };
         let backend = Arc::new(SharedBackend {
             lookup,
             breaker: Breaker::new(Arc::clone(&context.clock), *timeout),
@@ -127,7 +131,7 @@ impl<L: Lookup> BackendClient<L> {
         let state = (key.clone(), Arc::clone(&backend));
         let probes = supervise("backend-probes", state, |(key, backend)| probe(key, backend));
         Ok(Self {
-            cache: cache.transpose()?,
+            cache,
             limiter: LookupLimiter::new(settings.pool_size, settings.max_waiting),
             detached: Arc::new(Semaphore::new(settings.pool_size / 2)),
             inputs,
@@ -140,8 +144,10 @@ impl<L: Lookup> BackendClient<L> {
 
     /// A placeholder for which the client has no value, if the settings say to skip such clients.
     pub(crate) fn missing_value(&self, credentials: &Credentials) -> Option<&Placeholder> {
-        let mut inputs = self.inputs.iter().filter(|_| self.skip_if_missing);
-        inputs.find(|input| input.value(credentials).is_none())
+        if !self.skip_if_missing {
+            return None;
+        }
+        self.inputs.iter().find(|input| input.value(credentials).is_none())
     }
 
     /// Looks a client up, or returns the cached result.
@@ -174,7 +180,7 @@ impl<L: Lookup> BackendClient<L> {
     async fn look_up_uncached(&self, credentials: &Credentials) -> Result<L::Output, ProviderError> {
         let breaker = &self.backend.breaker;
         breaker.check()?;
-        let client = self.client_id(credentials);
+        let client = self.client_hash(credentials);
         let started = Instant::now();
         let deadline = started + self.backend.lookup_timeout;
         // The queue ends before the authenticator's timeout, so that the login is undecided and not passed on to the next authenticator.
@@ -182,13 +188,8 @@ impl<L: Lookup> BackendClient<L> {
             .deadline
             .of_work()
             .map_or(deadline, |end| deadline.min(end.into()));
-        let queued = credentials.trace.time(Phase::Queued);
-        let permit = timeout_at(queue_deadline, self.limiter.acquire(client)).await;
-        let permit = permit.map_err(|_| {
-            let why = format!("no free connection (`pool_size`) within {:.1?}", started.elapsed());
-            ProviderError::new(Reason::Overloaded, why)
-        })??;
-        drop(queued);
+        let permit = self.wait_in_queue(client, credentials, started, queue_deadline).await?;
+
         let _asking = credentials.trace.time(Phase::Backend);
         let now = Instant::now();
         let budget = WaitBudget::of(credentials);
@@ -198,35 +199,62 @@ impl<L: Lookup> BackendClient<L> {
         if now - started > within_share(queue_deadline).saturating_duration_since(now) {
             let lookup = self
                 .backend
-                .ask((client, credentials), queue_deadline, Reason::Overloaded);
+                .ask(client, credentials, queue_deadline, Reason::Overloaded);
             return lookup.await;
         }
+
         let end = within_share(deadline);
         let login_end = budget.callers_deadline().map_or(end, |callers| callers.min(end));
         let is_short = login_end < deadline.min(now + SHORT_WAIT);
-        let Some(Ok(place)) = is_short.then(|| Arc::clone(&self.detached).try_acquire_owned()) else {
-            return self
-                .backend
-                .ask((client, credentials), end, Reason::BackendTimeout)
-                .await;
+        if is_short && let Ok(place) = Arc::clone(&self.detached).try_acquire_owned() {
+            let task = self.spawn_lookup(client, credentials, deadline, permit, place);
+            return match timeout_at(end, task).await {
+                Ok(Ok(result)) => result,
+                Ok(Err(_)) => Err(unavailable("the lookup panicked")),
+                Err(_) => Err(no_response(Reason::BackendTimeout, now)),
+            };
+        }
+        self.backend.ask(client, credentials, end, Reason::BackendTimeout).await
+    }
+
+    async fn wait_in_queue(
+        &self,
+        client: u64,
+        credentials: &Credentials,
+        started: Instant,
+        deadline: Instant,
+    ) -> Result<LookupPermit, ProviderError> {
+        let _queued = credentials.trace.time(Phase::Queued);
+        let Ok(permit) = timeout_at(deadline, self.limiter.acquire(client)).await else {
+            let why = format!("no free connection (`pool_size`) within {:.1?}", started.elapsed());
+            return Err(ProviderError::new(Reason::Overloaded, why));
         };
+        permit
+    }
+
+    /// Starts a lookup that continues until its own deadline, even if its login ends first.
+    fn spawn_lookup(
+        &self,
+        client: u64,
+        credentials: &Credentials,
+        deadline: Instant,
+        permit: LookupPermit,
+        detached_place: OwnedSemaphorePermit,
+    ) -> JoinHandle<Result<L::Output, ProviderError>> {
         let backend = Arc::clone(&self.backend);
         let mut credentials = credentials.clone();
         credentials.deadline = Deadline::default();
-        let task = tokio::spawn(async move {
-            let _places = (permit, place);
+        tokio::spawn(async move {
+            let _permit = permit;
+            let _detached_place = detached_place;
             backend
-                .ask((client, &credentials), deadline, Reason::BackendTimeout)
+                .ask(client, &credentials, deadline, Reason::BackendTimeout)
                 .await
-        });
-        match timeout_at(end, task).await {
-            Ok(ended) => ended.unwrap_or_else(|_| Err(unavailable("the lookup panicked"))),
-            Err(_) => Err(no_response(Reason::BackendTimeout, now)),
-        }
+        })
     }
 
     /// Identifies a client by user name or client ID, or by all inputs except the password.
-    fn client_id(&self, credentials: &Credentials) -> u64 {
+    fn client_hash(&self, credentials: &Credentials) -> u64 {
         let names = [Placeholder::Username, Placeholder::ClientId];
         let mut names = names.iter().filter(|name| self.inputs.contains(name));
         if let Some(name) = names.find_map(|name| name.value(credentials)) {
@@ -284,7 +312,7 @@ impl<L: Lookup> BackendClient<L> {
     /// Identifies a client. `None` if the lookup uses none of its values.
     pub(crate) fn client_key(&self, credentials: &Credentials) -> Option<u64> {
         let has_identity = self.inputs.iter().any(|input| *input != Placeholder::Password);
-        has_identity.then(|| self.client_id(credentials))
+        has_identity.then(|| self.client_hash(credentials))
     }
 
     pub(crate) async fn test(&self) -> Result<(), ProviderError> {
@@ -296,7 +324,7 @@ impl<L: Lookup> BackendClient<L> {
     }
 
     pub(crate) fn usage(&self) -> BackendUsage {
-        let (running, waiting) = self.limiter.usage();
+        let LookupCounts { running, waiting } = self.limiter.usage();
         BackendUsage {
             asking: running as u64,
             waiting: waiting as u64,
@@ -312,7 +340,9 @@ impl<L: Lookup> BackendClient<L> {
 }
 
 /// Probes a backend regularly, and after failed lookups.
-async fn probe<L: Lookup>(AuthenticatorKey { chain, id }: AuthenticatorKey, backend: Arc<SharedBackend<L>>) {
+#[expect(clippy::disallowed_methods, reason = "backoff between probes")]
+async fn probe<L: Lookup>(key: AuthenticatorKey, backend: Arc<SharedBackend<L>>) {
+    let AuthenticatorKey { chain, id } = key;
     let SharedBackend {
         breaker, probe_timeout, ..
     } = &*backend;
@@ -331,7 +361,8 @@ async fn probe<L: Lookup>(AuthenticatorKey { chain, id }: AuthenticatorKey, back
             }
             None => {}
         }
-        let _elapsed = timeout(MIN_PROBE_INTERVAL, std::future::pending::<()>()).await;
+
+        sleep(MIN_PROBE_INTERVAL).await;
         let health = breaker.health();
         let is_healthy = health.status == ProviderStatus::Connected && health.error.is_empty();
         let interval = if is_healthy {
@@ -345,150 +376,4 @@ async fn probe<L: Lookup>(AuthenticatorKey { chain, id }: AuthenticatorKey, back
 }
 
 #[cfg(test)]
-mod tests {
-    use std::future::pending;
-    use std::path::Path;
-    use std::sync::Arc;
-    use std::time::Duration;
-
-    use futures_util::future::join_all;
-    use portcullis_model::auth::{Credentials, Deadline, ProviderError, Reason, StepLimit, TestClock};
-    use tokio::time::Instant;
-
-    use super::{BackendClient, Lookup, LookupOutput, LookupTimeout, RemoteSettings};
-    use crate::template::Placeholder;
-    use crate::testing::{context, key};
-
-    /// The default timeout of a lookup.
-    const TIMEOUT: Duration = Duration::from_secs(5);
-
-    impl LookupOutput for () {
-        fn is_negative(&self) -> bool {
-            false
-        }
-    }
-
-    /// Accepts connections and does not respond to lookups.
-    struct Silent;
-
-    impl Lookup for Silent {
-        type Output = ();
-
-        fn inputs(&self) -> Vec<Placeholder> {
-            vec![Placeholder::Username]
-        }
-
-        async fn look_up(&self, _credentials: &Credentials) -> Result<(), ProviderError> {
-            pending().await
-        }
-
-        async fn probe(&self) -> Result<(), ProviderError> {
-            Ok(())
-        }
-    }
-
-    fn silent(pool_size: usize, max_waiting: usize) -> (Arc<TestClock>, BackendClient<Silent>) {
-        let clock = Arc::new(TestClock::at(0));
-        let settings = RemoteSettings {
-            pool_size,
-            max_waiting,
-            ..RemoteSettings::default()
-        };
-        let context = context(&clock, Path::new(""));
-        let client = BackendClient::open(&key(), Silent, &settings, LookupTimeout::default(), &context).unwrap();
-        (clock, client)
-    }
-
-    async fn error_of(client: &BackendClient<Silent>, username: &str) -> ProviderError {
-        error_by(client, username, Deadline::default()).await
-    }
-
-    async fn error_by(client: &BackendClient<Silent>, username: &str, deadline: Deadline) -> ProviderError {
-        let credentials = Credentials {
-            username: username.to_owned(),
-            deadline,
-            ..Credentials::default()
-        };
-        client.look_up(&credentials).await.err().unwrap()
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_trial_leaves_time_for_the_next_authenticator() {
-        let (clock, client) = silent(8, 8);
-        let first = join_all(["ann", "bob", "cid"].map(|name| error_of(&client, name)));
-        // The second future is polled after the first, when all three lookups run.
-        let (errors, ()) = tokio::join!(first, async { clock.advance(TIMEOUT) });
-        assert!(errors.iter().all(|error| error.reason == Reason::BackendTimeout));
-        let started = Instant::now();
-        let error = error_of(&client, "dan").await;
-        assert_eq!(error.reason, Reason::BackendTimeout, "{error}");
-        assert!(started.elapsed() < TIMEOUT * 3 / 4, "{:?}", started.elapsed());
-        assert_eq!(error_of(&client, "eve").await.reason, Reason::BackendUnavailable);
-    }
-
-    /// The error of a login with this deadline and one more authenticator. `None` if the deadline passes.
-    async fn reason_within(client: &BackendClient<Silent>, username: &str, wait: Duration) -> Option<Reason> {
-        let started = Instant::now().into_std();
-        let deadline = Deadline::at(started + wait);
-        deadline.begin_step(StepLimit {
-            started,
-            timeout: 2 * TIMEOUT,
-            followers: 1,
-        });
-        let error = tokio::time::timeout(wait, error_by(client, username, deadline)).await;
-        // A login that is undecided at its deadline has not passed the backend either.
-        let is_late = Instant::now().into_std() >= started + wait;
-        let reason = error.ok().map(|error| error.reason);
-        reason.filter(|reason| !(is_late && reason.is_undecided()))
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn the_first_login_at_a_hanging_backend_leaves_time_for_the_next_authenticator() {
-        for (callers, expected) in [(4000, 3000), (1000, 750)] {
-            let ((_, client), started) = (silent(8, 8), Instant::now());
-            let reason = reason_within(&client, "ann", Duration::from_millis(callers)).await;
-            assert_eq!(reason, Some(Reason::BackendTimeout));
-            assert_eq!(started.elapsed(), Duration::from_millis(expected));
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_short_deadline_passes_a_backend_only_after_it_has_missed_its_own_timeout() {
-        let ((clock, client), short) = (silent(8, 8), Duration::from_millis(250));
-        for _ in 0..10 {
-            assert_eq!(reason_within(&client, "ann", short).await, None);
-        }
-        assert_eq!(client.usage().asking, 4, "half of the pool stays free");
-        clock.advance(TIMEOUT);
-        let _elapsed = tokio::time::timeout(TIMEOUT, pending::<()>()).await;
-        assert_eq!(reason_within(&client, "ann", short).await, Some(Reason::BackendTimeout));
-        assert_eq!(reason_within(&client, "bob", short).await, None);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_login_that_spends_its_share_in_the_queue_does_not_pass_the_backend() {
-        let ((_, client), wait) = (silent(1, 1), Duration::from_secs(4));
-        let reasons = join_all(["ann", "bob"].map(|name| reason_within(&client, name, wait))).await;
-        assert_eq!(reasons, [Some(Reason::BackendTimeout), None]);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_login_that_waits_too_long_in_the_queue_is_undecided() {
-        let (_, client) = silent(1, 1);
-        let errors = join_all(["ann", "bob"].map(|name| error_of(&client, name))).await;
-        let reasons: Vec<_> = errors.iter().map(|error| error.reason).collect();
-        assert_eq!(reasons, [Reason::BackendTimeout, Reason::Overloaded]);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_login_leaves_the_queue_before_its_authenticator_times_out() {
-        let (_, client) = silent(1, 1);
-        let started = Instant::now();
-        let queued = async {
-            let error = error_by(&client, "bob", Deadline::at((started + TIMEOUT / 4).into_std())).await;
-            (error.reason, started.elapsed())
-        };
-        let (_, queued) = tokio::join!(error_of(&client, "ann"), queued);
-        assert_eq!(queued, (Reason::Overloaded, TIMEOUT / 4));
-    }
-}
+mod tests;

@@ -17,7 +17,7 @@ pub(super) struct LookupLimiter {
 
 #[derive(Clone)]
 struct LookupPlaces {
-    /// For running and waiting lookups.
+    /// Each lookup holds a permit of `all` while it waits or runs.
     all: Arc<Semaphore>,
     running: Arc<Semaphore>,
 }
@@ -29,6 +29,12 @@ impl LookupPlaces {
             running: Arc::new(Semaphore::new(running)),
         }
     }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct LookupCounts {
+    pub(super) running: usize,
+    pub(super) waiting: usize,
 }
 
 /// Permission for one lookup, until it is dropped.
@@ -48,45 +54,50 @@ impl LookupLimiter {
 
     /// Waits for a permit. Fails at once if no place in the queue is free.
     pub(super) async fn acquire(&self, client: u64) -> Result<LookupPermit, ProviderError> {
-        let overloaded = |why| ProviderError::new(Reason::Overloaded, why);
-        let full = || {
-            let Self {
-                pool_size, max_waiting, ..
-            } = self;
-            overloaded(format!(
-                "{pool_size} lookups are running (`pool_size`) and {max_waiting} are waiting (`max_waiting`)"
-            ))
-        };
         let places = self.places.clone();
         let client_places = self.places_of(client);
-        let place = places.all.try_acquire_owned().map_err(|_| full())?;
+        let place = places.all.try_acquire_owned().map_err(|_| self.queue_is_full())?;
         let client_place = client_places.all.try_acquire_owned().map_err(|_| {
-            overloaded(
-                "too many lookups of the same user are running or waiting (`pool_size`, `max_waiting`)".to_owned(),
-            )
+            let why = "too many lookups of the same user are running or waiting (`pool_size`, `max_waiting`)";
+            ProviderError::new(Reason::Overloaded, why)
         })?;
-        let client_turn = client_places.running.acquire_owned().await.map_err(|_| full())?;
-        let turn = places.running.acquire_owned().await.map_err(|_| full())?;
+        let client_turn = client_places
+            .running
+            .acquire_owned()
+            .await
+            .map_err(|_| self.queue_is_full())?;
+        let turn = places.running.acquire_owned().await.map_err(|_| self.queue_is_full())?;
         Ok(LookupPermit {
             _places: [place, client_place, client_turn, turn],
         })
+    }
+
+    fn queue_is_full(&self) -> ProviderError {
+        let why = format!(
+            "{} lookups are running (`pool_size`) and {} are waiting (`max_waiting`)",
+            self.pool_size, self.max_waiting
+        );
+        ProviderError::new(Reason::Overloaded, why)
     }
 
     fn places_of(&self, client: u64) -> LookupPlaces {
         let all = self.pool_size + self.max_waiting;
         let mut clients = self.client_places.lock();
         if clients.len() > 2 * all {
+            // Forget the clients that hold no permit.
             clients.retain(|_, places| Arc::strong_count(&places.all) > 1);
         }
         let new = || LookupPlaces::new(share(all), share(self.pool_size));
         clients.entry(client).or_insert_with(new).clone()
     }
 
-    /// Numbers of running and waiting lookups.
-    pub(super) fn usage(&self) -> (usize, usize) {
+    pub(super) fn usage(&self) -> LookupCounts {
         let all = (self.pool_size + self.max_waiting).saturating_sub(self.places.all.available_permits());
         let running = self.pool_size.saturating_sub(self.places.running.available_permits());
-        (running, all.saturating_sub(running))
+        LookupCounts {
+            running,
+            waiting: all.saturating_sub(running),
+        }
     }
 }
 
@@ -100,7 +111,7 @@ mod tests {
     use futures_util::FutureExt as _;
     use portcullis_model::auth::Reason;
 
-    use super::LookupLimiter;
+    use super::{LookupCounts, LookupLimiter};
 
     #[tokio::test]
     async fn lookups_beyond_the_queue_fail_at_once() {
@@ -108,15 +119,15 @@ mod tests {
         let first = limiter.acquire(1).await.ok().unwrap();
         let mut second = Box::pin(limiter.acquire(2));
         assert!((&mut second).now_or_never().is_none());
-        assert_eq!(limiter.usage(), (1, 1));
+        assert_eq!(limiter.usage(), LookupCounts { running: 1, waiting: 1 });
         let error = limiter.acquire(3).await.err().unwrap();
         assert_eq!(error.reason, Reason::Overloaded);
         assert!(error.detail.contains("`pool_size`"));
         drop(first);
         let second = second.now_or_never().unwrap().ok().unwrap();
-        assert_eq!(limiter.usage(), (1, 0));
+        assert_eq!(limiter.usage(), LookupCounts { running: 1, waiting: 0 });
         drop(second);
-        assert_eq!(limiter.usage(), (0, 0));
+        assert_eq!(limiter.usage(), LookupCounts { running: 0, waiting: 0 });
     }
 
     #[tokio::test]
