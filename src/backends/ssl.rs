@@ -1,6 +1,6 @@
 //! TLS between a node and a backend: EMQX's `ssl` object.
 
-pub(super) mod certificate;
+mod certificate;
 mod errors;
 mod material;
 #[cfg(test)]
@@ -79,26 +79,8 @@ impl Fields for Ssl {
         if self.server_name_indication == "disable" {
             self.server_name_indication.clear();
         }
-        for (name, source, kind) in [
-            ("cacertfile", &mut self.cacertfile, PemKind::Certificates),
-            ("certfile", &mut self.certfile, PemKind::Certificates),
-            ("keyfile", &mut self.keyfile, PemKind::PrivateKey),
-        ] {
-            let Some(pem) = source.value().filter(|pem| !pem.expose().is_empty()) else {
-                continue;
-            };
-            // Forms change line breaks. That must not count as a change. And nodes of version 0.1.0 read only strict PEM.
-            match repair_pem(pem.expose(), kind) {
-                Ok(pem) => *source = SecretSource::Value(Secret::new(pem.trim_end())),
-                Err(error @ PemError::NotPem(_)) => {
-                    let why = format!("{error}. Enter the text, or name a file on the nodes as `file:NAME`.");
-                    violations.push(Violation::new(name, why));
-                }
-                // Reported below, if it is used.
-                Err(PemError::Incomplete | PemError::Damaged(_)) if name == "cacertfile" => {}
-                Err(error) => violations.push(Violation::new(name, error.to_string())),
-            }
-        }
+        self.repair_pem_values(violations);
+
         if self.certfile.is_empty() != self.keyfile.is_empty() {
             violations.push(Violation::new("certfile", "and `keyfile` belong together"));
         }
@@ -119,6 +101,30 @@ impl Fields for Ssl {
 }
 
 impl Ssl {
+    /// Rewrites the certificates and the key in the settings as strict PEM.
+    fn repair_pem_values(&mut self, violations: &mut Vec<Violation>) {
+        for (name, source, kind) in [
+            ("cacertfile", &mut self.cacertfile, PemKind::Certificates),
+            ("certfile", &mut self.certfile, PemKind::Certificates),
+            ("keyfile", &mut self.keyfile, PemKind::PrivateKey),
+        ] {
+            let Some(pem) = source.value().filter(|pem| !pem.expose().is_empty()) else {
+                continue;
+            };
+            // Forms change line breaks. That must not count as a change. And nodes of version 0.1.0 read only strict PEM.
+            match repair_pem(pem.expose(), kind) {
+                Ok(pem) => *source = SecretSource::Value(Secret::new(pem.trim_end())),
+                Err(error @ PemError::NotPem(_)) => {
+                    let why = format!("{error}. Enter the text, or name a file on the nodes as `file:NAME`.");
+                    violations.push(Violation::new(name, why));
+                }
+                // `check` reports a damaged CA certificate later, if the server is verified.
+                Err(PemError::Incomplete | PemError::Damaged(_)) if name == "cacertfile" => {}
+                Err(error) => violations.push(Violation::new(name, error.to_string())),
+            }
+        }
+    }
+
     /// Whether the server may show any certificate.
     pub(super) fn trusts_anyone(&self) -> bool {
         self.verify == Verify::VerifyNone
@@ -168,16 +174,19 @@ impl Ssl {
         if !is_used {
             return Vec::new();
         }
-        let unverified = self.trusts_anyone().then(|| {
-            format!("`{path}.verify` is `verify_none`: anyone in the network can act as the server and let clients in")
-        });
-        let one = "tlsv1.2";
-        let other = "tlsv1.3";
-        let is_offered = [json!([one, other]), json!([other, one])].contains(&self.versions);
-        let versions = !is_offered && !is_empty(&self.versions);
-        let versions = versions.then(|| format!("`{path}.versions` has no effect: TLS 1.2 and 1.3 are offered"));
-        let ciphers = !is_empty(&self.ciphers);
-        let ciphers = ciphers.then(|| format!("`{path}.ciphers` has no effect: the TLS library chooses"));
-        [unverified, versions, ciphers].into_iter().flatten().collect()
+        let mut warnings = Vec::new();
+        if self.trusts_anyone() {
+            warnings.push(format!(
+                "`{path}.verify` is `verify_none`: anyone in the network can act as the server and let clients in"
+            ));
+        }
+        let offered_versions = [json!(["tlsv1.2", "tlsv1.3"]), json!(["tlsv1.3", "tlsv1.2"])];
+        if !is_empty(&self.versions) && !offered_versions.contains(&self.versions) {
+            warnings.push(format!("`{path}.versions` has no effect: TLS 1.2 and 1.3 are offered"));
+        }
+        if !is_empty(&self.ciphers) {
+            warnings.push(format!("`{path}.ciphers` has no effect: the TLS library chooses"));
+        }
+        warnings
     }
 }

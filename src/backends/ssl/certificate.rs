@@ -8,29 +8,28 @@ use x509_cert::der::oid::db::{rfc4519, rfc5280};
 use x509_cert::der::{Decode as _, Encode as _, EncodeValue};
 use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage};
 use x509_cert::name::Name;
-use x509_cert::spki::AlgorithmIdentifierOwned;
 
 /// Certificates between that of the server and a trusted one.
 const MAX_INTERMEDIATES: u8 = 4;
 
-pub(crate) type SignatureAlgorithms<'a> = &'a [&'static dyn SignatureVerificationAlgorithm];
+pub(super) type SignatureAlgorithms<'a> = &'a [&'static dyn SignatureVerificationAlgorithm];
 
-pub(crate) fn parse(der: &[u8]) -> Result<Certificate, CertificateError> {
+pub(super) fn parse(der: &[u8]) -> Result<Certificate, CertificateError> {
     Certificate::from_der(der).map_err(|_| CertificateError::BadEncoding)
 }
 
-pub(crate) fn has_extension<T: AssociatedOid>(certificate: &Certificate) -> bool {
+pub(super) fn has_extension<T: AssociatedOid>(certificate: &Certificate) -> bool {
     let mut extensions = certificate.tbs_certificate.extensions.iter().flatten();
     extensions.any(|extension| extension.extn_id == T::OID)
 }
 
-pub(crate) fn common_name(name: &Name) -> Option<&str> {
+pub(super) fn common_name(name: &Name) -> Option<&str> {
     let mut attributes = name.0.iter().flat_map(|part| part.0.iter());
     let attribute = attributes.find(|attribute| attribute.oid == rfc4519::CN)?;
     std::str::from_utf8(attribute.value.value()).ok()
 }
 
-pub(crate) fn check_dates(certificate: &Certificate, now: UnixTime) -> Result<(), CertificateError> {
+pub(super) fn check_dates(certificate: &Certificate, now: UnixTime) -> Result<(), CertificateError> {
     let validity = certificate.tbs_certificate.validity;
     if now.as_secs() < validity.not_before.to_unix_duration().as_secs() {
         Err(CertificateError::NotValidYet)
@@ -42,7 +41,7 @@ pub(crate) fn check_dates(certificate: &Certificate, now: UnixTime) -> Result<()
 }
 
 /// Checks that a certificate without extensions is valid, and leads to a trusted one. The caller must rule out name constraints.
-pub(crate) fn check_chain(
+pub(super) fn check_chain(
     certificate: &Certificate,
     intermediates: &[Certificate],
     trusted: &[Certificate],
@@ -63,7 +62,7 @@ pub(crate) fn check_chain(
 }
 
 /// Whether the key of a certificate has made a signature, with one of these algorithms.
-pub(crate) fn has_signed(
+pub(super) fn has_signed(
     certificate: &Certificate,
     message: &[u8],
     signature: &[u8],
@@ -78,39 +77,33 @@ pub(crate) fn has_signed(
     })
 }
 
-pub(crate) fn has_issued(issuer: &Certificate, certificate: &Certificate, algorithms: SignatureAlgorithms<'_>) -> bool {
+fn has_issued(issuer: &Certificate, certificate: &Certificate, algorithms: SignatureAlgorithms<'_>) -> bool {
     let content = &certificate.tbs_certificate;
     if content.issuer != issuer.tbs_certificate.subject {
         return false;
     }
-    let signature = (&content.signature, certificate.signature.raw_bytes());
-    content
-        .to_der()
-        .is_ok_and(|content| has_signed_with(issuer, &content, signature, algorithms))
-}
-
-/// Like [`has_signed`], with the algorithm that the signed object names.
-pub(crate) fn has_signed_with(
-    issuer: &Certificate,
-    content: &[u8],
-    (named, signature): (&AlgorithmIdentifierOwned, &[u8]),
-    algorithms: SignatureAlgorithms<'_>,
-) -> bool {
+    let Ok(signed) = content.to_der() else {
+        return false;
+    };
+    // Only the algorithm that the certificate names may verify it.
     let mut algorithms = algorithms.to_vec();
-    algorithms.retain(|algorithm| is_encoded_as(named, algorithm.signature_alg_id().as_ref()));
-    has_signed(issuer, content, signature, &algorithms)
+    algorithms.retain(|algorithm| is_encoded_as(&content.signature, algorithm.signature_alg_id().as_ref()));
+    has_signed(issuer, &signed, certificate.signature.raw_bytes(), &algorithms)
 }
 
 /// Whether a certificate is that of a CA for servers, with `below` other CAs under it (RFC 5280, section 6.1.4).
 fn may_issue(certificate: &Certificate, below: u8) -> bool {
     let content = &certificate.tbs_certificate;
-    let (Ok(Some((_, constraints))), Ok(usage), Ok(purposes)) = (
-        content.get::<BasicConstraints>(),
-        content.get::<KeyUsage>(),
-        content.get::<ExtendedKeyUsage>(),
-    ) else {
+    let Ok(Some((_, constraints))) = content.get::<BasicConstraints>() else {
         return false;
     };
+    let Ok(usage) = content.get::<KeyUsage>() else {
+        return false;
+    };
+    let Ok(purposes) = content.get::<ExtendedKeyUsage>() else {
+        return false;
+    };
+
     let known = [BasicConstraints::OID, KeyUsage::OID, ExtendedKeyUsage::OID];
     let mut extensions = content.extensions.iter().flatten();
     constraints.ca

@@ -23,7 +23,7 @@ use super::{Verify, certificate};
 #[derive(Clone)]
 pub(crate) struct TlsMaterial {
     pub(super) verify: Verify,
-    /// Expected in the server's certificate; empty: the host of the address.
+    /// The name expected in the server's certificate; empty: the host of the address.
     pub(super) server_name: String,
     /// Trusted CA certificates; empty: the system's.
     pub(super) authorities: String,
@@ -33,7 +33,7 @@ pub(crate) struct TlsMaterial {
 }
 
 impl TlsMaterial {
-    /// For drivers that use rustls. They must connect with [`Self::valid_server_name`], if there is one. May read the system's CA
+    /// Configures rustls. The driver must connect with [`Self::valid_server_name`], if there is one. May read the system's CA
     /// certificates: must not be called on async threads.
     pub(crate) fn client_config(&self) -> Result<ClientConfig, String> {
         let provider = Arc::new(aws_lc_rs::default_provider());

@@ -27,6 +27,16 @@ pub(super) struct BackendVerifier {
     pub(super) algorithms: WebPkiSupportedAlgorithms,
 }
 
+/// The certificates that a server has sent.
+struct ServerChain<'c> {
+    der: &'c CertificateDer<'c>,
+    intermediates: &'c [CertificateDer<'c>],
+    /// `der`, parsed.
+    certificate: Certificate,
+    /// `intermediates`, parsed.
+    issuers: Vec<Certificate>,
+}
+
 impl BackendVerifier {
     fn check(
         &self,
@@ -35,39 +45,62 @@ impl BackendVerifier {
         name: &ServerName<'_>,
         now: UnixTime,
     ) -> Result<(), Error> {
-        let others: Option<Vec<_>> = intermediates.iter().map(|der| parse(der).ok()).collect();
-        // Name constraints are checked only by rustls, and only for alternative names.
-        let others = others.filter(|others| {
-            !others
-                .iter()
-                .chain(&self.own_roots)
-                .any(has_extension::<NameConstraints>)
-        });
-        let certificate = parse(der).ok().filter(|_| !self.own_roots.is_empty());
-        let (Some(certificate), Some(others)) = (certificate, others) else {
-            let parsed = self.check_strictly(der, intermediates, now)?;
-            return match self.verify {
-                Verify::VerifyCa => Ok(()),
-                _ => verify_server_name(&parsed, name),
-            };
-        };
-        let is_pinned = self.own_roots.contains(&certificate);
+        if !self.own_roots.is_empty()
+            && let Ok(certificate) = parse(der)
+            && let Some(issuers) = self.unconstrained_issuers(intermediates)
+        {
+            return self.check_with_own_roots(
+                &ServerChain {
+                    der,
+                    intermediates,
+                    certificate,
+                    issuers,
+                },
+                name,
+                now,
+            );
+        }
+        let parsed = self.check_strictly(der, intermediates, now)?;
+        if self.verify == Verify::VerifyCa {
+            return Ok(());
+        }
+        verify_server_name(&parsed, name)
+    }
+
+    /// Parses the intermediates. Returns `None` if one cannot be read, or if any CA has name constraints. Only rustls checks those, and only
+    /// for alternative names.
+    fn unconstrained_issuers(&self, intermediates: &[CertificateDer<'_>]) -> Option<Vec<Certificate>> {
+        let issuers: Vec<_> = intermediates.iter().map(|der| parse(der).ok()).collect::<Option<_>>()?;
+        if issuers
+            .iter()
+            .chain(&self.own_roots)
+            .any(has_extension::<NameConstraints>)
+        {
+            return None;
+        }
+        Some(issuers)
+    }
+
+    fn check_with_own_roots(&self, chain: &ServerChain<'_>, name: &ServerName<'_>, now: UnixTime) -> Result<(), Error> {
+        let certificate = &chain.certificate;
+        let is_pinned = self.own_roots.contains(certificate);
         let content = &certificate.tbs_certificate;
         if is_pinned {
-            check_dates(&certificate, now)?;
+            check_dates(certificate, now)?;
         } else if content.version == Version::V1 && content.extensions.is_none() {
-            check_chain(&certificate, &others, &self.own_roots, self.algorithms.all, now)?;
+            check_chain(certificate, &chain.issuers, &self.own_roots, self.algorithms.all, now)?;
         } else {
-            self.check_strictly(der, intermediates, now)?;
+            self.check_strictly(chain.der, chain.intermediates, now)?;
         }
+
         // No other server has such a certificate, so its name proves nothing more.
-        let is_unique = is_pinned || is_generated_by_mysql(&certificate);
-        if self.verify == Verify::VerifyCa || is_unique && !self.is_name_given {
+        let is_unique = is_pinned || is_generated_by_mysql(certificate);
+        if self.verify == Verify::VerifyCa || (is_unique && !self.is_name_given) {
             Ok(())
-        } else if has_extension::<SubjectAltName>(&certificate) {
-            verify_server_name(&ParsedCertificate::try_from(der)?, name)
+        } else if has_extension::<SubjectAltName>(certificate) {
+            verify_server_name(&ParsedCertificate::try_from(chain.der)?, name)
         } else {
-            check_common_name(&certificate, name)
+            check_common_name(certificate, name)
         }
     }
 
@@ -147,11 +180,11 @@ impl ServerCertVerifier for BackendVerifier {
         }
         let mut schemes = self.algorithms.mapping.iter();
         let scheme = schemes.find(|(scheme, _)| *scheme == signature.scheme);
-        let algorithms = scheme.map_or(&[][..], |scheme| scheme.1);
-        match has_signed(&parse(certificate)?, message, signature.signature(), algorithms) {
-            true => Ok(HandshakeSignatureValid::assertion()),
-            false => Err(CertificateError::BadSignature.into()),
+        let algorithms = scheme.map_or(&[][..], |&(_, algorithms)| algorithms);
+        if !has_signed(&parse(certificate)?, message, signature.signature(), algorithms) {
+            return Err(CertificateError::BadSignature.into());
         }
+        Ok(HandshakeSignatureValid::assertion())
     }
 
     fn verify_tls13_signature(
