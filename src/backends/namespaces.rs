@@ -2,7 +2,7 @@
 
 use portcullis_model::fields::Violation;
 
-/// Release 0.1.0 does not know it, so it is left out of the stored settings while it is empty.
+/// Release 0.1.0 does not know this setting, so it is left out of the stored settings while it is empty.
 pub(super) const SEPARATOR: &str = "namespace_separator";
 
 pub(super) fn separator(setting: &str) -> Option<char> {
@@ -16,10 +16,9 @@ pub(super) fn check_separator(setting: &str) -> Option<Violation> {
         [sign] => sign.is_ascii_punctuation() && !b"._-".contains(sign),
         _ => false,
     };
-    (!is_valid).then(|| {
-        Violation::new(
-            SEPARATOR,
-            "must be one character such as `:` or `/`, but not `.`, `_` or `-`",
-        )
-    })
+    if is_valid {
+        return None;
+    }
+    let why = "must be one character such as `:` or `/`, but not `.`, `_` or `-`";
+    Some(Violation::new(SEPARATOR, why))
 }

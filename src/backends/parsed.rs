@@ -12,7 +12,7 @@ use crate::passwords::HashSettings;
 
 /// Reading settings compiles their queries and decodes their certificates, so callers pass this value on instead of the text.
 ///
-/// No `Debug`, because settings hold secrets.
+/// This type has no `Debug`, because settings hold secrets.
 #[derive(Clone, Default)]
 pub struct ParsedSettings {
     mechanism: String,
@@ -101,7 +101,10 @@ impl ParsedSettings {
 
     /// Whether a built-in user with this hash is denied even with the right password.
     pub fn refuses_hash(&self, encoded: &str) -> bool {
-        let (Some(algorithm), Ok(stored)) = (&self.password_algorithm, StoredHash::parse(encoded)) else {
+        let Some(algorithm) = &self.password_algorithm else {
+            return false;
+        };
+        let Ok(stored) = StoredHash::parse(encoded) else {
             return false;
         };
         let settings = HashSettings {
@@ -119,10 +122,11 @@ impl ParsedSettings {
     /// A warning if new passwords are easier to guess than with the settings `before`.
     pub fn weaker_passwords(&self, before: &Self) -> Option<String> {
         let is_weaker = self.password_algorithm()?.is_weaker_than(before.password_algorithm()?);
-        is_weaker.then(|| {
-            "New passwords get a weaker hash than before, which is easier to guess if it is stolen. Stored hashes do not change."
-                .to_owned()
-        })
+        if !is_weaker {
+            return None;
+        }
+        let warning = "New passwords get a weaker hash than before, which is easier to guess if it is stolen. Stored hashes do not change.";
+        Some(warning.to_owned())
     }
 
     /// Whether logins depend on a server beyond the cluster.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_hash::{Algorithm, HashError, Hasher, Lane, PasswordCheck, SaltedDigest, StoredHash};
+use portcullis_hash::{Algorithm, Digest, HashError, Hasher, Lane, PasswordCheck, SaltedDigest, StoredHash};
 use portcullis_model::auth::{
     AuthenticatorKey, Credentials, Deadline, LoginTrace, Phase, ProviderError, Reason, Rejection, Standing,
 };
@@ -51,14 +51,16 @@ impl HashSettings {
 
     /// What is allowed but unwise about the hashes of another system.
     pub(super) fn warnings(&self) -> Vec<String> {
-        let broken = match &self.password_hash_algorithm {
-            Algorithm::Digest(SaltedDigest { digest, .. }) => Some(digest.name()),
-            _ => None,
+        let Algorithm::Digest(SaltedDigest { digest, .. }) = &self.password_hash_algorithm else {
+            return Vec::new();
         };
-        let broken = broken.filter(|name| ["plain", "md5", "sha"].contains(name));
-        let warning =
-            |name| format!("`password_hash_algorithm` is {name}: anyone who reads the table knows the passwords");
-        broken.map(warning).into_iter().collect()
+        if !matches!(digest, Digest::Plain | Digest::Md5 | Digest::Sha) {
+            return Vec::new();
+        }
+        let name = digest.name();
+        vec![format!(
+            "`password_hash_algorithm` is {name}: anyone who reads the table knows the passwords"
+        )]
     }
 }
 
@@ -97,7 +99,7 @@ impl<'a> PasswordAttempt<'a> {
 /// Computes the hashes of one authenticator, unless the credential cache knows the result.
 #[derive(Clone)]
 pub(super) struct CachingHasher {
-    /// Separates its dummy hashes from those of other authenticators in the cache.
+    /// Keeps the dummy hashes of different authenticators apart in the cache.
     id: uuid::Uuid,
     cache: Arc<CredentialCache>,
     hasher: Hasher,
@@ -120,16 +122,16 @@ impl CachingHasher {
         attempt: PasswordAttempt<'_>,
     ) -> Result<bool, ProviderError> {
         attempt.standing.mark_compared();
-        let at_once = (!attempt.trace.is_recording()).then(|| Hasher::verify_at_once(stored, attempt.password));
-        match at_once.flatten() {
-            Some(checked) => checked,
-            None => match self.cache.is_verified(encoded, attempt.password) && !attempt.trace.is_recording() {
-                true => Ok(true),
-                // Boxed, so that the future of a login stays small.
-                false => Box::pin(self.compute(stored, encoded, attempt)).await,
-            },
+        let is_explanation = attempt.trace.is_recording();
+        if !is_explanation && let Some(checked) = Hasher::verify_at_once(stored, attempt.password) {
+            return checked.map_err(provider_error);
         }
-        .map_err(provider_error)
+        if self.cache.is_verified(encoded, attempt.password) && !is_explanation {
+            return Ok(true);
+        }
+        // The box keeps the future of a login small.
+        let checked = Box::pin(self.compute(stored, encoded, attempt)).await;
+        checked.map_err(provider_error)
     }
 
     async fn compute(
@@ -176,7 +178,7 @@ pub(super) struct PasswordChecker {
 }
 
 impl PasswordChecker {
-    /// For the users of another system.
+    /// Creates a checker for the users of another system.
     pub(super) fn new(settings: HashSettings, context: &Context) -> Self {
         Self::with_owner(settings, None, context)
     }
@@ -214,7 +216,7 @@ impl PasswordChecker {
         Ok(is_correct)
     }
 
-    /// To be called if this authenticator does not allow the login. `stored` is the hash that `verify` has checked, if the user has one.
+    /// Must be called if this authenticator does not allow the login. `stored` is the hash that `verify` has checked, if the user has one.
     /// If the chain denies the login too, it then costs as much as any other (see [`super::timing`]).
     pub(super) async fn dummy_verify(
         &self,

@@ -33,11 +33,12 @@ pub(super) fn foreign_warning(field: &str, text: &str) -> Option<String> {
 
 /// Warns if a lookup uses no value of the client. `inputs` are all its placeholders, and `field` is where one belongs.
 pub(super) fn constant_warning(field: &str, inputs: &[Placeholder]) -> Option<String> {
-    inputs.is_empty().then(|| {
-        format!(
-            "`{field}` has no placeholder, so all clients get the same result whatever their name: add `${{username}}`"
-        )
-    })
+    if !inputs.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "`{field}` has no placeholder, so all clients get the same result whatever their name: add `${{username}}`"
+    ))
 }
 
 /// A letter or digit after the word makes it something else, as in `LIKE '%user'` or the URL escape `%c3`.

@@ -14,7 +14,7 @@ pub(super) const MAX_CONNECTION_AGE: Duration = Duration::from_secs(30);
 
 /// Opens connections and runs queries on them.
 pub(super) trait Connector: Send + Sync + 'static {
-    /// Dropping it closes it, even during a query.
+    /// Dropping a connection closes it, even during a query.
     type Connection: Send + 'static;
     type Query: Sync;
     type Output: Send;
@@ -71,14 +71,15 @@ struct PooledConnection<C: Connector> {
 
 /// Closes all idle connections when a query is dropped after a long wait: if the server or the network hangs, they are broken too.
 struct CloseOnStall<'a, C: Connector> {
-    pool: Option<&'a ConnectionPool<C>>,
+    pool: &'a ConnectionPool<C>,
+    is_finished: bool,
     started: Instant,
 }
 
 impl<C: Connector> Drop for CloseOnStall<'_, C> {
     fn drop(&mut self) {
-        if let Some(pool) = self.pool.filter(|pool| self.started.elapsed() >= pool.stall_time) {
-            pool.close_idle();
+        if !self.is_finished && self.started.elapsed() >= self.pool.stall_time {
+            self.pool.close_idle();
         }
     }
 }
@@ -99,11 +100,12 @@ impl<C: Connector> ConnectionPool<C> {
     /// runs again on a new one.
     pub(super) async fn run(&self, query: &C::Query) -> Result<C::Output, ProviderError> {
         let mut guard = CloseOnStall {
-            pool: Some(self),
+            pool: self,
+            is_finished: false,
             started: Instant::now(),
         };
         let output = self.run_with_retry(query).await;
-        guard.pool = None;
+        guard.is_finished = true;
         output
     }
 
@@ -119,7 +121,7 @@ impl<C: Connector> ConnectionPool<C> {
         self.run_on(connection, query).await.map_err(ProviderError::from)
     }
 
-    /// Takes the connection that was used last, so that surplus connections expire. Closes those that have.
+    /// Takes the connection that was used last, so that surplus connections expire. Closes the expired ones.
     fn take_idle(&self) -> Option<PooledConnection<C>> {
         let now = Instant::now();
         let mut idle = self.idle.lock();
@@ -132,11 +134,12 @@ impl<C: Connector> ConnectionPool<C> {
 
     async fn connect(&self) -> Result<PooledConnection<C>, ProviderError> {
         // Connections that were opened together do not expire together.
-        let share = 1.0 - f64::from(getrandom::u32().unwrap_or(0)) / f64::from(u32::MAX) / 4.0;
+        let random_fraction = f64::from(getrandom::u32().unwrap_or(0)) / f64::from(u32::MAX);
+        let lifetime = MAX_CONNECTION_AGE.mul_f64(1.0 - random_fraction / 4.0);
         match timeout(self.connect_timeout, self.connector.connect()).await {
             Ok(Ok(connection)) => Ok(PooledConnection {
                 connection,
-                expires_at: Instant::now() + MAX_CONNECTION_AGE.mul_f64(share),
+                expires_at: Instant::now() + lifetime,
             }),
             Ok(Err(why)) => Err(ProviderError::new(Reason::BackendUnavailable, why)),
             Err(_) => {
@@ -163,7 +166,7 @@ impl<C: Connector> ConnectionPool<C> {
 
     fn close_idle(&self) {
         let closed = std::mem::take(&mut *self.idle.lock());
-        // Without the lock, because closing can take time.
+        // The lock is released first, because closing can take time.
         drop(closed);
     }
 }

@@ -29,8 +29,8 @@ pub struct Reconciler {
     feed: Arc<dyn AuthenticatorFeed>,
     context: Context,
     chains: LiveChains,
-    /// In the order of their chains. Locked during a whole update, so that an older state cannot replace a newer one. Logins may wait for
-    /// the lock, so nothing is read from disk or opened under it.
+    /// The authenticators in the order of their chains. An update holds the lock throughout, so that an older state cannot replace a newer
+    /// one. Logins may wait for the lock, so nothing is read from disk or opened under it.
     running: Mutex<Vec<RunningAuthenticator>>,
     /// The key of the digests that show changes of named secrets.
     key: RandomState,
@@ -73,20 +73,21 @@ impl Reconciler {
             return HashMap::new();
         }
         let mut running = self.running.lock();
-        // Another login may have updated them while this one waited for the lock.
-        let before = self.is_behind().then(|| self.update(&mut running));
-        drop(running);
-        before.unwrap_or_default()
+        // Another login may have updated the chains while this one waited for the lock.
+        if !self.is_behind() {
+            return HashMap::new();
+        }
+        self.update(&mut running)
     }
 
     fn is_behind(&self) -> bool {
         self.chains.version() < self.feed.authenticators_version()
     }
 
-    /// Opens what has changed, and replaces all chains. Returns the authenticators before, which must not be dropped under the lock.
+    /// Opens what has changed, and replaces all chains. Returns the previous authenticators, which must not be dropped under the lock.
     #[must_use]
     fn update(&self, running: &mut Vec<RunningAuthenticator>) -> RunningByKey {
-        // Read before the authenticators, so that the next update finds changes in between.
+        // The version is read before the authenticators, so that the next update finds changes in between.
         let version = self.feed.authenticators_version();
         let before: HashMap<_, _> = running
             .drain(..)
@@ -150,7 +151,7 @@ impl Reconciler {
         }
     }
 
-    /// Blocking, because it reads the secrets.
+    /// This function blocks, because it reads the secrets.
     fn reopen(&self) {
         let entries = self.running.lock().clone();
         for entry in entries.iter().filter(|entry| entry.record.enabled) {
@@ -158,7 +159,7 @@ impl Reconciler {
                 continue;
             };
             let mut running = self.running.lock();
-            // Not found if the settings have changed in the meantime.
+            // The instance is gone if the settings have changed in the meantime.
             let same = running
                 .iter_mut()
                 .find(|other| Arc::ptr_eq(&other.instance, &entry.instance));
@@ -171,7 +172,7 @@ impl Reconciler {
 
     /// Health and metrics of all authenticators on this node.
     pub fn status(&self) -> Vec<AuthenticatorReport> {
-        // Cloned, so that a slow provider does not delay an update.
+        // The list is cloned, so that a slow provider does not delay an update.
         let running = self.running.lock().clone();
         let now = self.context.clock.instant();
         let report = |entry: RunningAuthenticator| AuthenticatorReport {
@@ -216,8 +217,11 @@ impl Reconciler {
     /// Clears the cache of an authenticator. Returns whether this node has the authenticator.
     pub fn purge(&self, key: &AuthenticatorKey) -> bool {
         let running = self.running.lock();
-        let found = running.iter().find(|entry| entry.record.key == *key);
-        found.inspect(|entry| entry.instance.purge()).is_some()
+        let Some(entry) = running.iter().find(|entry| entry.record.key == *key) else {
+            return false;
+        };
+        entry.instance.purge();
+        true
     }
 
     /// Opens an unsaved authenticator, and returns the state of its backend.
@@ -326,15 +330,17 @@ fn drop_later(before: RunningByKey) {
     }
 }
 
-/// Otherwise it was deleted, and another one was created with its id.
+/// If the kinds differ, the authenticator was deleted, and another one was created with its id.
 fn is_same_kind(before: &AuthenticatorRecord, now: &AuthenticatorRecord) -> bool {
-    (&before.mechanism, &before.backend) == (&now.mechanism, &now.backend)
+    before.mechanism == now.mechanism && before.backend == now.backend
 }
 
 /// Whether an instance can stay in use. The other fields belong to the link of the chain.
 fn can_keep(before: &AuthenticatorRecord, now: &AuthenticatorRecord) -> bool {
-    (before.enabled, &before.settings, &before.precondition, before.timeout)
-        == (now.enabled, &now.settings, &now.precondition, now.timeout)
+    before.enabled == now.enabled
+        && before.settings == now.settings
+        && before.precondition == now.precondition
+        && before.timeout == now.timeout
 }
 
 /// Tells each instance how many authenticators are asked if it fails.
@@ -342,12 +348,15 @@ fn count_followers(running: &[RunningAuthenticator]) {
     let mut enabled = HashMap::<&str, u32>::new();
     for RunningAuthenticator { record, instance, .. } in running.iter().rev() {
         let later = enabled.entry(record.key.chain.as_str()).or_default();
-        instance.set_followers(if record.on_failure == OnFailure::Next {
+        let followers = if record.on_failure == OnFailure::Next {
             *later
         } else {
             0
-        });
-        *later += u32::from(record.enabled);
+        };
+        instance.set_followers(followers);
+        if record.enabled {
+            *later += 1;
+        }
     }
 }
 

@@ -26,7 +26,7 @@ pub(super) enum LookupResult {
 }
 
 impl LookupResult {
-    /// Without a lookup, because no account can have the client's values (such as text that is not UTF-8).
+    /// The result without a lookup, if no account can have the client's values (such as text that is not UTF-8).
     pub(super) fn impossible(credentials: &Credentials) -> Self {
         let note = "backend not asked: no user can have these credentials";
         credentials.trace.note(|| note.to_owned());
@@ -73,7 +73,7 @@ pub(super) fn note_found<'a>(what: impl fmt::Display, names: impl Iterator<Item 
 /// An open authenticator that looks clients up in a backend.
 pub(super) struct RemoteProvider<L: Lookup<Output = LookupResult>> {
     client: BackendClient<L>,
-    /// Unless the backend checks passwords itself.
+    /// There is no checker if the backend checks passwords itself.
     passwords: Option<PasswordChecker>,
     clock: Arc<dyn Clock>,
 }
@@ -102,7 +102,8 @@ impl<L: Lookup<Output = LookupResult>> RemoteProvider<L> {
         }
         let found = self.client.look_up(credentials).await?;
         let verdict = self.verdict(&found, credentials).await?;
-        let is_wrong_password = matches!((&verdict, &*found.output), (Verdict::Deny(_), LookupResult::Account(_)));
+        let is_wrong_password =
+            matches!(verdict, Verdict::Deny(_)) && matches!(*found.output, LookupResult::Account(_));
         if found.is_cached && is_wrong_password {
             // The password may have been changed since.
             let found = Box::pin(self.client.refresh(credentials)).await?;

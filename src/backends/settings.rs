@@ -40,13 +40,11 @@ impl Default for Settings {
 impl Settings {
     /// From now on, the backends of this process avoid the denied addresses and the node's `own` ports.
     pub fn restrict_connections(&self, own: Vec<SocketAddr>) {
-        DENIED.store(Some(
-            DeniedAddresses {
-                networks: self.deny_addresses.clone(),
-                own,
-            }
-            .into(),
-        ));
+        let denied = DeniedAddresses {
+            networks: self.deny_addresses.clone(),
+            own,
+        };
+        DENIED.store(Some(denied.into()));
     }
 
     /// The folder with secrets.

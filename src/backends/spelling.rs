@@ -30,9 +30,13 @@ pub(super) struct StoredName {
 }
 
 impl StoredName {
-    /// For a text that may have matched, or may be unrelated, as a user name is if the client was found by its e-mail address.
+    /// Returns the text as a stored name if the backend could have matched it with the client's value. The text can be unrelated: a user
+    /// name, for example, if the client was found by its e-mail address.
     pub(super) fn if_similar(placeholder: &Placeholder, text: &str, credentials: &Credentials) -> Option<Self> {
-        is_similar(&name_of(placeholder, credentials), text).then(|| Self {
+        if !is_similar(&name_of(placeholder, credentials), text) {
+            return None;
+        }
+        Some(Self {
             placeholder: placeholder.clone(),
             text: text.to_owned(),
         })
@@ -40,22 +44,24 @@ impl StoredName {
 }
 
 impl NameMatching {
-    /// Refuses a client if a value of it has matched stored names, and is spelled like none of them.
+    /// Refuses a client whose user name or client ID has matched only stored names with another spelling.
     pub(super) fn refusal(self, stored: &[StoredName], credentials: &Credentials) -> Option<Rejection> {
-        let is_misspelled = |placeholder: &&Placeholder| {
-            let given = name_of(placeholder, credentials);
-            let mut names = stored
-                .iter()
-                .filter(|name| name.placeholder == **placeholder)
-                .peekable();
-            names.peek().is_some() && !names.any(|name| self.accepts(&given, &name.text))
-        };
-        let name = NAMES.iter().find(is_misspelled)?.name();
+        let misspelled = NAMES
+            .iter()
+            .find(|placeholder| self.is_misspelled(placeholder, stored, credentials))?;
+        let name = misspelled.name();
         let why = format!(
             "the password is right, but the client's `{name}` is spelled differently than the stored one: correct the client, \
              or set `name_matching` to `ignore_case` or `any`"
         );
         Some(Rejection::new(Reason::BadUsernameOrPassword, why))
+    }
+
+    fn is_misspelled(self, placeholder: &Placeholder, stored: &[StoredName], credentials: &Credentials) -> bool {
+        let given = name_of(placeholder, credentials);
+        let mut names = stored.iter().filter(|name| name.placeholder == *placeholder).peekable();
+        let has_names = names.peek().is_some();
+        has_names && !names.any(|name| self.accepts(&given, &name.text))
     }
 
     fn accepts(self, given: &str, stored: &str) -> bool {
@@ -79,6 +85,7 @@ fn is_similar(given: &str, stored: &str) -> bool {
     if !given.bytes().all(|byte| byte.is_ascii_graphic()) {
         return true;
     }
+    // The ASCII characters of the stored name must appear in the given one, in the same order.
     let mut rest = given.bytes();
     let mut plain = stored.bytes().filter(u8::is_ascii_graphic);
     given.len() <= stored.len() && plain.all(|byte| rest.any(|other| other == byte))

@@ -54,7 +54,10 @@ const NAMES: [(&str, Placeholder); 14] = [
 impl Placeholder {
     fn named(name: &str) -> Option<Self> {
         if let Some(attribute) = name.strip_prefix("client_attrs.") {
-            return (!attribute.is_empty()).then(|| Self::ClientAttr(attribute.to_owned()));
+            if attribute.is_empty() {
+                return None;
+            }
+            return Some(Self::ClientAttr(attribute.to_owned()));
         }
         let named = NAMES.into_iter().find(|(known, _)| *known == name);
         named.map(|(_, placeholder)| placeholder)
@@ -83,16 +86,12 @@ impl Placeholder {
                 .as_ref()
                 .map(|password| Cow::Borrowed(password.expose())),
             Self::PeerHost => text(&credentials.peer_host),
-            Self::PeerPort => {
-                let port = credentials.peer_port;
-                (port != 0).then(|| Cow::Owned(port.to_string().into_bytes()))
-            }
+            Self::PeerPort if credentials.peer_port == 0 => None,
+            Self::PeerPort => Some(Cow::Owned(credentials.peer_port.to_string().into_bytes())),
             Self::CertSubject => text(&credentials.cert_subject),
             Self::CertCommonName => text(&credentials.cert_common_name),
-            Self::CertPem => {
-                let pem = &credentials.cert_pem;
-                (!pem.is_empty()).then(|| Cow::Owned(STANDARD.encode(pem).into_bytes()))
-            }
+            Self::CertPem if credentials.cert_pem.is_empty() => None,
+            Self::CertPem => Some(Cow::Owned(STANDARD.encode(&credentials.cert_pem).into_bytes())),
             Self::Zone => text(&credentials.zone),
             Self::Listener => text(&credentials.listener),
             Self::Namespace => text(&credentials.namespace.name),
@@ -235,7 +234,10 @@ fn name_before_brace(text: &str) -> Option<(&str, &str)> {
     }
     let (name, after) = text.split_once('}')?;
     let is_name = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '.' || c == '_');
-    is_name.then(|| (name.strip_prefix('.').unwrap_or(name), after))
+    if !is_name {
+        return None;
+    }
+    Some((name.strip_prefix('.').unwrap_or(name), after))
 }
 
 #[cfg(test)]

@@ -7,8 +7,8 @@ use portcullis_model::auth::{
 const OUTSIDE: &str =
     "the answer does not name the namespace of the API key in `tns`, and the lookup has no `${namespace}`";
 
-/// Such a key finds a client that is no built-in user only if the answer names its namespace, or if the lookup has used it. The client
-/// then gets no right that reaches beyond the namespace.
+/// Restricts the verdict if the API key is limited to a namespace. A client that is no built-in user is then allowed only if the answer
+/// names that namespace, or if the lookup has used it. The client gets no right that reaches beyond the namespace.
 pub(super) fn confine(verdict: Verdict, provider: &dyn Provider, credentials: &Credentials) -> Verdict {
     let namespace = &credentials.namespace;
     if !namespace.is_from_key {
@@ -17,8 +17,11 @@ pub(super) fn confine(verdict: Verdict, provider: &dyn Provider, credentials: &C
     let has_password = provider.lookup_name(credentials).is_some();
     match verdict {
         Verdict::Allow(mut identity) if identity.user.is_none() => {
-            let named = identity.client_attrs.get(NAMESPACE_ATTRIBUTE);
-            if !named.map_or_else(|| provider.looks_up_namespace(), |named| *named == namespace.name) {
+            let is_inside = match identity.client_attrs.get(NAMESPACE_ATTRIBUTE) {
+                Some(named) => *named == namespace.name,
+                None => provider.looks_up_namespace(),
+            };
+            if !is_inside {
                 return if has_password {
                     like_wrong_password(credentials)
                 } else {

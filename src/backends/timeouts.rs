@@ -18,34 +18,49 @@ const WEIGHT: u32 = 3;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct WaitBudget {
     callers_deadline: Option<Instant>,
-    /// When the authenticator began, and its share of the caller's time. `None` if no other authenticator follows a failure.
-    share: Option<(Instant, Duration)>,
+    /// An authenticator has a share only if another one is asked after its failure.
+    share: Option<TimeShare>,
+}
+
+/// The part of the caller's time that one authenticator gets.
+#[derive(Clone, Copy, Debug)]
+struct TimeShare {
+    started: Instant,
+    length: Duration,
 }
 
 impl WaitBudget {
     /// `followers` is the number of authenticators that are asked if this one fails.
     fn new(now: Instant, callers_deadline: Option<Instant>, followers: u32) -> Self {
-        let left = callers_deadline.filter(|_| followers > 0).map(|end| end - now);
+        let share = match callers_deadline {
+            Some(end) if followers > 0 => Some(TimeShare {
+                started: now,
+                length: (end - now) * WEIGHT / followers.saturating_add(WEIGHT),
+            }),
+            _ => None,
+        };
         Self {
             callers_deadline,
-            share: left.map(|left| (now, left * WEIGHT / followers.saturating_add(WEIGHT))),
+            share,
         }
     }
 
     /// The budget of the authenticator that is being asked.
     pub(super) fn of(credentials: &Credentials) -> Self {
         let callers = credentials.deadline.callers().map(Instant::from_std);
-        let step = credentials.deadline.step();
-        step.map_or_else(Self::default, |step| {
-            Self::new(step.started.into(), callers, step.followers)
-        })
+        match credentials.deadline.step() {
+            Some(step) => Self::new(step.started.into(), callers, step.followers),
+            None => Self::default(),
+        }
     }
 
     /// When the login must go on to the next authenticator. A backend that is known not to respond gets no minimum.
     pub(super) fn end(self, is_silent: impl FnOnce() -> bool) -> Option<Instant> {
-        let (started, share) = self.share?;
-        let needs_minimum = share < MIN_WAIT && !is_silent();
-        Some(started + if needs_minimum { MIN_WAIT } else { share })
+        let share = self.share?;
+        if share.length < MIN_WAIT && !is_silent() {
+            return Some(share.started + MIN_WAIT);
+        }
+        Some(share.started + share.length)
     }
 
     pub(super) const fn callers_deadline(self) -> Option<Instant> {
@@ -58,22 +73,26 @@ impl WaitBudget {
 pub(super) fn warnings(settings: &Value, record: &AuthenticatorRecord) -> Vec<String> {
     let lookup = *LookupTimeout::default();
     let connect = *RemoteSettings::default().connect_timeout;
-    let warning = |(name, default): (&str, Duration)| {
-        let given = *LookupTimeout::deserialize(settings.get(name)?).ok()?;
-        let limit = record.timeout;
-        (given > limit && given != default).then(|| {
-            format!(
-                "`{name}` is {given:?}, but logins end after the authenticator's `timeout` of {limit:?}: \
-                 raise that, or lower `{name}`"
-            )
-        })
-    };
     let timeouts = [
         ("query_timeout", lookup),
         ("request_timeout", lookup),
         ("connect_timeout", connect),
     ];
-    timeouts.into_iter().filter_map(warning).collect()
+    timeouts
+        .into_iter()
+        .filter_map(|(name, default)| warning(settings, name, default, record.timeout))
+        .collect()
+}
+
+fn warning(settings: &Value, name: &str, default: Duration, limit: Duration) -> Option<String> {
+    let given = *LookupTimeout::deserialize(settings.get(name)?).ok()?;
+    if given <= limit || given == default {
+        return None;
+    }
+    Some(format!(
+        "`{name}` is {given:?}, but logins end after the authenticator's `timeout` of {limit:?}: \
+         raise that, or lower `{name}`"
+    ))
 }
 
 #[cfg(test)]

@@ -51,6 +51,7 @@ pub async fn with_dummy_hash(
     if !is_denied || credentials.password.is_none() || plan.asked.is_empty() {
         return decision;
     }
+
     let started = clock.instant();
     let hashed = Box::pin(plan.run(PasswordAttempt::new(&plan.user, credentials))).await;
     // The hash counts for the first authenticator that could have known the user, and fails as that of a real user would.
@@ -63,7 +64,9 @@ pub async fn with_dummy_hash(
     step.times.queued += times.queued;
     step.times.hashing += times.hashing;
     if let Err(error) = hashed {
-        (step.verdict, step.reason, step.detail) = (StepVerdict::Failed, Some(error.reason), error.detail);
+        step.verdict = StepVerdict::Failed;
+        step.reason = Some(error.reason);
+        step.detail = error.detail;
         decision.authenticator.clone_from(&step.authenticator);
         decision.outcome = LoginOutcome::Deny(error.reason);
     }
@@ -73,10 +76,11 @@ pub async fn with_dummy_hash(
 /// What the password authenticators of a chain have done for one login.
 #[derive(Default)]
 struct DummyPlan {
-    /// Those that have not allowed it, in order.
+    /// The authenticators that have not allowed the login, in order.
     asked: Vec<Arc<DummyHashes>>,
-    /// The name that the first one has looked up, and the time that it had for a hash.
+    /// The name that the first authenticator has looked up.
     user: Vec<u8>,
+    /// The time that the first authenticator had for a hash.
     time_limit: Option<Duration>,
     knows_user: bool,
     has_slow_hash: bool,
@@ -97,11 +101,14 @@ impl DummyPlan {
     }
 
     async fn run(&self, attempt: PasswordAttempt<'_>) -> Result<(), ProviderError> {
-        // Also without a dummy, because this takes time too.
+        // Reading a sample takes time, so every denied login does it, even one that needs no dummy.
         for dummies in &self.asked {
             dummies.read_sample().await;
         }
-        let (Some(first), Some(dummy)) = (self.asked.first(), self.dummy()) else {
+        let Some(first) = self.asked.first() else {
+            return Ok(());
+        };
+        let Some(dummy) = self.dummy() else {
             return Ok(());
         };
         let own_end = self.time_limit.map(|limit| now() + limit);
@@ -117,33 +124,57 @@ impl DummyPlan {
             return None;
         }
         let seed = self.asked.first()?.seed(&self.user);
-        let models = self.asked.iter().zip(1..).filter(|_| !self.knows_user);
-        let models = models.filter_map(|(dummies, reached)| Some((dummies.model(seed)?, reached)));
-        let reached = match models.max_by_key(|((score, _), _)| *score) {
-            Some(((_, dummy), _)) if !dummy.is_cheap() => return Some(dummy),
+        let mut reached = self.asked.len();
+        if !self.knows_user
+            && let Some(imitated) = self.imitated_user(seed)
+        {
+            if !imitated.dummy.is_cheap() {
+                return Some(imitated.dummy);
+            }
             // A login of that user would have ended at its authenticator.
-            Some((_, reached)) => reached,
-            None => self.asked.len(),
-        };
+            reached = imitated.position + 1;
+        }
         let mut current = self.asked.iter().take(reached).map(|dummies| &dummies.current);
         current.find(|dummy| !dummy.is_cheap()).cloned()
     }
+
+    fn imitated_user(&self, seed: u64) -> Option<ImitatedUser> {
+        self.asked
+            .iter()
+            .enumerate()
+            .filter_map(|(position, dummies)| dummies.imitated_user(seed, position))
+            .max_by_key(|user| user.score)
+    }
+}
+
+/// The real user whose cost an unknown name gets.
+struct ImitatedUser {
+    score: u64,
+    dummy: StoredHash,
+    /// The index of the user's authenticator in [`DummyPlan::asked`].
+    position: usize,
 }
 
 /// The dummy hashes of one authenticator on this node.
 pub(super) struct DummyHashes {
-    /// By the algorithm of new passwords.
+    /// The dummy for the algorithm of new passwords.
     current: StoredHash,
-    /// By the digest of the user's ID.
+    /// Some real users, by the digest of their ID.
     sample: Mutex<HashMap<u64, SampledUser>>,
     /// The authenticator, if the cluster stores its users.
     owner: Option<AuthenticatorKey>,
-    /// When the stored users were last read, and how long that sample is kept.
-    last_read: tokio::sync::Mutex<Option<(Instant, Duration)>>,
+    last_read: tokio::sync::Mutex<Option<SampleRead>>,
     hasher: CachingHasher,
     users: Arc<dyn UserDirectory>,
     keys: Arc<dyn KeyRing>,
     clock: Arc<dyn Clock>,
+}
+
+/// When the stored users were read, and how long that sample is kept.
+#[derive(Clone, Copy)]
+struct SampleRead {
+    at: Instant,
+    kept_for: Duration,
 }
 
 struct SampledUser {
@@ -173,7 +204,7 @@ impl DummyHashes {
     /// Records that a login has checked the hash of this user.
     pub(super) fn note(&self, user: &[u8], stored: &StoredHash) {
         if !stored.is_cheap() {
-            // Only a chain has a plan.
+            // A check outside of `with_dummy_hash` has no plan to update.
             let _ = PLAN.try_with(|plan| plan.borrow_mut().has_slow_hash = true);
         }
         if self.owner.is_some() {
@@ -196,10 +227,8 @@ impl DummyHashes {
         stored: Option<&StoredHash>,
         attempt: PasswordAttempt<'_>,
     ) -> Result<(), ProviderError> {
-        if PLAN
-            .try_with(|plan| plan.borrow_mut().add(self, stored, attempt))
-            .is_ok()
-        {
+        let planned = PLAN.try_with(|plan| plan.borrow_mut().add(self, stored, attempt));
+        if planned.is_ok() {
             return Ok(());
         }
         let mut plan = DummyPlan::default();
@@ -207,24 +236,27 @@ impl DummyHashes {
         Box::pin(plan.run(attempt)).await
     }
 
-    /// The same on all nodes, and unknown to clients.
+    /// A number for a name that is the same on all nodes, and unknown to clients.
     fn seed(&self, user: &[u8]) -> u64 {
-        let keys = self.keys.shared_keys();
-        keys.map_or_else(
-            || digest(user),
-            |keys| digest(keys.decoy.derive(b"dummy hashes").derive(user).expose()),
-        )
+        match self.keys.shared_keys() {
+            Some(keys) => digest(keys.decoy.derive(b"dummy hashes").derive(user).expose()),
+            None => digest(user),
+        }
     }
 
-    /// The score and the dummy of the user whom a name imitates. With the highest score (rendezvous hashing), a name keeps its user
-    /// while others come and go.
-    fn model(&self, seed: u64) -> Option<(u64, StoredHash)> {
+    /// Picks the user with the highest score (rendezvous hashing), so that a name keeps its user while others come and go.
+    /// `position` is the index of this authenticator in [`DummyPlan::asked`].
+    fn imitated_user(&self, seed: u64, position: usize) -> Option<ImitatedUser> {
         let now = self.clock.instant();
         let sample = self.sample.lock();
         let users = sample.iter().filter(|(_, user)| now.since(user.seen) < FORGOTTEN_AFTER);
         let scores = users.map(|(id, user)| (digest((seed, id)), user));
         let (score, user) = scores.max_by_key(|(score, _)| *score)?;
-        Some((score, user.dummy.clone()))
+        Some(ImitatedUser {
+            score,
+            dummy: user.dummy.clone(),
+            position,
+        })
     }
 
     /// Renews the sample from the stored users, if it is old.
@@ -234,7 +266,7 @@ impl DummyHashes {
         };
         let mut last_read = self.last_read.lock().await;
         let seen = self.clock.instant();
-        if last_read.is_some_and(|(read, kept_for)| seen.since(read) < kept_for) {
+        if last_read.is_some_and(|read| seen.since(read.at) < read.kept_for) {
             return;
         }
         let users = Arc::clone(&self.users);
@@ -251,7 +283,10 @@ impl DummyHashes {
             *self.sample.lock() = sample;
         }
         let took = self.clock.instant().since(seen);
-        *last_read = Some((seen, MAX_SAMPLE_AGE.min(took * SAMPLE_AGE_FACTOR)));
+        *last_read = Some(SampleRead {
+            at: seen,
+            kept_for: MAX_SAMPLE_AGE.min(took * SAMPLE_AGE_FACTOR),
+        });
     }
 }
 
@@ -260,7 +295,7 @@ fn now() -> std::time::Instant {
     tokio::time::Instant::now().into_std()
 }
 
-/// The same in every process.
+/// A hash that is the same in every process.
 fn digest(value: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
