@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use portcullis_foreign::migrate;
-use portcullis_foreign::migrate::{BROKER_FILE, EmqxFiles, LOSSES_FILE, Output, Report};
+use portcullis_foreign::migrate::{BROKER_FILE, EmqxFiles, LOSSES_FILE, MigrationOutput, MigrationReport};
 use portcullis_model::auth::GLOBAL_CHAIN;
 use portcullis_model::text::{printable, shown_path};
 
@@ -38,7 +38,7 @@ Example:
         #[arg(long, value_name = "VERSION")]
         emqx_version: Option<String>,
         #[command(flatten)]
-        out: Out,
+        out: Destination,
     },
     /// Password and ACL files, dynamic security and go-auth's options
     #[command(after_help = "\
@@ -49,7 +49,7 @@ Example:
         /// mosquitto.conf; the files that it names are read too
         file: PathBuf,
         #[command(flatten)]
-        out: Out,
+        out: Destination,
     },
     /// Users and their tags
     #[command(after_help = "\
@@ -61,12 +61,12 @@ Example:
         /// The file of `rabbitmqctl export_definitions`
         file: PathBuf,
         #[command(flatten)]
-        out: Out,
+        out: Destination,
     },
 }
 
 #[derive(Args, Debug)]
-pub(super) struct Out {
+pub(super) struct Destination {
     /// A new or empty folder for the files of `apply`
     #[arg(long = "out", value_name = "DIR")]
     folder: PathBuf,
@@ -93,7 +93,7 @@ pub(super) fn run(command: MigrateCommand, global: &GlobalOptions) -> anyhow::Re
     let (MigrateCommand::Emqx { out, .. }
     | MigrateCommand::Mosquitto { out, .. }
     | MigrateCommand::Rabbitmq { out, .. }) = &command;
-    let mut output = Output::create(&out.folder)?;
+    let mut output = MigrationOutput::create(&out.folder)?;
     let folder = out.folder.clone();
     output.set_main_chain(&out.chain);
     match command {
@@ -104,21 +104,13 @@ pub(super) fn run(command: MigrateCommand, global: &GlobalOptions) -> anyhow::Re
             emqx_version,
             ..
         } => {
-            // It is drawn only on a terminal.
-            let bar = ProgressBar::no_length()
-                .with_style(ProgressStyle::with_template("{bar:20} {percent}%, {eta} left")?)
-                .with_finish(indicatif::ProgressFinish::AndClear);
-            let progress = |done, all| {
-                bar.set_length(all);
-                bar.set_position(done);
-            };
             let files = EmqxFiles {
                 file,
                 config,
                 acl,
                 version: emqx_version,
             };
-            migrate::emqx(&files, &mut output, &progress)?;
+            emqx_with_progress(&files, &mut output)?;
         }
         MigrateCommand::Mosquitto { file, .. } => migrate::mosquitto(&file, &mut output)?,
         MigrateCommand::Rabbitmq { file, .. } => migrate::rabbitmq(&file, &mut output)?,
@@ -128,7 +120,19 @@ pub(super) fn run(command: MigrateCommand, global: &GlobalOptions) -> anyhow::Re
     Ok(ExitCode::SUCCESS)
 }
 
-fn describe(report: &Report, folder: &Path) -> String {
+fn emqx_with_progress(files: &EmqxFiles, output: &mut MigrationOutput) -> anyhow::Result<()> {
+    // The bar is drawn only on a terminal.
+    let bar = ProgressBar::no_length()
+        .with_style(ProgressStyle::with_template("{bar:20} {percent}%, {eta} left")?)
+        .with_finish(indicatif::ProgressFinish::AndClear);
+    let progress = |done, all| {
+        bar.set_length(all);
+        bar.set_position(done);
+    };
+    migrate::emqx(files, output, &progress)
+}
+
+fn describe(report: &MigrationReport, folder: &Path) -> String {
     let mut losses = report.not_carried.clone();
     if report.not_shown > 0 {
         let file = folder.join(LOSSES_FILE);
@@ -157,7 +161,7 @@ fn section(heading: &str, items: &[String]) -> String {
     lines.join("\n")
 }
 
-fn totals(report: &Report, folder: &Path) -> String {
+fn totals(report: &MigrationReport, folder: &Path) -> String {
     let counts = [
         count(report.authenticators, "authenticator"),
         count(report.users, "user"),
@@ -167,7 +171,7 @@ fn totals(report: &Report, folder: &Path) -> String {
     format!("Wrote {} to `{}`.", counts.join(", "), shown_path(folder))
 }
 
-fn next_steps(report: &Report, folder: &Path) -> String {
+fn next_steps(report: &MigrationReport, folder: &Path) -> String {
     if !report.no_client_works.is_empty() {
         return "Do not switch the broker yet: no client could work. The causes are at the top.".to_owned();
     }
@@ -184,10 +188,10 @@ mod tests {
 
     #[test]
     fn a_move_without_a_working_client_says_so_first_and_suggests_no_apply() {
-        let mut report = Report {
+        let mut report = MigrationReport {
             files_read: vec!["old\u{1b}.conf".to_owned()],
             must_remove: vec!["`acl_file`".to_owned()],
-            ..Report::default()
+            ..MigrationReport::default()
         };
         let text = describe(&report, Path::new("moved"));
         assert!(

@@ -9,7 +9,7 @@ use clap::Args;
 use portcullis_backends::HIDDEN;
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::authenticator::OnFailure;
-use portcullis_foreign::migrate::chain_file;
+use portcullis_foreign::apply_files::chain_file;
 use portcullis_foreign::yaml;
 use portcullis_model::auth::{AclRule, default_id};
 use portcullis_model::text;

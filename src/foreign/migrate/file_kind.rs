@@ -10,6 +10,9 @@ use portcullis_model::text::{Syntax, other_syntax, shown_path};
 use crate::users::ForeignFormat;
 
 const SAMPLE_BYTES: u64 = 64 << 10;
+const TAR_MARK_PLACE: std::ops::Range<usize> = 257..263;
+const GZIP_MARK: &[u8] = b"\x1f\x8b";
+const ZIP_MARK: &[u8] = b"PK\x03\x04";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum FileKind {
@@ -87,9 +90,9 @@ fn guess(path: &Path) -> Option<FileKind> {
     let mut start = Vec::new();
     File::open(path).ok()?.take(SAMPLE_BYTES).read_to_end(&mut start).ok()?;
     let is_tar = start
-        .get(257..263)
+        .get(TAR_MARK_PLACE)
         .is_some_and(|mark| mark == b"ustar\0" || mark == b"ustar ");
-    if is_tar || start.starts_with(b"\x1f\x8b") || start.starts_with(b"PK\x03\x04") {
+    if is_tar || start.starts_with(GZIP_MARK) || start.starts_with(ZIP_MARK) {
         return Some(FileKind::Archive);
     }
     guess_text(String::from_utf8_lossy(&start).trim_start_matches('\u{feff}'))

@@ -23,7 +23,7 @@ pub(super) fn read_text(path: &Path, limit: usize) -> anyhow::Result<zeroize::Ze
     text::read_text_file(path, limit).with_context(|| format!("cannot read `{}`", shown_path(path)))
 }
 
-/// For files whose program compares bytes.
+/// Reads a file without decoding it, as a program does that compares bytes.
 pub(super) fn read_bytes(path: &Path) -> anyhow::Result<zeroize::Zeroizing<Vec<u8>>> {
     text::read_file(path, MAX_DOCUMENT_BYTES).with_context(|| format!("cannot read `{}`", shown_path(path)))
 }

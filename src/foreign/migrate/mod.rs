@@ -12,5 +12,5 @@ mod rules;
 pub use self::emqx::read_every_format;
 pub use self::emqx::{EmqxFiles, emqx};
 pub use self::mosquitto::mosquitto;
-pub use self::output::{BROKER_FILE, LOSSES_FILE, Output, Report, chain_file};
+pub use self::output::{BROKER_FILE, LOSSES_FILE, MigrationOutput, MigrationReport};
 pub use self::rabbitmq::rabbitmq;

@@ -2,80 +2,91 @@
 
 use portcullis_model::auth::AclRule;
 
-pub(super) fn rule(allows: bool, action: &str, topic: &str) -> AclRule {
-    AclRule {
-        permission: if allows { "allow" } else { "deny" }.into(),
-        action: action.into(),
-        topic: topic.into(),
-        ..AclRule::default()
-    }
-}
-
-/// A rule, and whether it is exact. Otherwise one that allows is gone, and one that denies is wider.
-pub(super) struct Converted {
-    pub(super) rule: Option<AclRule>,
-    pub(super) is_exact: bool,
-}
-
-/// `%u`, `%c` and `eq ` are text in the topic of `wanted`. So is `${…}`, unless it `has_placeholders`.
-pub(super) fn convert(wanted: AclRule, has_placeholders: bool) -> Converted {
-    let with_topic = |topic: String| AclRule {
-        topic,
-        ..wanted.clone()
-    };
-    let is_safe = |rule: &AclRule| {
-        rule.check().is_ok()
-            && !rule.topic.starts_with("eq ")
-            && rule.with_long_placeholders() == rule.topic
-            && (has_placeholders || !rule.topic.contains("${"))
-    };
-    if is_safe(&wanted) {
-        return Converted {
-            rule: Some(wanted),
-            is_exact: true,
-        };
-    }
-    if wanted.allows() {
-        let is_one_topic = !wanted.topic.contains(['+', '#']) && !wanted.topic.contains("${");
-        let rule = Some(with_topic(format!("eq {}", wanted.topic))).filter(|rule| is_one_topic && rule.check().is_ok());
-        return Converted {
-            is_exact: rule.is_some(),
-            rule,
-        };
-    }
-    let levels: Vec<_> = wanted.topic.split('/').take(MAX_KEPT_LEVELS).collect();
-    let mut wider = (0..=levels.len()).rev().map(|kept| {
-        with_topic(
-            levels
-                .iter()
-                .take(kept)
-                .chain([&"#"])
-                .copied()
-                .collect::<Vec<_>>()
-                .join("/"),
-        )
-    });
-    Converted {
-        rule: wider.find(is_safe),
-        is_exact: false,
-    }
-}
-
-/// Of a topic that cannot be written as it is.
+/// A denial that cannot be written as it is keeps at most this many levels of its topic.
 const MAX_KEPT_LEVELS: usize = 16;
 
-impl Converted {
-    /// What has become of a rule that is not exact.
-    pub(super) fn fate(&self) -> String {
-        self.rule
-            .as_ref()
-            .map_or_else(|| "is left out".to_owned(), |rule| format!("becomes `{rule}`"))
+/// What `${…}` means in a topic of the other program. `%u`, `%c` and `eq ` are always text.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum TopicSyntax {
+    Plain,
+    WithPlaceholders,
+}
+
+pub(super) enum Conversion {
+    Exact(AclRule),
+    /// The rule denies more topics than the original.
+    Widened(AclRule),
+    LeftOut,
+}
+
+impl Conversion {
+    pub(super) fn into_rule(self) -> Option<AclRule> {
+        match self {
+            Self::Exact(rule) | Self::Widened(rule) => Some(rule),
+            Self::LeftOut => None,
+        }
     }
+
+    /// Says what has become of a rule that is not exact.
+    pub(super) fn fate(&self) -> Option<String> {
+        match self {
+            Self::Exact(_) => None,
+            Self::Widened(rule) => Some(format!("becomes `{rule}`")),
+            Self::LeftOut => Some("is left out".to_owned()),
+        }
+    }
+}
+
+pub(super) fn convert(wanted: AclRule, syntax: TopicSyntax) -> Conversion {
+    if means_the_same(&wanted, syntax) {
+        Conversion::Exact(wanted)
+    } else if wanted.allows() {
+        as_exact_topic(wanted)
+    } else {
+        widened(&wanted, syntax)
+    }
+}
+
+fn means_the_same(rule: &AclRule, syntax: TopicSyntax) -> bool {
+    rule.check().is_ok()
+        && !rule.topic.starts_with("eq ")
+        && rule.with_long_placeholders() == rule.topic
+        && (syntax == TopicSyntax::WithPlaceholders || !rule.topic.contains("${"))
+}
+
+fn as_exact_topic(mut rule: AclRule) -> Conversion {
+    let is_one_topic = !rule.topic.contains(['+', '#']) && !rule.topic.contains("${");
+    rule.topic.insert_str(0, "eq ");
+    if is_one_topic && rule.check().is_ok() {
+        Conversion::Exact(rule)
+    } else {
+        Conversion::LeftOut
+    }
+}
+
+/// Replaces as few of the last levels as possible with `#`.
+fn widened(wanted: &AclRule, syntax: TopicSyntax) -> Conversion {
+    let mut levels: Vec<_> = wanted.topic.split('/').take(MAX_KEPT_LEVELS).collect();
+    let level_count = levels.len();
+    for kept in (0..=level_count).rev() {
+        levels.truncate(kept);
+        levels.push("#");
+        let wider = AclRule {
+            topic: levels.join("/"),
+            ..wanted.clone()
+        };
+        if means_the_same(&wider, syntax) {
+            return Conversion::Widened(wider);
+        }
+    }
+    Conversion::LeftOut
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{convert, rule};
+    use portcullis_model::auth::{RuleAction, RulePermission};
+
+    use super::*;
 
     #[test]
     fn text_that_means_something_here_never_allows_more() {
@@ -87,9 +98,15 @@ mod tests {
             ("a/b/*/#", None, "a/b/#"),
             ("$share/g/a", None, "#"),
         ] {
-            let converted = |allows| convert(rule(allows, "all", topic), false).rule.map(|rule| rule.topic);
+            let converted = |permission| {
+                let wanted = AclRule::new(permission, RuleAction::All, topic);
+                convert(wanted, TopicSyntax::Plain).into_rule().map(|rule| rule.topic)
+            };
             assert_eq!(
-                (converted(true).as_deref(), converted(false).as_deref()),
+                (
+                    converted(RulePermission::Allow).as_deref(),
+                    converted(RulePermission::Deny).as_deref()
+                ),
                 (allowed, Some(denied)),
                 "{topic}"
             );

@@ -1,28 +1,52 @@
 //! Converts one of EMQX's rules, from `acl.conf` or from a table.
 
 use anyhow::{Context as _, bail};
-use portcullis_model::auth::AclRule;
+use portcullis_model::auth::{AclRule, NameKind, RuleAction, RulePermission};
 
+use super::condition::{SelectedClients, Who};
 use super::term::Term;
-use crate::migrate::output::NameKind;
-use crate::migrate::rules::{convert, rule};
+use crate::migrate::rules::{TopicSyntax, convert};
 
-/// Names of one condition, times its topics.
+/// The limit for the names of one rule times its topics.
 const MAX_COMBINATIONS: usize = 100_000;
 
-/// `None` is every client.
-pub(super) type Who = Option<(NameKind, String)>;
+/// The number of QoS levels in MQTT.
+const QOS_LEVELS: usize = 3;
 
 #[derive(Clone)]
-pub(super) struct Rule {
+pub(super) struct EmqxRule {
     pub(super) who: Who,
     pub(super) acl: AclRule,
-    /// It is for every topic, also those with `$`. `acl` has `#`.
+    /// The rule also covers the topics that begin with `$`, although `acl` has only `#`.
     pub(super) has_all_topics: bool,
 }
 
+impl EmqxRule {
+    pub(super) fn deny_everything() -> Self {
+        Self {
+            who: Who::AllClients,
+            acl: AclRule::new(RulePermission::Deny, RuleAction::All, "#"),
+            has_all_topics: true,
+        }
+    }
+
+    pub(super) fn is_for_all_clients(&self) -> bool {
+        self.who == Who::AllClients
+    }
+
+    /// Whether no later rule can match, as after `{allow, all}`.
+    pub(super) fn decides_everything(&self) -> bool {
+        let unconditional = AclRule::new(self.acl.permission.clone(), RuleAction::All, "#");
+        self.is_for_all_clients() && self.has_all_topics && self.acl == unconditional
+    }
+
+    pub(super) fn denies_a_username(&self) -> bool {
+        !self.acl.allows() && self.who.owner().is_some_and(|owner| owner.kind == NameKind::Username)
+    }
+}
+
 /// Converts a rule of a table. The operator cannot edit an archive, so an odd rule is listed and stops nothing.
-pub(super) fn convert_stored_rule(term: &Term, place: &str, losses: &mut Vec<String>) -> Vec<Rule> {
+pub(super) fn convert_stored_rule(term: &Term, place: &str, losses: &mut Vec<String>) -> Vec<EmqxRule> {
     let why = match convert_rule(term, place, losses) {
         Ok(rules) => return rules,
         Err(why) => why,
@@ -32,15 +56,11 @@ pub(super) fn convert_stored_rule(term: &Term, place: &str, losses: &mut Vec<Str
         return Vec::new();
     }
     losses.push(format!("{place} `{term}` denies every topic: {why}."));
-    vec![Rule {
-        who: None,
-        acl: rule(false, "all", "#"),
-        has_all_topics: true,
-    }]
+    vec![EmqxRule::deny_everything()]
 }
 
 /// `place` begins each line that is added to `losses`.
-pub(super) fn convert_rule(term: &Term, place: &str, losses: &mut Vec<String>) -> anyhow::Result<Vec<Rule>> {
+pub(super) fn convert_rule(term: &Term, place: &str, losses: &mut Vec<String>) -> anyhow::Result<Vec<EmqxRule>> {
     let all = Term::Atom("all".into());
     let (permission, who, action, topics) = match term.tuple() {
         [permission, who] => (permission, who, &all, &all),
@@ -48,21 +68,24 @@ pub(super) fn convert_rule(term: &Term, place: &str, losses: &mut Vec<String>) -
         [permission, who, action, topics] => (permission, who, action, topics),
         _ => bail!("a rule is `{{Permission, Who, Action, Topics}}`"),
     };
-    let allows = permission
-        .atom()
-        .filter(|word| ["allow", "deny"].contains(word))
-        .context("the permission must be `allow` or `deny`")?
-        == "allow";
+    let permission = match permission.atom() {
+        Some("allow") => RulePermission::Allow,
+        Some("deny") => RulePermission::Deny,
+        _ => bail!("the permission must be `allow` or `deny`"),
+    };
     anyhow::ensure!(
         action.atom() != Some("pubsub"),
-        "`pubsub` is from EMQX 4. In a copy, write `all` for it, `${{username}}` for `%u`, and `${{clientid}}` for `%c`"
+        "`pubsub` is from EMQX 4. In a copy, write `all` for it, `${{username}}` for `%u`, and \
+             `${{clientid}}` for `%c`"
     );
-    let Some(template) = template(allows, action)
-        .context("the action must be `publish`, `subscribe` or `all`, perhaps with `qos` and `retain`")?
-    else {
+    let action = EmqxAction::read(action)
+        .context("the action must be `publish`, `subscribe` or `all`, perhaps with `qos` and `retain`")?;
+    if action.matches_no_qos {
         return Ok(Vec::new());
-    };
-    let (clients, is_exact) = clients(who, allows);
+    }
+
+    let allows = permission == RulePermission::Allow;
+    let SelectedClients { clients, is_exact } = SelectedClients::of(who, &permission);
     if !is_exact {
         let fate = if allows {
             "allows nothing under that condition"
@@ -73,6 +96,8 @@ pub(super) fn convert_rule(term: &Term, place: &str, losses: &mut Vec<String>) -
             "{place} `{term}` {fate}: rules here depend only on the exact user name or client ID."
         ));
     }
+
+    // A list of numbers is the text of one topic.
     let topics = topics
         .list()
         .filter(|list| list.first().is_none_or(|first| first.integer().is_none()))
@@ -83,45 +108,24 @@ pub(super) fn convert_rule(term: &Term, place: &str, losses: &mut Vec<String>) -
     );
     let mut rules = Vec::new();
     for topic in topics {
-        let text = match topic.tuple() {
-            [Term::Atom(eq), text] if eq == "eq" => text.text().map(|text| format!("eq {text}")),
-            _ if *topic == all => Some("#".to_owned()),
-            _ => topic.text(),
-        };
         let wanted = AclRule {
-            topic: text.context("a topic must be text or `{eq, Text}`")?,
-            ..template.clone()
+            permission: permission.clone(),
+            action: action.action.clone(),
+            topic: topic_text(topic).context("a topic must be text or `{eq, Text}`")?,
+            qos: action.qos.clone(),
+            retain: action.retain,
         };
-        if wanted.topic.split('/').any(|level| level == "%u" || level == "%c") {
-            losses.push(format!(
-                "{place} `{wanted}` has a placeholder of EMQX 4, which is plain text in EMQX 5 and in the result. \
-                 To fill it in, write `${{username}}` for `%u` and `${{clientid}}` for `%c`."
-            ));
+        let Some(acl) = convert_topic(wanted, place, losses) else {
+            continue;
+        };
+        if acl.uses_attributes() {
+            let loss = "`${client_attrs.NAME}` has only the attributes that an authenticator returns, not those that \
+                        the broker computes.";
+            losses.push(loss.to_owned());
         }
-        let acl = match wanted.topic.strip_prefix("eq ") {
-            Some(_) if wanted.check().is_ok() => Some(wanted),
-            exact => {
-                let converted = convert(
-                    AclRule {
-                        topic: exact.unwrap_or(&wanted.topic).to_owned(),
-                        ..wanted.clone()
-                    },
-                    exact.is_none(),
-                );
-                losses.extend((!converted.is_exact).then(|| {
-                    format!(
-                        "{place} `{wanted}` {}: rules here cannot have that topic.",
-                        converted.fate()
-                    )
-                }));
-                converted.rule
-            }
-        };
-        let Some(acl) = acl else { continue };
-        losses.extend(acl.uses_attributes().then(|| "`${client_attrs.NAME}` has only the attributes that an authenticator returns, not those that the broker computes.".to_owned()));
         // In older versions, `#` also matches topics with `$`.
         let has_all_topics = *topic == all || !allows && acl.topic == "#";
-        rules.extend(clients.iter().map(|who| Rule {
+        rules.extend(clients.iter().map(|who| EmqxRule {
             who: who.clone(),
             acl: acl.clone(),
             has_all_topics,
@@ -130,85 +134,95 @@ pub(super) fn convert_rule(term: &Term, place: &str, losses: &mut Vec<String>) -
     Ok(rules)
 }
 
-/// A rule without its topic. The inner `None` is a rule for no QoS at all.
-fn template(allows: bool, action: &Term) -> Option<Option<AclRule>> {
-    let (name, options) = match action.tuple() {
-        [name, options] => (name, options.list()?),
-        _ => (action, &[][..]),
-    };
-    let name = name
-        .atom()
-        .filter(|name| ["publish", "subscribe", "all"].contains(name))?;
-    let mut rule = rule(allows, name, "");
-    let mut has_qos = false;
-    for option in options {
-        match option.tuple() {
-            [key, levels] if key.atom() == Some("qos") => {
-                has_qos = true;
-                for level in levels.list().unwrap_or(std::slice::from_ref(levels)) {
-                    rule.qos.push(
-                        level
-                            .integer()
-                            .filter(|level| (0..=2).contains(level))?
-                            .try_into()
-                            .ok()?,
-                    );
-                }
-            }
-            [key, Term::Atom(flag)] if key.atom() == Some("retain") => {
-                rule.retain = if flag == "all" || name == "subscribe" {
-                    None
-                } else {
-                    Some(flag.parse().ok()?)
-                }
-            }
-            _ => return None,
-        }
+fn topic_text(topic: &Term) -> Option<String> {
+    if topic.atom() == Some("all") {
+        return Some("#".to_owned());
     }
-    rule.qos.sort_unstable();
-    rule.qos.dedup();
-    let applies = !has_qos || !rule.qos.is_empty();
-    if rule.qos.len() == 3 {
-        rule.qos.clear();
+    match topic.tuple() {
+        [Term::Atom(eq), text] if eq == "eq" => Some(format!("eq {}", text.text()?)),
+        _ => topic.text(),
     }
-    Some(applies.then_some(rule))
 }
 
-/// The clients of a condition, and whether they are exact. Otherwise they are fewer for a rule that allows, and more for one that denies.
-fn clients(condition: &Term, allows: bool) -> (Vec<Who>, bool) {
-    let unknown = || (if allows { Vec::new() } else { vec![None] }, false);
-    let (key, value) = match condition.tuple() {
-        _ if condition.atom() == Some("all") => return (vec![None], true),
-        [Term::Atom(key), value] => (key.as_str(), value),
-        _ => return unknown(),
-    };
-    let parts = || {
-        value
-            .list()
-            .unwrap_or_default()
-            .iter()
-            .map(|part| clients(part, allows))
-    };
-    match (key, value.text().filter(|name| !name.is_empty())) {
-        ("user" | "username", Some(name)) => (vec![Some((NameKind::Username, name))], true),
-        ("client" | "clientid", Some(name)) => (vec![Some((NameKind::ClientId, name))], true),
-        ("or", _) if value.list().is_some() => {
-            parts().fold((Vec::new(), true), |(mut all, is_exact), (some, are_exact)| {
-                all.extend(some);
-                (all, is_exact && are_exact)
-            })
+fn convert_topic(wanted: AclRule, place: &str, losses: &mut Vec<String>) -> Option<AclRule> {
+    if wanted.topic.split('/').any(|level| level == "%u" || level == "%c") {
+        losses.push(format!(
+            "{place} `{wanted}` has a placeholder of EMQX 4, which is plain text in EMQX 5 and in the result. \
+             To fill it in, write `${{username}}` for `%u` and `${{clientid}}` for `%c`."
+        ));
+    }
+    let conversion = match wanted.topic.strip_prefix("eq ") {
+        Some(_) if wanted.check().is_ok() => return Some(wanted),
+        Some(topic) => {
+            let plain = AclRule {
+                topic: topic.to_owned(),
+                ..wanted.clone()
+            };
+            convert(plain, TopicSyntax::Plain)
         }
-        ("and", _) => {
-            let mut limits: Vec<_> = parts().filter(|part| *part != (vec![None], true)).collect();
-            match limits.len() {
-                0 if value.list().is_some() => (vec![None], true),
-                1 => limits.remove(0),
-                _ => limits
-                    .into_iter()
-                    .find(|(some, _)| !allows && !some.contains(&None))
-                    .map_or_else(unknown, |(some, _)| (some, false)),
+        None => convert(wanted.clone(), TopicSyntax::WithPlaceholders),
+    };
+    if let Some(fate) = conversion.fate() {
+        losses.push(format!("{place} `{wanted}` {fate}: rules here cannot have that topic."));
+    }
+    conversion.into_rule()
+}
+
+/// The action of a rule with its conditions.
+struct EmqxAction {
+    action: RuleAction,
+    /// An empty list stands for all levels, as in an [`AclRule`].
+    qos: Vec<u32>,
+    retain: Option<bool>,
+    /// The rule has `{qos, []}`, so it never applies.
+    matches_no_qos: bool,
+}
+
+impl EmqxAction {
+    fn read(term: &Term) -> Option<Self> {
+        let (name, options) = match term.tuple() {
+            [name, options] => (name, options.list()?),
+            _ => (term, &[][..]),
+        };
+        let action = RuleAction::from(name.atom()?);
+        if matches!(action, RuleAction::Unknown(_)) {
+            return None;
+        }
+
+        let mut has_qos = false;
+        let mut qos = Vec::new();
+        let mut retain = None;
+        for option in options {
+            match option.tuple() {
+                [key, levels] if key.atom() == Some("qos") => {
+                    has_qos = true;
+                    for level in levels.list().unwrap_or(std::slice::from_ref(levels)) {
+                        qos.push(qos_level(level)?);
+                    }
+                }
+                [key, Term::Atom(flag)] if key.atom() == Some("retain") => {
+                    let is_any = flag == "all" || action == RuleAction::Subscribe;
+                    retain = if is_any { None } else { Some(flag.parse().ok()?) };
+                }
+                _ => return None,
             }
         }
-        _ => unknown(),
+
+        let matches_no_qos = has_qos && qos.is_empty();
+        qos.sort_unstable();
+        qos.dedup();
+        if qos.len() == QOS_LEVELS {
+            qos.clear();
+        }
+        Some(Self {
+            action,
+            qos,
+            retain,
+            matches_no_qos,
+        })
     }
+}
+
+fn qos_level(term: &Term) -> Option<u32> {
+    u32::try_from(term.integer()?).ok().filter(|level| *level <= 2)
 }

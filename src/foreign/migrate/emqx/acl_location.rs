@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::settings::{MAX_SETTINGS_BYTES, list};
 use crate::migrate::input::read_text;
-use crate::migrate::output::Output;
+use crate::migrate::output::MigrationOutput;
 
 const ETC_FOLDER: &str = "${EMQX_ETC_DIR}";
 const DEFAULT_PATH: &str = "${EMQX_ETC_DIR}/acl.conf";
@@ -33,7 +33,7 @@ pub(super) struct AclText {
 
 impl AclLocation<'_> {
     /// Reads the rules of a source of the type `file`.
-    pub(super) fn read(&self, source: &Value, output: &mut Output) -> anyhow::Result<AclText> {
+    pub(super) fn read(&self, source: &Value, output: &mut MigrationOutput) -> anyhow::Result<AclText> {
         if let Some(path) = self.given {
             return read_file(path, output);
         }
@@ -58,7 +58,7 @@ impl AclLocation<'_> {
         self.read_named(Path::new(path.unwrap_or(DEFAULT_PATH)), output)
     }
 
-    fn read_named(&self, named: &Path, output: &mut Output) -> anyhow::Result<AclText> {
+    fn read_named(&self, named: &Path, output: &mut MigrationOutput) -> anyhow::Result<AclText> {
         let mut found = self.candidates(named).into_iter().filter(|path| path.is_file());
         let Some(first) = found.next() else {
             bail!(
@@ -100,7 +100,7 @@ fn inline_rules(source: &Value) -> Option<&str> {
     source.get("rules")?.as_str()
 }
 
-fn read_file(path: &Path, output: &mut Output) -> anyhow::Result<AclText> {
+fn read_file(path: &Path, output: &mut MigrationOutput) -> anyhow::Result<AclText> {
     let content = read_text(path, MAX_SETTINGS_BYTES)?.to_string();
     output.record_read(path);
     Ok(AclText {

@@ -1,6 +1,7 @@
 //! Reads the files of a tar archive as a stream. Nothing is unpacked to disk.
 
-use std::io::{self, BufRead as _, BufReader, Read};
+use std::io;
+use std::io::{BufRead as _, BufReader, Read};
 
 use anyhow::{Context as _, ensure};
 use flate2::bufread::MultiGzDecoder;
@@ -8,16 +9,18 @@ use flate2::bufread::MultiGzDecoder;
 /// Fifty million users fit.
 const MAX_UNPACKED_BYTES: u64 = 16 << 30;
 const MAX_FILES: usize = 10_000;
-/// Padding after the last file.
+/// The limit for the padding after the last file.
 const MAX_TRAILING_BYTES: u64 = 16 << 20;
+pub(super) const HEADER_BYTES: u64 = 512;
+const TAR_MARK_PLACE: std::ops::Range<usize> = 257..262;
 const GZIP: &[u8] = b"\x1f\x8b";
 
 /// Takes the path of a file below the archive's folder, and its content.
 pub(super) type FileSink<'a> = dyn FnMut(&str, &mut dyn Read) -> anyhow::Result<()> + 'a;
 
-/// `start` is the first 512 bytes.
+/// `start` is the first [`HEADER_BYTES`] of a file.
 pub(super) fn is_archive(start: &[u8]) -> bool {
-    start.starts_with(GZIP) || start.get(257..262) == Some(b"ustar")
+    start.starts_with(GZIP) || start.get(TAR_MARK_PLACE) == Some(b"ustar")
 }
 
 pub(super) fn read(file: impl Read, sink: &mut FileSink<'_>) -> anyhow::Result<()> {
@@ -30,7 +33,7 @@ pub(super) fn read(file: impl Read, sink: &mut FileSink<'_>) -> anyhow::Result<(
     };
     let mut archive = tar::Archive::new(unpacked);
     let mut bytes = 0_u64;
-    // Raw, because the library would read a long name of any size into memory.
+    // The entries are read raw, because the library would read a long name of any size into memory.
     for (number, entry) in archive.entries().context(DAMAGED)?.raw(true).enumerate() {
         // The library's message quotes the bytes.
         let mut entry = entry.ok().context(DAMAGED)?;

@@ -2,12 +2,15 @@
 
 use std::net::IpAddr;
 
+use anyhow::ensure;
+use portcullis_model::auth::OnFailure;
 use serde_json::{Value, json};
 
 use super::term::Term;
-use crate::migrate::output::{NameKind, Output};
+use crate::apply_files::{AuthenticatorEntry, ListedName};
+use crate::migrate::output::MigrationOutput;
 
-/// The checks of one authenticator.
+/// One authenticator can have this many checks.
 const MAX_PATTERNS: usize = 256;
 
 #[derive(Default)]
@@ -19,10 +22,15 @@ pub(super) struct Bans {
 
 impl Bans {
     /// Ignores the rows of other tables.
-    pub(super) fn write_row(&mut self, table: &str, columns: &[Term], output: &mut Output) -> anyhow::Result<()> {
-        let ("emqx_banned" | "emqx_banned_rules") = table else {
+    pub(super) fn write_row(
+        &mut self,
+        table: &str,
+        columns: &[Term],
+        output: &mut MigrationOutput,
+    ) -> anyhow::Result<()> {
+        if !matches!(table, "emqx_banned" | "emqx_banned_rules") {
             return Ok(());
-        };
+        }
         let [who, _by, reason, _at, until] = columns else {
             return list_unknown(columns, output);
         };
@@ -37,42 +45,63 @@ impl Bans {
             return Ok(());
         }
         self.has_rows = true;
-        let (kind, value) = match (kind.as_str(), value.tuple()) {
-            ("username", _) => (NameKind::Username, value.text()),
-            ("clientid", _) => (NameKind::ClientId, value.text()),
-            ("peerhost", parts) => (NameKind::Address, address(parts).map(|address| address.to_string())),
-            ("peerhost_net", [first, _, Term::Integer(bits)]) => (
-                NameKind::Address,
-                address(first.tuple()).map(|address| format!("{address}/{bits}")),
-            ),
-            ("username_re" | "clientid_re", parts) => {
-                let name = kind.trim_end_matches("_re");
-                let Some(pattern) = parts.last().unwrap_or(value).text() else {
-                    return list_unknown(columns, output);
-                };
-                anyhow::ensure!(
-                    self.checks.len() < MAX_PATTERNS,
-                    "there are more than {MAX_PATTERNS} bans by regular expression"
-                );
-                self.checks.push(json!({"is_match": format!("regex_match({name}, {})", Value::from(pattern.as_str())), "result": "deny"}));
-                return output.loss(format!("The ban of each {name} that matches `{pattern}` is a check of the authenticator `banned-patterns`, and does not expire."));
-            }
-            _ => return list_unknown(columns, output),
-        };
-        match value {
+
+        if let Some(variable @ ("username" | "clientid")) = kind.strip_suffix("_re")
+            && let Some(pattern) = value.tuple().last().unwrap_or(value).text()
+        {
+            return self.add_pattern(variable, &pattern, output);
+        }
+        match banned_name(kind, value) {
             None => list_unknown(columns, output),
-            Some(value) if value.is_empty() => output.loss("A ban of the empty name is left out."),
-            Some(value) => output.ban(kind, &value, until, &reason.text().unwrap_or_default()),
+            Some(name) if name.as_str().is_empty() => output.loss("A ban of the empty name is left out."),
+            Some(name) => output.ban(name, until, &reason.text().unwrap_or_default()),
         }
     }
 
-    /// It must come first in each chain.
-    pub(super) fn authenticator(&self) -> Option<Value> {
-        (!self.checks.is_empty()).then(|| json!({"id": "banned-patterns", "mechanism": "cinfo", "on_failure": "deny", "settings": {"checks": self.checks}}))
+    fn add_pattern(&mut self, variable: &str, pattern: &str, output: &mut MigrationOutput) -> anyhow::Result<()> {
+        ensure!(
+            self.checks.len() < MAX_PATTERNS,
+            "there are more than {MAX_PATTERNS} bans by regular expression"
+        );
+        let is_match = format!("regex_match({variable}, {})", Value::from(pattern));
+        self.checks.push(json!({"is_match": is_match, "result": "deny"}));
+        output.loss(format!(
+            "The ban of each {variable} that matches `{pattern}` is a check of the authenticator `banned-patterns`, \
+             and does not expire."
+        ))
+    }
+
+    /// The authenticator for the bans by regular expression, which must come first in each chain.
+    pub(super) fn authenticator(&self) -> Option<AuthenticatorEntry> {
+        if self.checks.is_empty() {
+            return None;
+        }
+        Some(AuthenticatorEntry {
+            id: Some("banned-patterns".to_owned()),
+            mechanism: "cinfo".to_owned(),
+            on_failure: OnFailure::Deny,
+            settings: Some(json!({"checks": self.checks})),
+            ..AuthenticatorEntry::default()
+        })
     }
 }
 
-fn list_unknown(columns: &[Term], output: &mut Output) -> anyhow::Result<()> {
+fn banned_name(kind: &str, value: &Term) -> Option<ListedName> {
+    match kind {
+        "username" => value.text().map(ListedName::Username),
+        "clientid" => value.text().map(ListedName::ClientId),
+        "peerhost" => Some(ListedName::Address(address(value.tuple())?.to_string())),
+        "peerhost_net" => {
+            let [first, _last, Term::Integer(bits)] = value.tuple() else {
+                return None;
+            };
+            Some(ListedName::Address(format!("{}/{bits}", address(first.tuple())?)))
+        }
+        _ => None,
+    }
+}
+
+fn list_unknown(columns: &[Term], output: &mut MigrationOutput) -> anyhow::Result<()> {
     let who = columns.first().unwrap_or(&Term::Other);
     output.loss(format!(
         "The ban `{who}` is left out, because its form is not known. Keep it in EMQX."
@@ -84,9 +113,12 @@ fn address(parts: &[Term]) -> Option<IpAddr> {
         .iter()
         .map(|part| part.integer()?.try_into().ok())
         .collect::<Option<_>>()?;
-    let bytes: Option<Vec<u8>> = numbers.iter().map(|number| (*number).try_into().ok()).collect();
-    <[u16; 8]>::try_from(numbers)
-        .ok()
-        .map(IpAddr::from)
-        .or_else(|| Some(<[u8; 4]>::try_from(bytes?).ok()?.into()))
+    if let Ok(segments) = <[u16; 8]>::try_from(numbers.as_slice()) {
+        return Some(segments.into());
+    }
+    let bytes: Vec<u8> = numbers
+        .into_iter()
+        .map(|number| number.try_into().ok())
+        .collect::<Option<_>>()?;
+    <[u8; 4]>::try_from(bytes).ok().map(IpAddr::from)
 }

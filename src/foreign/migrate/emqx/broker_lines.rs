@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::authenticators::Authenticators;
 use super::listeners::EmqxListener;
 use super::version::EmqxVersion;
-use crate::migrate::output::{BROKER_FILE, Output};
+use crate::migrate::output::{BROKER_FILE, MigrationOutput};
 
 /// The variables of a login that not every version has.
 const LATER_VARIABLES: [(&str, EmqxVersion); 4] = [
@@ -21,7 +21,7 @@ const LATER_VARIABLES: [(&str, EmqxVersion); 4] = [
 pub(super) fn choose_version(
     known: Option<EmqxVersion>,
     authenticators: &Authenticators,
-    output: &mut Output,
+    output: &mut MigrationOutput,
 ) -> anyhow::Result<EmqxVersion> {
     let mut version = known.unwrap_or(EmqxVersion::WITH_CERTIFICATE);
     for (variable, since) in LATER_VARIABLES {
@@ -37,7 +37,8 @@ pub(super) fn choose_version(
     }
     if known.is_none() {
         output.loss(format!(
-            "The input does not name the version of EMQX, so {BROKER_FILE} is for {version} and later. For an older one, add --emqx-version."
+            "The input does not name the version of EMQX, so {BROKER_FILE} is for {version} and later. For \
+                 an older one, add --emqx-version."
         ))?;
     }
     Ok(version)
@@ -54,10 +55,11 @@ pub(super) struct BrokerLines<'a> {
 }
 
 impl BrokerLines<'_> {
-    pub(super) fn write(&self, output: &mut Output) -> anyhow::Result<()> {
+    pub(super) fn write(&self, output: &mut MigrationOutput) -> anyhow::Result<()> {
         ensure!(
             self.main_chain == GLOBAL_CHAIN || !self.authenticators.reads("listener"),
-            "an authenticator uses `listener`, but with --chain that variable has the name of the chain. Move this broker without --chain"
+            "an authenticator uses `listener`, but with --chain that variable has the name of the chain. \
+                 Move this broker without --chain"
         );
         if !self.has_tickets() {
             self.check_without_tickets(output)?;
@@ -81,7 +83,7 @@ impl BrokerLines<'_> {
     }
 
     /// Without tickets, a question about a topic does not say where its client has logged in.
-    fn check_without_tickets(&self, output: &mut Output) -> anyhow::Result<()> {
+    fn check_without_tickets(&self, output: &mut MigrationOutput) -> anyhow::Result<()> {
         let own_chain = self
             .listeners_with_chains()
             .next()

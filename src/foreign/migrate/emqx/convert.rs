@@ -14,14 +14,15 @@ use super::bans::Bans;
 use super::broker_lines::{BrokerLines, choose_version};
 use super::export::{Progress, Survey};
 use super::listeners::EmqxListener;
-use super::permissions::{Permissions, Row};
+use super::permissions::Permissions;
 use super::remains::Remains;
+use super::rule_table::RuleRow;
 use super::settings::{Layer, MAX_SETTINGS_BYTES, is_acl_conf, list, read_settings};
 use super::sources::RuleSources;
 use super::version::EmqxVersion;
 use super::{archive, export, hocon};
 use crate::migrate::input::read_text;
-use crate::migrate::output::{Chain, Output};
+use crate::migrate::output::{MigratedChain, MigrationOutput};
 
 pub struct EmqxFiles {
     /// An export, or else settings or `acl.conf`.
@@ -39,7 +40,7 @@ enum InputKind {
     Rules,
 }
 
-pub fn emqx(files: &EmqxFiles, output: &mut Output, progress: Progress<'_>) -> anyhow::Result<()> {
+pub fn emqx(files: &EmqxFiles, output: &mut MigrationOutput, progress: Progress<'_>) -> anyhow::Result<()> {
     let kind = input_kind(&files.file)?;
     let survey = read_input(files, kind, output, progress)?;
     let known_version = files
@@ -77,7 +78,7 @@ pub fn emqx(files: &EmqxFiles, output: &mut Output, progress: Progress<'_>) -> a
     let mut bans = Bans::default();
     if kind == InputKind::Archive {
         export::read_rows(&files.file, progress, &mut |table, columns| {
-            if let Some(row) = Row::read(table, columns)? {
+            if let Some(row) = RuleRow::read(table, columns)? {
                 permissions.write_row(row, output)?;
             }
             authenticators.write_row(table, columns, output)?;
@@ -85,10 +86,13 @@ pub fn emqx(files: &EmqxFiles, output: &mut Output, progress: Progress<'_>) -> a
         })?;
     }
     authenticators.list_bootstrap_files(output)?;
-    output.loss("A subscription is denied if it overlaps with a rule that denies, also if it is wider. With the new lines, EMQX disconnects a client that is denied a topic.")?;
+    output.loss(
+        "A subscription is denied if it overlaps with a rule that denies, also if it is wider. With the new \
+         lines, EMQX disconnects a client that is denied a topic.",
+    )?;
     let rules = permissions.finish(authenticators.namespaces.clone(), output)?;
     for (name, own) in &authenticators.chains {
-        output.chain(Chain {
+        output.chain(MigratedChain {
             name: name.clone(),
             authenticators: bans.authenticator().into_iter().chain(own.iter().cloned()).collect(),
             ..rules.clone()
@@ -101,20 +105,7 @@ pub fn emqx(files: &EmqxFiles, output: &mut Output, progress: Progress<'_>) -> a
         authenticators: &authenticators,
     };
     let bypasses = remains.bypasses()?;
-    for place in &bypasses {
-        output.loss(format!(
-            "EMQX does not ask Portcullis about the logins that {place} admits. Those clients get only the rules of their names and of the chain."
-        ))?;
-    }
-    remains.list_unknown_settings(output)?;
-    remains.list_removals(bans.has_rows, output)?;
-    if let Some(cause) = authenticators.why_no_login() {
-        if bypasses.is_empty() {
-            output.no_client_works(cause)?;
-        } else {
-            output.loss(cause)?;
-        }
-    }
+    report_remains(&remains, &bypasses, &bans, output)?;
     if !permissions.allows_some_topic() {
         report_no_topic(sources.gap.as_deref(), &authenticators, output)?;
     }
@@ -129,6 +120,30 @@ pub fn emqx(files: &EmqxFiles, output: &mut Output, progress: Progress<'_>) -> a
     lines.write(output)
 }
 
+fn report_remains(
+    remains: &Remains<'_>,
+    bypasses: &[String],
+    bans: &Bans,
+    output: &mut MigrationOutput,
+) -> anyhow::Result<()> {
+    for place in bypasses {
+        output.loss(format!(
+            "EMQX does not ask Portcullis about the logins that {place} admits. Those clients get only the \
+                 rules of their names and of the chain."
+        ))?;
+    }
+    remains.list_unknown_settings(output)?;
+    remains.list_removals(bans.has_rows, output)?;
+    if let Some(cause) = remains.authenticators.why_no_login() {
+        if bypasses.is_empty() {
+            output.no_client_works(cause)?;
+        } else {
+            output.loss(cause)?;
+        }
+    }
+    Ok(())
+}
+
 fn input_kind(path: &Path) -> anyhow::Result<InputKind> {
     ensure!(
         path.is_file() || !path.exists(),
@@ -137,7 +152,7 @@ fn input_kind(path: &Path) -> anyhow::Result<InputKind> {
     );
     let mut start = Vec::new();
     File::open(path)
-        .and_then(|file| file.take(512).read_to_end(&mut start))
+        .and_then(|file| file.take(archive::HEADER_BYTES).read_to_end(&mut start))
         .with_context(|| format!("cannot read `{}`", shown_path(path)))?;
     ensure!(!start.is_empty(), "`{}` is empty", shown_path(path));
     if archive::is_archive(&start) {
@@ -152,7 +167,7 @@ fn input_kind(path: &Path) -> anyhow::Result<InputKind> {
 fn read_input(
     files: &EmqxFiles,
     kind: InputKind,
-    output: &mut Output,
+    output: &mut MigrationOutput,
     progress: Progress<'_>,
 ) -> anyhow::Result<Survey> {
     output.record_read(&files.file);
@@ -186,7 +201,12 @@ fn has_top_layer(files: &EmqxFiles) -> bool {
 }
 
 /// Merges the settings of the input with those of `--config`, in EMQX's order.
-fn effective_settings(files: &EmqxFiles, kind: InputKind, input: &Value, output: &mut Output) -> anyhow::Result<Value> {
+fn effective_settings(
+    files: &EmqxFiles,
+    kind: InputKind,
+    input: &Value,
+    output: &mut MigrationOutput,
+) -> anyhow::Result<Value> {
     let input_layer = if kind == InputKind::Archive {
         Layer::Cluster
     } else {
@@ -204,7 +224,8 @@ fn effective_settings(files: &EmqxFiles, kind: InputKind, input: &Value, output:
         let earlier_types = source_types(input);
         if !earlier_types.is_empty() && earlier_types != source_types(&settings) {
             output.loss(format!(
-                "The `authorization.sources` of `{}` are left out, because `{}` has others and overrides them, as emqx.conf does.",
+                "The `authorization.sources` of `{}` are left out, because `{}` has others and overrides \
+                     them, as emqx.conf does.",
                 shown_path(&files.file),
                 shown_path(path)
             ))?;
@@ -231,7 +252,11 @@ fn source_types(settings: &Value) -> Vec<&Value> {
 }
 
 /// Rules that allow nothing are intended if clients bring their own rights, and no source is lost.
-fn report_no_topic(gap: Option<&str>, authenticators: &Authenticators, output: &mut Output) -> anyhow::Result<()> {
+fn report_no_topic(
+    gap: Option<&str>,
+    authenticators: &Authenticators,
+    output: &mut MigrationOutput,
+) -> anyhow::Result<()> {
     const ONLY_OWN_RIGHTS: &str =
         "No rule allows any topic, except for superusers and for clients that get rules from a token or a backend.";
     match gap {

@@ -1,8 +1,8 @@
-//! A place in a text, for the two parsers.
+//! A place in a text, for the parsers of HOCON and of Erlang terms.
 
 use anyhow::anyhow;
 
-/// Of lists, objects and tuples.
+/// The deepest nesting of lists, objects and tuples.
 pub(super) const MAX_DEPTH: usize = 64;
 
 pub(super) struct Cursor<'a> {
@@ -15,7 +15,7 @@ impl<'a> Cursor<'a> {
         Self { rest: text, line: 1 }
     }
 
-    /// Its text has nothing of the file, which can contain secrets.
+    /// An error quotes nothing of the file, which can contain secrets.
     pub(super) fn error(&self, why: &str) -> anyhow::Error {
         anyhow!("line {}: {why}", self.line)
     }
@@ -47,7 +47,9 @@ impl<'a> Cursor<'a> {
 
     pub(super) fn eat(&mut self, text: &str) -> bool {
         let is_there = self.rest.starts_with(text);
-        self.take(if is_there { text.len() } else { 0 });
+        if is_there {
+            self.take(text.len());
+        }
         is_there
     }
 

@@ -16,8 +16,14 @@ const ESCAPES: [(char, char); 9] = [
     ('v', '\x0b'),
 ];
 
-/// Each term with its line.
-pub(super) fn parse(text: &str) -> anyhow::Result<Vec<(usize, Term)>> {
+#[derive(Debug)]
+pub(super) struct SourceTerm {
+    /// The line on which the term begins.
+    pub(super) line: usize,
+    pub(super) term: Term,
+}
+
+pub(super) fn parse(text: &str) -> anyhow::Result<Vec<SourceTerm>> {
     let mut at = Cursor::new(text);
     let mut terms = Vec::new();
     loop {
@@ -25,18 +31,21 @@ pub(super) fn parse(text: &str) -> anyhow::Result<Vec<(usize, Term)>> {
         if at.rest.is_empty() {
             return Ok(terms);
         }
-        terms.push((at.line, term(&mut at, 0)?));
+        terms.push(SourceTerm {
+            line: at.line,
+            term: term(&mut at, 0)?,
+        });
         expect(&mut at, ".")?;
     }
 }
 
 fn expect(at: &mut Cursor<'_>, mark: &str) -> anyhow::Result<()> {
-    let missing = at.line;
+    let line = at.line;
     at.skip(&COMMENTS);
     if at.eat(mark) {
         Ok(())
     } else {
-        Err(anyhow::anyhow!("line {missing}: `{mark}` is missing"))
+        Err(anyhow::anyhow!("line {line}: `{mark}` is missing"))
     }
 }
 
@@ -54,11 +63,12 @@ fn term(at: &mut Cursor<'_>, depth: usize) -> anyhow::Result<Term> {
     } else if at.eat("<<") {
         at.skip(&COMMENTS);
         let text = strings(at)?;
-        // Without that mark, Erlang keeps only one byte of each character, and so means another topic.
+        // Without `/utf8`, Erlang keeps only one byte of each character, and so means another topic.
         if !at.eat("/utf8") && !text.is_ascii() {
             return Err(at.error("a binary with other than ASCII characters needs `/utf8`"));
         }
-        return expect(at, ">>").map(|()| Term::Bytes(text.into_bytes()));
+        expect(at, ">>")?;
+        return Ok(Term::Bytes(text.into_bytes()));
     }
     let word = at.take_while(|letter| letter.is_alphanumeric() || "_@".contains(letter));
     match word.parse() {
@@ -94,10 +104,10 @@ fn strings(at: &mut Cursor<'_>) -> anyhow::Result<String> {
 
 fn quoted(at: &mut Cursor<'_>, quote: char) -> anyhow::Result<String> {
     let mut text = String::new();
-    let unclosed = at.line;
+    let first_line = at.line;
     loop {
         match at.letter() {
-            None => anyhow::bail!("line {unclosed}: a quote is not closed"),
+            None => anyhow::bail!("line {first_line}: a quote is not closed"),
             Some('\\') => text.push(match at.letter().unwrap_or_default() {
                 '0'..='7' | 'x' | '^' => {
                     return Err(at.error("escapes with a number or `^` are not read: write the character itself"));

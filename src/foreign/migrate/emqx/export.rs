@@ -10,7 +10,7 @@ use portcullis_model::text;
 use portcullis_model::text::shown_path;
 use serde_json::{Value, json};
 
-use super::permissions::{Row, TableSummary};
+use super::rule_table::{RuleRow, TableSummary};
 use super::settings::MAX_SETTINGS_BYTES;
 use super::{archive, hocon, mnesia};
 
@@ -49,7 +49,7 @@ pub(super) fn survey(path: &Path, progress: Progress<'_>) -> anyhow::Result<Surv
         ..Survey::default()
     };
     let mut is_export = false;
-    read_archive(path, 0, progress, &mut |name, file| {
+    read_archive(path, ArchivePass::Survey, progress, &mut |name, file| {
         if name == "META.hocon" {
             is_export = true;
             survey.version = read_hocon(file)?
@@ -76,7 +76,8 @@ impl Survey {
         if !TABLES.contains(&table) {
             ensure!(
                 !ACCESS_PREFIXES.iter().any(|prefix| table.starts_with(prefix)),
-                "this table is not known, and it can restrict clients. If you do not need it, remove it from a copy of the archive"
+                "this table is not known, and it can restrict clients. If you do not need it, remove it from \
+                     a copy of the archive"
             );
             return Ok(());
         }
@@ -87,7 +88,7 @@ impl Survey {
             return mnesia::check_head(file);
         }
         mnesia::read_rows(file, &mut |table, columns| {
-            if let Some(row) = Row::read(table, columns)? {
+            if let Some(row) = RuleRow::read(table, columns)? {
                 self.rules.add(row);
             }
             Ok(())
@@ -99,7 +100,7 @@ impl Survey {
 pub(super) fn read_rows(path: &Path, progress: Progress<'_>, sink: &mut mnesia::RowSink<'_>) -> anyhow::Result<()> {
     read_archive(
         path,
-        1,
+        ArchivePass::Rows,
         progress,
         &mut |name, file| match name.strip_prefix("mnesia/") {
             Some(table) if TABLES.contains(&table) => mnesia::read_rows(file, sink),
@@ -114,26 +115,46 @@ fn read_hocon(file: &mut dyn Read) -> anyhow::Result<Value> {
     hocon::parse(&text::with_line_feeds(&decoded.text))
 }
 
-/// `pass` is 0 or 1.
+enum ArchivePass {
+    Survey,
+    Rows,
+}
+
+/// Reports the progress of both passes together.
+struct ProgressReader<'a> {
+    file: File,
+    done_bytes: u64,
+    total_bytes: u64,
+    progress: Progress<'a>,
+}
+
+impl Read for ProgressReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.file.read(buffer)?;
+        self.done_bytes += length as u64;
+        (self.progress)(self.done_bytes, self.total_bytes);
+        Ok(length)
+    }
+}
+
 fn read_archive(
     path: &Path,
-    pass: u64,
+    pass: ArchivePass,
     progress: Progress<'_>,
     sink: &mut archive::FileSink<'_>,
 ) -> anyhow::Result<()> {
-    struct Counted<'a>(File, u64, &'a dyn Fn(u64));
-    impl Read for Counted<'_> {
-        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-            let length = self.0.read(buffer)?;
-            self.1 += length as u64;
-            self.2(self.1);
-            Ok(length)
-        }
-    }
-    let mut read = || {
-        let file = File::open(path)?;
-        let size = file.metadata()?.len();
-        archive::read(Counted(file, pass * size, &|done| progress(done, 2 * size)), sink)
+    let cannot = || format!("cannot migrate `{}`", shown_path(path));
+    let file = File::open(path).with_context(cannot)?;
+    let size = file.metadata().with_context(cannot)?.len();
+    let done_bytes = match pass {
+        ArchivePass::Survey => 0,
+        ArchivePass::Rows => size,
     };
-    read().with_context(|| format!("cannot migrate `{}`", shown_path(path)))
+    let reader = ProgressReader {
+        file,
+        done_bytes,
+        total_bytes: 2 * size,
+        progress,
+    };
+    archive::read(reader, sink).with_context(cannot)
 }

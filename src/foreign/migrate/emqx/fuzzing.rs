@@ -9,7 +9,7 @@ pub fn read_every_format(bytes: &[u8]) {
     let terms = erlang_source::parse(&text)
         .unwrap_or_default()
         .into_iter()
-        .map(|(_, term)| term);
+        .map(|parsed| parsed.term);
     for term in terms.chain(term::decode(bytes).ok()) {
         let _ = acl::convert_rule(&term, "", &mut Vec::new());
     }

@@ -10,8 +10,12 @@ const TRIPLE: &str = "\"\"\"";
 pub(super) fn parse(text: &str) -> anyhow::Result<Value> {
     let mut at = Cursor::new(text);
     at.skip(&COMMENTS);
-    let is_enclosed = at.eat("{");
-    let root = object(&mut at, is_enclosed, 0)?;
+    let end = if at.eat("{") {
+        ObjectEnd::Brace
+    } else {
+        ObjectEnd::EndOfText
+    };
+    let root = object(&mut at, end, 0)?;
     at.skip(&COMMENTS);
     if at.rest.is_empty() {
         Ok(root)
@@ -24,9 +28,11 @@ pub(super) fn parse(text: &str) -> anyhow::Result<Value> {
 pub(super) fn merge(old: &mut Value, new: Value) {
     let index = |key: &str| key.parse::<usize>().ok()?.checked_sub(1);
     match (old, new) {
-        (Value::Object(old), Value::Object(new)) => new
-            .into_iter()
-            .for_each(|(key, value)| merge(old.entry(key).or_insert(Value::Null), value)),
+        (Value::Object(old), Value::Object(new)) => {
+            for (key, value) in new {
+                merge(old.entry(key).or_insert(Value::Null), value);
+            }
+        }
         (Value::Array(old), Value::Object(new)) if !new.is_empty() && new.keys().all(|key| index(key).is_some()) => {
             for (key, value) in new {
                 match index(&key).and_then(|at| old.get_mut(at)) {
@@ -53,11 +59,21 @@ pub(super) fn items(value: &Value) -> Vec<&Value> {
     }
 }
 
-fn object(at: &mut Cursor<'_>, is_enclosed: bool, depth: usize) -> anyhow::Result<Value> {
+enum ObjectEnd {
+    Brace,
+    /// The outermost object needs no braces.
+    EndOfText,
+}
+
+fn object(at: &mut Cursor<'_>, end: ObjectEnd, depth: usize) -> anyhow::Result<Value> {
     let mut fields = Value::Object(Map::new());
     loop {
         at.skip(&COMMENTS);
-        if if is_enclosed { at.eat("}") } else { at.rest.is_empty() } {
+        let has_ended = match end {
+            ObjectEnd::Brace => at.eat("}"),
+            ObjectEnd::EndOfText => at.rest.is_empty(),
+        };
+        if has_ended {
             return Ok(fields);
         }
         let path = key(at, depth)?;
@@ -70,13 +86,11 @@ fn object(at: &mut Cursor<'_>, is_enclosed: bool, depth: usize) -> anyhow::Resul
                 "`=`, `:` or `{` must follow a key"
             }));
         }
-        let value = value(at, depth + path.len())?;
-        merge(
-            &mut fields,
-            path.into_iter()
-                .rev()
-                .fold(value, |value, key| Value::Object(Map::from_iter([(key, value)]))),
-        );
+        let mut nested = value(at, depth + path.len())?;
+        for key in path.into_iter().rev() {
+            nested = Value::Object(Map::from_iter([(key, nested)]));
+        }
+        merge(&mut fields, nested);
         at.skip(&COMMENTS);
         at.eat(",");
     }
@@ -102,7 +116,7 @@ fn value(at: &mut Cursor<'_>, depth: usize) -> anyhow::Result<Value> {
     at.check_depth(depth)?;
     at.skip(&COMMENTS);
     if at.eat("{") {
-        return object(at, true, depth);
+        return object(at, ObjectEnd::Brace, depth);
     }
     if !at.eat("[") {
         return scalar(at);
@@ -172,13 +186,13 @@ fn unindented(text: &str) -> String {
         .unwrap_or(0);
     let mut lines: Vec<_> = text
         .split('\n')
-        .map(|line| line.split_at(least.min(indentation(line))).1)
+        .map(|line| line.get(least.min(indentation(line))..).unwrap_or_default())
         .collect();
     // The spaces before the closing quotes are no part of the text.
-    lines
-        .last_mut()
-        .filter(|last| last.trim().is_empty())
-        .into_iter()
-        .for_each(|last| *last = "");
+    if let Some(last) = lines.last_mut()
+        && last.trim().is_empty()
+    {
+        *last = "";
+    }
     lines.join("\n")
 }

@@ -3,20 +3,24 @@
 mod acl;
 mod acl_location;
 mod archive;
+mod authenticator_entry;
 mod authenticators;
 mod bans;
 mod broker_lines;
+mod condition;
 mod convert;
 mod cursor;
 mod erlang_source;
 mod export;
 #[cfg(fuzzing)]
 mod fuzzing;
+mod hashes;
 mod hocon;
 mod listeners;
 mod mnesia;
 mod permissions;
 mod remains;
+mod rule_table;
 mod settings;
 mod sources;
 mod term;

@@ -1,252 +1,180 @@
 //! EMQX checks one list of rules, source after source. Here the rules of the client ID come first, then those of the user name,
 //! then the rest. So each name gets the part of that list that concerns it, up to its last own rule.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use anyhow::{Context as _, bail};
-use portcullis_model::auth::AclRule;
+use portcullis_model::auth::{AclRule, NameKind, RuleAction, RulePermission};
 
-use super::acl::{Rule, convert_stored_rule};
-use super::term::Term;
-use crate::migrate::output::{Chain, NameKind, Output};
-use crate::migrate::rules::rule;
+use super::acl::EmqxRule;
+use super::condition::Who;
+use super::rule_table::{RuleRow, TableSummary};
+use crate::migrate::output::{MigratedChain, MigrationOutput, RuleOwner};
 
-pub(super) const NAME_RULES: &str = "name-rules.ndjson";
-
-/// What the first reading of the tables finds.
-#[derive(Default)]
-pub(super) struct TableSummary {
-    /// The rules for all clients, by namespace.
-    for_all: BTreeMap<String, Vec<Rule>>,
-    /// With whether they have rules.
-    pub(super) namespaces: BTreeMap<String, bool>,
-    /// The kinds of names that have rules that deny.
-    denied: BTreeSet<NameKind>,
-    pub(super) has_rows: bool,
-}
-
-/// A row of `emqx_acl` or `emqx_acl_ns`.
-pub(super) struct Row {
-    namespace: String,
-    who: Option<(NameKind, String)>,
-    rules: Vec<Rule>,
-    losses: Vec<String>,
-}
-
-impl Row {
-    pub(super) fn read(table: &str, columns: &[Term]) -> anyhow::Result<Option<Self>> {
-        let (namespace, who, stored) = match (table, columns) {
-            ("emqx_acl", [who, rules]) => (String::new(), who, rules),
-            ("emqx_acl_ns", [key, rules, _]) => {
-                let [namespace, who] = key.tuple() else {
-                    bail!("the row has no namespace")
-                };
-                (namespace.text().context("a namespace is no text")?, who, rules)
-            }
-            ("emqx_acl" | "emqx_acl_ns", _) => bail!("the row has other columns than those of EMQX 5 and 6"),
-            _ => return Ok(None),
-        };
-        let who = match who.tuple() {
-            _ if who.integer() == Some(0) => None,
-            [Term::Integer(1 | 2), name] if name.text().is_none() => {
-                // No client with such a name can log in here, and the empty name gets no rules.
-                return Ok(Some(Self {
-                    namespace,
-                    who: Some((NameKind::Username, String::new())),
-                    rules: Vec::new(),
-                    losses: vec![format!(
-                        "The rules of the name {name} are left out: it is not UTF-8 text."
-                    )],
-                }));
-            }
-            [Term::Integer(kind @ (1 | 2)), name] => Some((
-                if *kind == 1 {
-                    NameKind::Username
-                } else {
-                    NameKind::ClientId
-                },
-                name.text().context("a name is not UTF-8")?,
-            )),
-            _ => bail!("the row is neither for all clients nor for a name"),
-        };
-        let place = who.as_ref().map_or_else(
-            || "The built-in rule".to_owned(),
-            |(kind, name)| format!("For the {} `{name}`, the rule", kind.field()),
-        );
-        let mut rules = Vec::new();
-        let mut losses = Vec::new();
-        for term in stored.list().unwrap_or(std::slice::from_ref(stored)) {
-            rules.extend(convert_stored_rule(term, &place, &mut losses));
-        }
-        if who.is_some() {
-            // The entry has a name already, so a rule cannot depend on another.
-            rules.retain_mut(|rule| {
-                let has_other = rule.who.is_some() && rule.who != who;
-                losses.extend(has_other.then(|| {
-                    format!(
-                        "{place} `{}` {}, because it depends on a second name.",
-                        rule.acl,
-                        if rule.acl.allows() {
-                            "is left out"
-                        } else {
-                            "always applies"
-                        }
-                    )
-                }));
-                rule.who.clone_from(&who);
-                !(has_other && rule.acl.allows())
-            });
-        }
-        Ok(Some(Self {
-            namespace,
-            who,
-            rules,
-            losses,
-        }))
-    }
-}
-
-impl TableSummary {
-    pub(super) fn add(&mut self, row: Row) {
-        self.has_rows = true;
-        if !row.namespace.is_empty() {
-            self.namespaces.insert(row.namespace.clone(), true);
-        }
-        match row.who {
-            None => drop(self.for_all.insert(row.namespace, row.rules)),
-            Some((kind, _)) => self
-                .denied
-                .extend(row.rules.iter().any(|rule| !rule.acl.allows()).then_some(kind)),
-        }
-    }
-}
+const NAME_RULES: &str = "name-rules.ndjson";
+/// The namespace of the clients that have none.
+const GLOBAL: &str = "";
 
 /// EMQX's list of rules.
 pub(super) struct Permissions {
-    /// Those before the entries of names in the built-in database. All, if that is no source.
-    before: Vec<Rule>,
-    /// Those after these entries, without the built-in rules for all clients. `None` if the database is no source.
-    after: Option<Vec<Rule>>,
+    /// The rules before the built-in database, or all rules if the database is no source.
+    before: Vec<EmqxRule>,
+    /// The rules after the built-in database.
+    after: Vec<EmqxRule>,
+    /// The built-in database is a source that a client can reach.
+    uses_tables: bool,
     tables: TableSummary,
     allows_no_match: bool,
     /// First levels with `$` that some rule allows.
     system_levels: BTreeSet<String>,
+    /// Some rule that was written denies all topics.
     denies_everything: bool,
     /// Some rule that was written allows a topic.
     has_allowed: bool,
     /// Names that have conditions in the list, and no rules yet.
-    waiting: BTreeSet<(NameKind, String)>,
+    waiting: BTreeSet<RuleOwner>,
 }
 
 impl Permissions {
     /// `built_in` is the number of rules before the built-in database.
     pub(super) fn new(
-        mut rules: Vec<Rule>,
+        mut rules: Vec<EmqxRule>,
         mut built_in: Option<usize>,
         mut allows_no_match: bool,
         tables: TableSummary,
-        output: &mut Output,
+        output: &mut MigrationOutput,
     ) -> anyhow::Result<Self> {
-        // Such as `{allow, all}`: nothing after it counts.
-        let is_last =
-            |one: &Rule| one.who.is_none() && one.has_all_topics && one.acl == rule(one.acl.allows(), "all", "#");
-        if let Some(at) = rules.iter().position(is_last) {
+        if let Some(at) = rules.iter().position(EmqxRule::decides_everything) {
             allows_no_match = rules.drain(at..).next().is_some_and(|last| last.acl.allows());
             built_in = built_in.filter(|place| *place <= at);
         }
         if tables.has_rows && built_in.is_none() {
-            output.loss("The built-in rules are left out: they are no enabled source in these settings, or come after one that decides everything.")?;
+            output.loss(
+                "The built-in rules are left out: they are no enabled source in these settings, or come after \
+                 one that decides everything.",
+            )?;
         }
-        let after = built_in.map(|at| rules.split_off(at));
-        let for_all = tables.for_all.get("").filter(|_| after.is_some());
-        let listed = || {
-            rules
-                .iter()
-                .chain(for_all.into_iter().flatten())
-                .chain(after.iter().flatten())
-        };
-        let levels = listed()
-            .filter(|one| one.acl.allows())
-            .filter_map(|one| one.acl.topic.trim_start_matches("eq ").split('/').next());
-        let system_levels = levels
-            .filter(|level| level.starts_with('$') && !level.contains("${"))
-            .chain(["$SYS"])
-            .map(str::to_owned)
-            .collect();
-        let waiting: BTreeSet<_> = listed().filter_map(|one| one.who.clone()).collect();
-        if waiting.iter().any(|(kind, _)| *kind == NameKind::ClientId)
-            && waiting.iter().any(|(kind, _)| *kind == NameKind::Username)
-        {
-            output.loss("The rules of a client ID come before those of its user name. A client that has both can be denied what an earlier rule for its user name allowed.")?;
-        }
-        Ok(Self {
+        let after = rules.split_off(built_in.unwrap_or(rules.len()));
+        let mut permissions = Self {
             before: rules,
             after,
+            uses_tables: built_in.is_some(),
             tables,
             allows_no_match,
-            system_levels,
+            system_levels: BTreeSet::new(),
             denies_everything: false,
             has_allowed: false,
-            waiting,
-        })
+            waiting: BTreeSet::new(),
+        };
+        permissions.system_levels = permissions.allowed_system_levels();
+        permissions.waiting = permissions
+            .global_rules()
+            .filter_map(|rule| rule.who.owner().cloned())
+            .collect();
+
+        let has_names = |kind: NameKind| permissions.waiting.iter().any(|owner| owner.kind == kind);
+        if has_names(NameKind::ClientId) && has_names(NameKind::Username) {
+            output.loss(
+                "The rules of a client ID come before those of its user name. A client that has both can be denied \
+                 what an earlier rule for its user name allowed.",
+            )?;
+        }
+        Ok(permissions)
     }
 
-    pub(super) fn write_row(&mut self, row: Row, output: &mut Output) -> anyhow::Result<()> {
-        if self.after.is_none() {
+    fn allowed_system_levels(&self) -> BTreeSet<String> {
+        let mut levels = BTreeSet::from(["$SYS".to_owned()]);
+        for rule in self.global_rules().filter(|rule| rule.acl.allows()) {
+            let topic = rule.acl.topic.trim_start_matches("eq ");
+            let level = topic.split('/').next().unwrap_or_default();
+            if level.starts_with('$') && !level.contains("${") {
+                levels.insert(level.to_owned());
+            }
+        }
+        levels
+    }
+
+    pub(super) fn write_row(&mut self, row: RuleRow, output: &mut MigrationOutput) -> anyhow::Result<()> {
+        if !self.uses_tables {
             return Ok(());
         }
-        row.losses.into_iter().try_for_each(|loss| output.loss(loss))?;
-        let Some(who) = row.who else { return Ok(()) };
-        if row.namespace.is_empty() {
-            self.waiting.remove(&who);
+        for loss in row.losses {
+            output.loss(loss)?;
         }
-        self.write_name(&row.namespace, &who, &row.rules, output)
+        let Who::Name(owner) = row.who else {
+            return Ok(());
+        };
+        if row.namespace == GLOBAL {
+            self.waiting.remove(&owner);
+        }
+        self.write_name(&row.namespace, &owner, &row.rules, output)
     }
 
+    /// Writes the rules that concern a name. `stored` are the rules of its row in the built-in database.
     fn write_name(
         &mut self,
         namespace: &str,
-        who: &(NameKind, String),
-        entry: &[Rule],
-        output: &mut Output,
+        owner: &RuleOwner,
+        stored: &[EmqxRule],
+        output: &mut MigrationOutput,
     ) -> anyhow::Result<()> {
-        let is_own = |one: &Rule| one.who.as_ref() == Some(who);
-        // The denials of a user name must not be overtaken by the rules of a client ID, which cannot see that name.
-        let overtakes = who.0 == NameKind::ClientId;
-        let concerns = |one: &&Rule| {
-            one.who.is_none()
-                || is_own(one)
-                || overtakes
-                    && !one.acl.allows()
-                    && one.who.as_ref().is_some_and(|(kind, _)| *kind == NameKind::Username)
-        };
-        let is_blind = overtakes && self.tables.denied.contains(&NameKind::Username);
-        let later = self.later(namespace).filter(|_| namespace.is_empty()).filter(concerns);
-        let (later, dropped): (Vec<_>, Vec<_>) = later.partition(|one| !is_blind || is_own(one) && !one.acl.allows());
-        let mut list: Vec<_> = self
-            .before
-            .iter()
-            .filter(concerns)
-            .chain(entry)
-            .chain(later)
-            .cloned()
-            .collect();
-        list.truncate(list.iter().rposition(is_own).map_or(0, |last| last + 1));
-        if dropped.into_iter().any(is_own) || list.iter().any(|one| one.who.is_some() && !is_own(one)) {
-            output.loss(format!("The client ID `{}` can be allowed less than before, because its rules come after some that deny user names.", who.1))?;
+        let is_own = |rule: &EmqxRule| rule.who.owner() == Some(owner);
+        // The rules of a client ID come first here and cannot see the user name. They must not overtake its denials.
+        let is_client_id = owner.kind == NameKind::ClientId;
+        let concerns =
+            |rule: &&EmqxRule| rule.is_for_all_clients() || is_own(rule) || is_client_id && rule.denies_a_username();
+
+        let mut list: Vec<_> = self.before.iter().filter(concerns).chain(stored).cloned().collect();
+        let mut has_lost_own_rule = false;
+        if namespace == GLOBAL {
+            // The stored denials of user names are not in this list, so no later rule may allow in their place.
+            let keeps_only_own_denials = is_client_id && self.tables.denied.contains(&NameKind::Username);
+            for rule in self.later_rules().filter(concerns) {
+                let is_own_denial = is_own(rule) && !rule.acl.allows();
+                if is_own_denial || !keeps_only_own_denials {
+                    list.push(rule.clone());
+                } else if is_own(rule) {
+                    has_lost_own_rule = true;
+                }
+            }
+        }
+        let end_of_own_rules = list.iter().rposition(is_own).map_or(0, |last| last + 1);
+        list.truncate(end_of_own_rules);
+
+        let has_denials_of_others = list.iter().any(|rule| !rule.is_for_all_clients() && !is_own(rule));
+        if has_lost_own_rule || has_denials_of_others {
+            output.loss(format!(
+                "The client ID `{}` can be allowed less than before, because its rules come after some that deny \
+                 user names.",
+                owner.name
+            ))?;
         }
         let acl = self.flatten(&list, output)?;
-        output.name_rules(NAME_RULES, (namespace, who.0, &who.1), &acl)
+        output.name_rules(NAME_RULES, namespace, owner, &acl)
     }
 
-    /// The rules after the entries of names.
-    fn later(&self, namespace: &str) -> impl Iterator<Item = &Rule> {
-        let for_all = self.tables.for_all.get(namespace).filter(|_| self.after.is_some());
-        for_all.into_iter().flatten().chain(self.after.iter().flatten())
+    /// The built-in rules for all clients of a namespace, if they are in effect.
+    fn stored_for_all(&self, namespace: &str) -> Option<&[EmqxRule]> {
+        if !self.uses_tables {
+            return None;
+        }
+        self.tables.rules_for_all(namespace)
+    }
+
+    /// The global rules that EMQX checks after the rows of names.
+    fn later_rules(&self) -> impl Iterator<Item = &EmqxRule> {
+        self.stored_for_all(GLOBAL)
+            .unwrap_or_default()
+            .iter()
+            .chain(&self.after)
+    }
+
+    /// EMQX's list for clients without a namespace, except for the rows of names.
+    fn global_rules(&self) -> impl Iterator<Item = &EmqxRule> {
+        self.before.iter().chain(self.later_rules())
     }
 
     /// No filter here matches all topics with `$`. So after a rule that denies them, `no_match` cannot allow.
-    fn flatten(&mut self, rules: &[Rule], output: &mut Output) -> anyhow::Result<Vec<AclRule>> {
+    fn flatten(&mut self, rules: &[EmqxRule], output: &mut MigrationOutput) -> anyhow::Result<Vec<AclRule>> {
         let mut acl = Vec::new();
         for one in rules {
             acl.push(one.acl.clone());
@@ -257,37 +185,39 @@ impl Permissions {
                     ..one.acl.clone()
                 }));
                 self.denies_everything |= !one.acl.allows();
-                output.loss("A rule for all topics covers, of those that begin with `$`, only `$SYS` and the ones that other rules name.")?;
+                output.loss(
+                    "A rule for all topics covers, of those that begin with `$`, only `$SYS` and the ones that \
+                     other rules name.",
+                )?;
             }
         }
         Ok(acl)
     }
 
     /// Writes the names that have no row, and returns the rules of a chain. `namespaces` are those that have users.
-    pub(super) fn finish(&mut self, namespaces: BTreeSet<String>, output: &mut Output) -> anyhow::Result<Chain> {
-        for name in namespaces {
-            self.tables.namespaces.entry(name).or_default();
-        }
+    pub(super) fn finish(
+        &mut self,
+        mut namespaces: BTreeSet<String>,
+        output: &mut MigrationOutput,
+    ) -> anyhow::Result<MigratedChain> {
         for who in std::mem::take(&mut self.waiting) {
-            self.write_name("", &who, &[], output)?;
+            self.write_name(GLOBAL, &who, &[], output)?;
         }
-        let mut chain = Chain {
+        let mut chain = MigratedChain {
             name_rules: NAME_RULES.into(),
-            ..Chain::default()
+            ..MigratedChain::default()
         };
-        for (name, has_rules) in std::mem::take(&mut self.tables.namespaces) {
-            let list = self.of_namespace(&name, has_rules && self.after.is_some(), output)?;
-            chain.namespaces.extend(
-                (!list.is_empty())
-                    .then_some(name)
-                    .zip(Some(self.flatten(&list, output)?)),
-            );
+        namespaces.extend(self.tables.namespaces.iter().cloned());
+        for name in namespaces {
+            let list = self.of_namespace(&name, output)?;
+            if !list.is_empty() {
+                chain.namespaces.insert(name, self.flatten(&list, output)?);
+            }
         }
+
         let list: Vec<_> = self
-            .before
-            .iter()
-            .chain(self.later(""))
-            .filter(|one| one.who.is_none())
+            .global_rules()
+            .filter(|rule| rule.is_for_all_clients())
             .cloned()
             .collect();
         chain.rules = self.flatten(&list, output)?;
@@ -295,7 +225,7 @@ impl Permissions {
         if self.allows_no_match && self.denies_everything {
             chain
                 .rules
-                .extend(["#", "$SYS/#"].map(|topic| rule(true, "all", topic)));
+                .extend(["#", "$SYS/#"].map(|topic| AclRule::new(RulePermission::Allow, RuleAction::All, topic)));
         }
         Ok(chain)
     }
@@ -307,29 +237,26 @@ impl Permissions {
 
     /// In EMQX, a client of a namespace gets the global built-in rules only if its namespace has none for it. Here it never gets those of
     /// names, and always those of the chain. Where that could allow more, its rules end with a denial.
-    fn of_namespace(&self, name: &str, has_rules: bool, output: &mut Output) -> anyhow::Result<Vec<Rule>> {
-        let global = || self.before.iter().chain(self.later(""));
-        let denies_names = !self.tables.denied.is_empty() || global().any(|one| one.who.is_some() && !one.acl.allows());
-        let is_closed = denies_names
-            || has_rules
-                && self
-                    .tables
-                    .for_all
-                    .get("")
-                    .is_some_and(|rules| rules.iter().any(|one| one.acl.allows()));
-        let own = self.tables.for_all.get(name).filter(|_| has_rules);
-        let earlier = self.before.iter().filter(|_| own.is_some() || is_closed);
-        let mut list: Vec<_> = earlier
-            .chain(own.into_iter().flatten())
-            .filter(|one| one.who.is_none() || !one.acl.allows())
-            .cloned()
-            .collect();
+    fn of_namespace(&self, name: &str, output: &mut MigrationOutput) -> anyhow::Result<Vec<EmqxRule>> {
+        let denies_names = !self.tables.denied.is_empty()
+            || self
+                .global_rules()
+                .any(|rule| !rule.is_for_all_clients() && !rule.acl.allows());
+        let stored_global_rules = self.stored_for_all(GLOBAL).unwrap_or_default();
+        let hides_global_permissions =
+            self.tables.namespaces.contains(name) && stored_global_rules.iter().any(|rule| rule.acl.allows());
+        let is_closed = denies_names || hides_global_permissions;
+
+        let own = self.stored_for_all(name);
+        let mut list = Vec::new();
+        if own.is_some() || is_closed {
+            list.extend_from_slice(&self.before);
+        }
+        list.extend_from_slice(own.unwrap_or_default());
+        list.retain(|rule| rule.is_for_all_clients() || !rule.acl.allows());
+
         if is_closed {
-            list.push(Rule {
-                who: None,
-                acl: rule(false, "all", "#"),
-                has_all_topics: true,
-            });
+            list.push(EmqxRule::deny_everything());
             output.loss(format!("The clients of the namespace `{name}` get only its own rules; in EMQX, global rules and later sources could apply to them."))?;
         } else {
             output.loss("The global rules of user names and client IDs do not apply to clients of a namespace.")?;

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::authenticators::Authenticators;
 use super::listeners::EmqxListener;
 use super::settings::{entries, is_on, list};
-use crate::migrate::output::{BROKER_FILE, Output};
+use crate::migrate::output::{BROKER_FILE, MigrationOutput};
 
 const ROOT_KEYS: [&str; 3] = ["authentication", "authentication_settings", "authorization"];
 /// These keys of `authorization` are converted, or EMQX applies them to the new lines as it did to the old ones.
@@ -49,7 +49,7 @@ impl Remains<'_> {
         Ok(places)
     }
 
-    pub(super) fn list_unknown_settings(&self, output: &mut Output) -> anyhow::Result<()> {
+    pub(super) fn list_unknown_settings(&self, output: &mut MigrationOutput) -> anyhow::Result<()> {
         let mut unknown = Vec::new();
         for (key, _) in entries(self.settings, "") {
             let is_about_access = key.starts_with("auth") || key.starts_with("acl");
@@ -72,7 +72,7 @@ impl Remains<'_> {
         Ok(())
     }
 
-    pub(super) fn list_removals(&self, has_bans: bool, output: &mut Output) -> anyhow::Result<()> {
+    pub(super) fn list_removals(&self, has_bans: bool, output: &mut MigrationOutput) -> anyhow::Result<()> {
         output.must_remove(format!(
             "The old `authentication` and `authorization.sources` in emqx.conf, and the variables EMQX_AUTHENTICATION* and \
              EMQX_AUTHORIZATION*, which override {BROKER_FILE}."
@@ -80,13 +80,17 @@ impl Remains<'_> {
         for listener in self.listeners {
             if self.authenticators.chains.contains_key(&listener.chain) {
                 output.must_remove(format!(
-                    "The old `{}.authentication`: replace it with its block in {BROKER_FILE}. Otherwise EMQX decides these logins itself.",
+                    "The old `{}.authentication`: replace it with its block in {BROKER_FILE}. Otherwise EMQX \
+                         decides these logins itself.",
                     listener.key
                 ))?;
             }
         }
         if self.authenticators.has_users() {
-            output.must_remove("The built-in users. They can log in again as soon as EMQX has a built-in authenticator, as with the lines for ExHook.")?;
+            output.must_remove(
+                "The built-in users. They can log in again as soon as EMQX has a built-in authenticator, as with \
+                 the lines for ExHook.",
+            )?;
         }
         for root in ["authorization", "authentication_settings"] {
             let switch = self.settings.pointer(&format!("/{root}/node_cache/enable"));
@@ -101,9 +105,12 @@ impl Remains<'_> {
         }
         match self.bypasses()?.first() {
             Some(place) => output.loss(format!(
-                "Keep the bans in EMQX too, because only they stop a client from connecting through {place}. To lift a ban, remove it in both programs."
+                "Keep the bans in EMQX too, because only they stop a client from connecting through {place}. \
+                     To lift a ban, remove it in both programs."
             )),
-            None => output.must_remove("The bans that were carried over. Otherwise EMQX still refuses a client after `portcullis ban remove`."),
+            None => output.must_remove(
+                "The bans that were carried over. Otherwise EMQX still refuses a client after `portcullis ban remove`.",
+            ),
         }
     }
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::hocon;
 use crate::migrate::input::read_text;
-use crate::migrate::output::Output;
+use crate::migrate::output::MigrationOutput;
 
 pub(super) const MAX_SETTINGS_BYTES: usize = 16 << 20;
 const SHOW_SETTINGS: &str = "Run `emqx ctl conf show >effective.conf` in the running broker, and give that file";
@@ -117,7 +117,7 @@ pub(super) fn is_acl_conf(content: &str) -> bool {
     text::other_syntax(content) == Some(Syntax::ErlangTerms) || content.trim_start().starts_with('%')
 }
 
-pub(super) fn read_settings(path: &Path, output: &mut Output) -> anyhow::Result<Value> {
+pub(super) fn read_settings(path: &Path, output: &mut MigrationOutput) -> anyhow::Result<Value> {
     let name = shown_path(path);
     let content = read_text(path, MAX_SETTINGS_BYTES)?;
     let content = text::with_line_feeds(&content);

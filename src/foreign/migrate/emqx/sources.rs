@@ -4,11 +4,13 @@ use anyhow::{Context as _, ensure};
 use portcullis_model::text;
 use serde_json::{Value, json};
 
-use super::acl::{Rule, convert_rule};
+use super::acl::{EmqxRule, convert_rule};
 use super::acl_location::{AclLocation, AclText};
+use super::erlang_source::SourceTerm;
 use super::settings::{entries, is_on};
+use super::term::Term;
 use super::{erlang_source, hocon};
-use crate::migrate::output::Output;
+use crate::migrate::output::MigrationOutput;
 
 /// Each name is compared with all rules of the file.
 const MAX_FILE_RULES: usize = 50_000;
@@ -16,7 +18,7 @@ const SOURCE_KEYS: [&str; 5] = ["type", "enable", "path", "rules", "max_rules"];
 
 #[derive(Default)]
 pub(super) struct RuleSources {
-    pub(super) rules: Vec<Rule>,
+    pub(super) rules: Vec<EmqxRule>,
     /// The number of rules before the built-in database, if that is a source.
     pub(super) built_in: Option<usize>,
     pub(super) allows_no_match: bool,
@@ -29,7 +31,7 @@ impl RuleSources {
         settings: &Value,
         location: &AclLocation<'_>,
         has_rule_table: bool,
-        output: &mut Output,
+        output: &mut MigrationOutput,
     ) -> anyhow::Result<Self> {
         let mut all = Self::default();
         let default = json!([{"type": "file"}]);
@@ -59,7 +61,8 @@ impl RuleSources {
             }
             if let Some(obstacle) = obstacle(kind, source, has_rule_table) {
                 let gap = format!(
-                    "The source `{kind}` is left out, and so are all after it, because it could deny any topic. {obstacle}"
+                    "The source `{kind}` is left out, and so are all after it, because it could deny any \
+                         topic. {obstacle}"
                 );
                 all.end_with(gap, output)?;
                 break;
@@ -79,23 +82,24 @@ impl RuleSources {
         Ok(all)
     }
 
-    fn end_with(&mut self, gap: String, output: &mut Output) -> anyhow::Result<()> {
+    fn end_with(&mut self, gap: String, output: &mut MigrationOutput) -> anyhow::Result<()> {
         self.allows_no_match = false;
         self.gap = Some(gap.clone());
         output.loss(gap)
     }
 
-    fn add_file(&mut self, file: &AclText, output: &mut Output) -> anyhow::Result<()> {
+    fn add_file(&mut self, file: &AclText, output: &mut MigrationOutput) -> anyhow::Result<()> {
         let name = &file.name;
         let terms = erlang_source::parse(&text::with_line_feeds(&file.content))
             .with_context(|| format!("cannot read `{name}` as an acl.conf of EMQX"))?;
         let mut losses = Vec::new();
-        for (line, term) in terms {
+        for SourceTerm { line, term } in terms {
             let rules = convert_rule(&term, &format!("{name}:{line}:"), &mut losses)
                 .with_context(|| format!("{name}:{line}"))?;
-            if rules.is_empty() && term.to_string().starts_with("{allow, {security_profile,") {
+            if rules.is_empty() && allows_by_security_profile(&term) {
                 self.gap = Some(format!(
-                    "{name}:{line} allows topics only under a security profile. If you rely on that, write `{{allow, all}}.` in a copy."
+                    "{name}:{line} allows topics only under a security profile. If you rely on that, write \
+                         `{{allow, all}}.` in a copy."
                 ));
             }
             self.rules.extend(rules);
@@ -106,6 +110,16 @@ impl RuleSources {
         }
         losses.into_iter().try_for_each(|loss| output.loss(loss))
     }
+}
+
+fn allows_by_security_profile(rule: &Term) -> bool {
+    let [permission, condition, ..] = rule.tuple() else {
+        return false;
+    };
+    let [key, _, ..] = condition.tuple() else {
+        return false;
+    };
+    permission.atom() == Some("allow") && key.atom() == Some("security_profile")
 }
 
 /// Says why the rules of a source cannot be carried over.
@@ -121,7 +135,8 @@ fn obstacle(kind: &str, source: &Value, has_rule_table: bool) -> Option<String> 
     for (key, value) in entries(source, "") {
         if !SOURCE_KEYS.contains(&key.as_str()) && value != "" {
             return Some(format!(
-                "Its setting `{key}` has no counterpart here. If its rules are for all clients, remove that setting in a copy."
+                "Its setting `{key}` has no counterpart here. If its rules are for all clients, remove that \
+                     setting in a copy."
             ));
         }
     }

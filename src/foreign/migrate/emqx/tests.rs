@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::term::{Term, decode};
 use super::{EmqxFiles, archive, emqx, erlang_source, hocon, mnesia};
-use crate::migrate::Output;
+use crate::migrate::MigrationOutput;
 
 #[test]
 fn the_dialect_of_hocon_is_read() {
@@ -72,7 +72,7 @@ fn migrated(acl_conf: &str) -> (Value, Vec<Value>, Vec<String>) {
     let file = folder.path().join("acl.conf");
     let out = folder.path().join("out");
     std::fs::write(&file, format!("% rules\n{acl_conf}")).unwrap();
-    let mut output = Output::create(&out).unwrap();
+    let mut output = MigrationOutput::create(&out).unwrap();
     emqx(
         &EmqxFiles {
             file,
@@ -234,9 +234,9 @@ fn mutated_input_makes_no_reader_panic() {
             crate::yaml::read(&text).is_ok_and(|read| read.value.is_object()),
             terms
                 .iter()
-                .any(|(_, term)| super::acl::convert_rule(term, "", &mut Vec::new()).is_ok()),
+                .any(|parsed| super::acl::convert_rule(&parsed.term, "", &mut Vec::new()).is_ok()),
             mnesia::read_rows(&bytes[..], &mut |table, columns| {
-                super::permissions::Row::read(table, columns).map(drop)
+                super::rule_table::RuleRow::read(table, columns).map(drop)
             })
             .is_ok(),
         ];
@@ -252,7 +252,7 @@ fn a_listener_without_authentication_makes_both_bodies_require_tickets() {
         let file = folder.path().join("emqx.conf");
         let out = folder.path().join("out");
         std::fs::write(&file, format!("listeners.tcp.inner.enable_authn = {enable_authn}")).unwrap();
-        let mut output = Output::create(&out).unwrap();
+        let mut output = MigrationOutput::create(&out).unwrap();
         let files = EmqxFiles {
             file,
             config: None,
@@ -275,7 +275,7 @@ fn a_timeout_without_a_unit_is_carried_over_as_milliseconds() {
         authentication = [{mechanism = password_based, backend = http, method = get, url = "http://a.test", request_timeout = 50}]"#;
     std::fs::write(&file, settings).unwrap();
     let out = folder.path().join("out");
-    let mut output = Output::create(&out).unwrap();
+    let mut output = MigrationOutput::create(&out).unwrap();
     let files = EmqxFiles {
         file,
         config: None,

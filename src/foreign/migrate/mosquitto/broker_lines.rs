@@ -3,9 +3,9 @@
 use portcullis_model::auth::GLOBAL_CHAIN;
 use portcullis_model::text::printable;
 
-use super::checks::{Check, CheckKind};
-use super::listeners::{Broker, Listener};
-use crate::migrate::output::{BROKER_FILE, Output};
+use super::checks::{AccessCheck, CheckKind};
+use super::listeners::{MosquittoBroker, MosquittoListener};
+use crate::migrate::output::{BROKER_FILE, MigrationOutput};
 
 const PLUGIN: &str = "/usr/local/lib/mosquitto/portcullis.so";
 
@@ -17,10 +17,10 @@ pub(super) struct PluginOptions<'a> {
 
 /// Writes the lines that load our plugin for one listener, or for all if they have the same checks.
 pub(super) fn write(
-    broker: &Broker,
-    listener: &Listener,
+    broker: &MosquittoBroker,
+    listener: &MosquittoListener,
     options: &PluginOptions<'_>,
-    output: &mut Output,
+    output: &mut MigrationOutput,
 ) -> anyhow::Result<()> {
     let mut lines = vec![String::new()];
     lines.extend(loading_lines(broker, listener));
@@ -43,9 +43,9 @@ pub(super) fn write(
     Ok(())
 }
 
-fn loading_lines(broker: &Broker, listener: &Listener) -> Vec<String> {
+fn loading_lines(broker: &MosquittoBroker, listener: &MosquittoListener) -> Vec<String> {
     // A line `plugin` in the place of one of these would not reach the same listeners.
-    let has_own_scope = |check: &Check| {
+    let has_own_scope = |check: &AccessCheck| {
         check.kind() != CheckKind::Unrelated && ["plugin_load", "global_plugin"].contains(&check.line.name.as_str())
     };
     if !broker.checks.iter().any(has_own_scope) {
@@ -76,7 +76,7 @@ fn loading_lines(broker: &Broker, listener: &Listener) -> Vec<String> {
 }
 
 /// Lists the lines of the old checks. If one stayed, it could decide before our plugin does.
-pub(super) fn list_removals(broker: &Broker, output: &mut Output) -> anyhow::Result<()> {
+pub(super) fn list_removals(broker: &MosquittoBroker, output: &mut MigrationOutput) -> anyhow::Result<()> {
     for check in &broker.checks {
         let line = &check.line;
         if check.kind() == CheckKind::Unrelated {
@@ -89,7 +89,7 @@ pub(super) fn list_removals(broker: &Broker, output: &mut Output) -> anyhow::Res
             ))?;
             continue;
         }
-        let options = if check.options.0.is_empty() {
+        let options = if check.options.lines.is_empty() {
             ""
         } else {
             ", with all options of this plugin"

@@ -18,14 +18,14 @@ pub(super) enum CheckKind {
 }
 
 /// A line `password_file` or `acl_file`, or a plugin with its options.
-pub(super) struct Check {
+pub(super) struct AccessCheck {
     pub(super) line: Setting,
     pub(super) options: Settings,
-    /// The lines `plugin_use` that name it.
+    /// The lines `plugin_use` that name this plugin.
     pub(super) uses: Vec<Setting>,
 }
 
-impl Check {
+impl AccessCheck {
     pub(super) fn new(line: &Setting) -> Self {
         Self {
             line: line.clone(),
@@ -38,7 +38,7 @@ impl Check {
         self.line.name.contains("plugin")
     }
 
-    /// Whether it is one of the two plugins that replace `password_file` and `acl_file` in Mosquitto 2.1.
+    /// Whether this check is one of the two plugins that replace `password_file` and `acl_file` in Mosquitto 2.1.
     pub(super) fn is_file_plugin(&self) -> bool {
         self.is_plugin() && matches!(self.kind(), CheckKind::PasswordFile | CheckKind::AclFile)
     }
@@ -71,7 +71,7 @@ impl Check {
             return self.line.file();
         }
         let mut found = None;
-        for setting in &self.options.0 {
+        for setting in &self.options.lines {
             match setting.option_name() {
                 // Dynamic security reads `password_init_file` only to create its file.
                 None | Some("password_init_file") => {}
@@ -82,7 +82,8 @@ impl Check {
                     setting.name
                 ),
                 Some(_) => bail!(
-                    "{}: `{}` is no known option of the plugin at {}. If it denies nothing, remove it from a copy of the file",
+                    "{}: `{}` is no known option of the plugin at {}. If it denies nothing, remove it from a \
+                         copy of the file",
                     setting.place,
                     setting.name,
                     self.line.place
@@ -95,7 +96,7 @@ impl Check {
 }
 
 /// Fails unless one chain can stand for these checks of a listener.
-pub(super) fn ensure_convertible(checks: &[&Check]) -> anyhow::Result<()> {
+pub(super) fn ensure_convertible(checks: &[&AccessCheck]) -> anyhow::Result<()> {
     if let Some(unknown) = checks.iter().find(|check| check.kind() == CheckKind::Unknown) {
         bail!(
             "{}: what this plugin denies is not known. If it checks no logins or topics, remove it and its options \

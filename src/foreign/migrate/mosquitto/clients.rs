@@ -4,11 +4,11 @@ use std::collections::HashSet;
 
 use portcullis_model::auth::AclRule;
 
-use crate::migrate::output::{Chain, can_log_in};
+use crate::migrate::output::{MigratedChain, can_log_in};
 use crate::users::ForeignUser;
 
 #[derive(Default)]
-pub(super) struct Clients {
+pub(super) struct ChainClients {
     /// The built-in users that can log in.
     pub(super) users: HashSet<String>,
     /// A database or a certificate admits clients whose names are in no file.
@@ -17,7 +17,7 @@ pub(super) struct Clients {
     with_permission: HashSet<String>,
 }
 
-impl Clients {
+impl ChainClients {
     /// A later user replaces an earlier one with its name.
     pub(super) fn add_user(&mut self, user: &ForeignUser) {
         if !can_log_in(user) {
@@ -35,7 +35,7 @@ impl Clients {
     }
 
     /// Returns the cause and the remedy if no client could work.
-    pub(super) fn obstacle(&self, chain: &Chain) -> Option<String> {
+    pub(super) fn obstacle(&self, chain: &MigratedChain) -> Option<String> {
         let name = &chain.name;
         if self.users.is_empty() && !self.has_others {
             return Some(format!(
@@ -54,7 +54,8 @@ impl Clients {
             return None;
         }
         Some(format!(
-            "The clients of the chain `{name}` may use no topic: no rule that allows them one is carried over. Add rules."
+            "The clients of the chain `{name}` may use no topic: no rule that allows them one is carried \
+                 over. Add rules."
         ))
     }
 }

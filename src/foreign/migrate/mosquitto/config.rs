@@ -8,7 +8,7 @@ use portcullis_model::text;
 use portcullis_model::text::{MAX_SETTINGS_BYTES, shown_path};
 
 use crate::migrate::input::read_text;
-use crate::migrate::output::Output;
+use crate::migrate::output::MigrationOutput;
 
 const MAX_FILES: usize = 1000;
 
@@ -20,7 +20,7 @@ pub(super) struct Setting {
     pub(super) place: String,
     /// The file that has this line.
     pub(super) source: PathBuf,
-    /// Of `mosquitto.conf`.
+    /// The folder of `mosquitto.conf`.
     folder: PathBuf,
 }
 
@@ -41,7 +41,7 @@ impl Setting {
             .or_else(|| self.name.strip_prefix("auth_opt_"))
     }
 
-    /// The file that it names. A copy of a server's files has it below the folder of `mosquitto.conf`, under the end of its path.
+    /// The file that the line names. A copy of a server's files has it below the folder of `mosquitto.conf`, under the end of its path.
     pub(super) fn file(&self) -> anyhow::Result<PathBuf> {
         let named = Path::new(&self.value);
         let folder = std::path::absolute(self.folder.join("."))?;
@@ -50,61 +50,58 @@ impl Setting {
         let copy = (0..parts.len())
             .map(|skipped| self.folder.join(parts.iter().skip(skipped).collect::<PathBuf>()))
             .find(exists);
-        match (Some(named.to_owned()).filter(exists), copy) {
-            (Some(own), _) if own.starts_with(&folder) => Ok(own),
-            (Some(own), Some(copy)) if own.is_absolute() && own.canonicalize().ok() != copy.canonicalize().ok() => {
-                bail!(
-                    "{}: both `{}` and `{}` exist: rename the one that the broker does not use, or change this line",
-                    self.place,
-                    self.value,
-                    shown_path(&copy)
-                )
-            }
-            (own, copy) => copy.or(own).with_context(|| {
+
+        let original = named.to_owned();
+        if !exists(&original) {
+            return copy.with_context(|| {
                 format!(
                     "{}: `{}` does not exist, and is not beside the configuration either",
                     self.place, self.value
                 )
-            }),
+            });
         }
+        if original.starts_with(&folder) {
+            return Ok(original);
+        }
+        let Some(copy) = copy else {
+            return Ok(original);
+        };
+        if original.is_absolute() && original.canonicalize().ok() != copy.canonicalize().ok() {
+            bail!(
+                "{}: both `{}` and `{}` exist: rename the one that the broker does not use, or change this line",
+                self.place,
+                self.value,
+                shown_path(&copy)
+            );
+        }
+        Ok(copy)
     }
 }
 
 /// Settings in their order.
 #[derive(Clone, Default)]
-pub(super) struct Settings(pub(super) Vec<Setting>);
+pub(super) struct Settings {
+    pub(super) lines: Vec<Setting>,
+}
 
 impl Settings {
-    pub(super) fn read(path: &Path, output: &mut Output) -> anyhow::Result<Self> {
+    pub(super) fn read(path: &Path, output: &mut MigrationOutput) -> anyhow::Result<Self> {
         output.record_read(path);
         let folder = path.with_file_name("");
         let mut settings = Self::default();
         for setting in lines(path, &folder)? {
             if setting.name != "include_dir" {
-                settings.0.push(setting);
+                settings.lines.push(setting);
                 continue;
             }
-            let included = setting.file()?;
-            let entries =
-                std::fs::read_dir(&included).with_context(|| format!("cannot read `{}`", shown_path(&included)))?;
-            let mut files = entries
-                .take(MAX_FILES + 1)
-                .map(|entry| Ok(entry?.path()))
-                .collect::<std::io::Result<Vec<_>>>()?;
-            ensure!(
-                files.len() <= MAX_FILES,
-                "`{}` has more than {MAX_FILES} files",
-                shown_path(&included)
-            );
-            files.retain(|file| file.extension().is_some_and(|extension| extension == "conf"));
-            files.sort_by_cached_key(|file| (file.to_string_lossy().to_lowercase(), file.clone()));
-            for file in files {
+            for file in included_files(&setting)? {
                 output.record_read(&file);
                 // Mosquitto follows `include_dir` only in the main file.
-                settings.0.extend(lines(&file, &folder)?);
+                settings.lines.extend(lines(&file, &folder)?);
             }
         }
-        settings.check_files().map(|()| settings)
+        settings.check_files()?;
+        Ok(settings)
     }
 
     /// Two missing files must not be taken for the same copy.
@@ -121,7 +118,7 @@ impl Settings {
             .any(|end| name.ends_with(end))
         };
         let mut named = HashMap::new();
-        for setting in self.0.iter().filter(|setting| is_read(&setting.name)) {
+        for setting in self.lines.iter().filter(|setting| is_read(&setting.name)) {
             let first = named.entry(setting.file()?).or_insert(setting);
             ensure!(
                 first.value == setting.value,
@@ -134,15 +131,33 @@ impl Settings {
         Ok(())
     }
 
-    /// The last one counts.
+    /// Finds a setting. The last line with its name counts.
     pub(super) fn get(&self, name: &str) -> Option<&Setting> {
-        self.0.iter().rfind(|setting| setting.name == name)
+        self.lines.iter().rfind(|setting| setting.name == name)
     }
 
     /// Finds an option of a plugin. The last one counts.
     pub(super) fn option(&self, name: &str) -> Option<&Setting> {
-        self.0.iter().rfind(|setting| setting.option_name() == Some(name))
+        self.lines.iter().rfind(|setting| setting.option_name() == Some(name))
     }
+}
+
+/// The files of a line `include_dir`, in the order in which Mosquitto reads them.
+fn included_files(setting: &Setting) -> anyhow::Result<Vec<PathBuf>> {
+    let included = setting.file()?;
+    let entries = std::fs::read_dir(&included).with_context(|| format!("cannot read `{}`", shown_path(&included)))?;
+    let mut files = entries
+        .take(MAX_FILES + 1)
+        .map(|entry| Ok(entry?.path()))
+        .collect::<std::io::Result<Vec<_>>>()?;
+    ensure!(
+        files.len() <= MAX_FILES,
+        "`{}` has more than {MAX_FILES} files",
+        shown_path(&included)
+    );
+    files.retain(|file| file.extension().is_some_and(|extension| extension == "conf"));
+    files.sort_by_cached_key(|file| (file.to_string_lossy().to_lowercase(), file.clone()));
+    Ok(files)
 }
 
 fn lines(path: &Path, folder: &Path) -> anyhow::Result<Vec<Setting>> {
@@ -152,14 +167,11 @@ fn lines(path: &Path, folder: &Path) -> anyhow::Result<Vec<Setting>> {
         .zip(text::lines(&content).map(str::trim))
         .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
     {
-        let (place, (name, value)) = (
-            format!("{}:{number}", shown_path(path)),
-            line.split_once([' ', '\t']).unwrap_or((line, "")),
-        );
-        if value.is_empty() && !name.contains("_opt_")
-            || !name.starts_with(|first: char| first.is_ascii_lowercase())
-            || name.contains([':', '='])
-        {
+        let place = format!("{}:{number}", shown_path(path));
+        let (name, value) = line.split_once([' ', '\t']).unwrap_or((line, ""));
+        let lacks_value = value.is_empty() && !name.contains("_opt_");
+        let is_name = name.starts_with(|first: char| first.is_ascii_lowercase()) && !name.contains([':', '=']);
+        if lacks_value || !is_name {
             bail!(
                 "{place}: this is no line `NAME VALUE`; give the path of mosquitto.conf, which names the other files"
             );

@@ -5,25 +5,26 @@ use std::path::Path;
 use anyhow::ensure;
 use portcullis_model::auth::{AclRule, GLOBAL_CHAIN};
 use portcullis_model::text::shown_path;
-use serde_json::{Value, json};
 
-use super::acl_file::Dialect;
+use super::acl_file::AclDialect;
 use super::broker_lines::PluginOptions;
-use super::checks::{Check, CheckKind, ensure_convertible};
-use super::clients::Clients;
+use super::checks::{AccessCheck, CheckKind, ensure_convertible};
+use super::clients::ChainClients;
 use super::config::Settings;
-use super::listeners::{Broker, Listener};
+use super::listeners::{MosquittoBroker, MosquittoListener};
 use super::{acl_file, broker_lines, go_auth, options, users};
+use crate::apply_files::{AuthenticatorEntry, in_file_name};
 use crate::migrate::file_kind::FileKind;
-use crate::migrate::output::{BROKER_FILE, Chain, Output, in_file_name};
+use crate::migrate::output::{BROKER_FILE, MigratedChain, MigrationOutput};
 
+/// The beginnings of the hashes that Mosquitto can check.
 const SCHEMES: [&str; 3] = ["$6$", "$7$", "$argon2id$"];
 
 /// A chain while its checks are converted.
 pub(super) struct ChainDraft {
-    pub(super) chain: Chain,
+    pub(super) chain: MigratedChain,
     pub(super) users_file: String,
-    pub(super) clients: Clients,
+    pub(super) clients: ChainClients,
     /// The configuration has a line that only Mosquitto 2.1 understands.
     pub(super) is_version_2_1: bool,
     /// Mosquitto denied topics to a client with one of these characters in a name.
@@ -38,40 +39,40 @@ impl ChainDraft {
             format!("-{}", in_file_name(&name))
         };
         Self {
-            chain: Chain {
+            chain: MigratedChain {
                 name,
                 name_rules: format!("name-rules{suffix}.ndjson"),
-                ..Chain::default()
+                ..MigratedChain::default()
             },
             users_file: format!("users{suffix}.ndjson"),
-            clients: Clients::default(),
+            clients: ChainClients::default(),
             is_version_2_1,
             refused_characters: "",
         }
     }
 
     pub(super) fn add_built_in(&mut self) {
-        let built_in =
-            json!({"mechanism": "password_based", "backend": "built_in_database", "users": [self.users_file]});
+        let built_in = AuthenticatorEntry::built_in(&self.users_file);
         self.chain.authenticators.push(built_in);
     }
 }
 
-pub fn mosquitto(path: &Path, output: &mut Output) -> anyhow::Result<()> {
+pub fn mosquitto(path: &Path, output: &mut MigrationOutput) -> anyhow::Result<()> {
     convert(path, output).map_err(|error| FileKind::MosquittoSettings.explain(path, error))
 }
 
-fn convert(path: &Path, output: &mut Output) -> anyhow::Result<()> {
+fn convert(path: &Path, output: &mut MigrationOutput) -> anyhow::Result<()> {
     let settings = Settings::read(path, output)?;
     options::review(&settings, output)?;
-    let broker = Broker::new(&settings)?;
-    let is_version_2_1 = options::need_version_2_1(&settings) || broker.checks.iter().any(Check::is_file_plugin);
+    let broker = MosquittoBroker::new(&settings)?;
+    let is_version_2_1 = options::need_version_2_1(&settings) || broker.checks.iter().any(AccessCheck::is_file_plugin);
     ensure!(
         broker
             .listeners
             .iter()
             .any(|listener| !broker.checks_of(listener).is_empty()),
-        "no listener of `{}` uses a password file, an ACL file, dynamic security or go-auth, so there is nothing to migrate",
+        "no listener of `{}` uses a password file, an ACL file, dynamic security or go-auth, so there is \
+             nothing to migrate",
         shown_path(path)
     );
     output.line(
@@ -108,15 +109,15 @@ fn convert(path: &Path, output: &mut Output) -> anyhow::Result<()> {
         }
     }
     if broker.listeners.len() > 1 && output.main_chain() == GLOBAL_CHAIN {
-        output.chain(Chain {
+        output.chain(MigratedChain {
             name: GLOBAL_CHAIN.into(),
-            ..Chain::default()
+            ..MigratedChain::default()
         })?;
     }
     Ok(())
 }
 
-fn chain_name(broker: &Broker, listener: &Listener, main_chain: &str) -> String {
+fn chain_name(broker: &MosquittoBroker, listener: &MosquittoListener, main_chain: &str) -> String {
     if broker.listeners.len() == 1 {
         return main_chain.to_owned();
     }
@@ -129,10 +130,10 @@ fn chain_name(broker: &Broker, listener: &Listener, main_chain: &str) -> String 
 }
 
 fn convert_checks(
-    broker: &Broker,
-    listener: &Listener,
+    broker: &MosquittoBroker,
+    listener: &MosquittoListener,
     draft: &mut ChainDraft,
-    output: &mut Output,
+    output: &mut MigrationOutput,
 ) -> anyhow::Result<()> {
     let checks = broker.checks_of(listener);
     ensure_convertible(&checks)?;
@@ -141,17 +142,7 @@ fn convert_checks(
     for check in checks {
         match check.kind() {
             CheckKind::PasswordFile => users::password_file(&check.file("password_file")?, &SCHEMES, draft, output)?,
-            CheckKind::AclFile => {
-                acl_file::convert_file(&check.file("acl_file")?, Dialect::Mosquitto, draft, output)?;
-                // Mosquitto denies such clients every pattern, also those without a placeholder.
-                if draft.chain.rules.iter().any(AclRule::allows) {
-                    draft.refused_characters = "+#";
-                    if listener.skips_login {
-                        output.loss("Mosquitto gave no `pattern` to a client with `+` or `#` in its name or ID. A client that its certificate names \
-                             does not log in here, so it gets the patterns that do not use that name or ID: check them.")?;
-                    }
-                }
-            }
+            CheckKind::AclFile => convert_acl_file(check, listener, draft, output)?,
             CheckKind::DynamicSecurity => users::dynamic_security(&check.file("config_file")?, draft, output)?,
             CheckKind::GoAuth => go_auth::convert(&check.options, draft, output)?,
             CheckKind::Unrelated | CheckKind::Unknown => {}
@@ -169,12 +160,33 @@ fn convert_checks(
     Ok(())
 }
 
-fn limit_names(draft: &mut ChainDraft, output: &mut Output) -> anyhow::Result<()> {
+fn convert_acl_file(
+    check: &AccessCheck,
+    listener: &MosquittoListener,
+    draft: &mut ChainDraft,
+    output: &mut MigrationOutput,
+) -> anyhow::Result<()> {
+    acl_file::convert_file(&check.file("acl_file")?, AclDialect::Mosquitto, draft, output)?;
+    if !draft.chain.rules.iter().any(AclRule::allows) {
+        return Ok(());
+    }
+    // Mosquitto denies every pattern to a client with a wildcard in a name, also patterns without a placeholder.
+    draft.refused_characters = "+#";
+    if listener.skips_login {
+        output.loss(
+            "Mosquitto gave no `pattern` to a client with `+` or `#` in its name or ID. A client that its certificate \
+             names does not log in here, so it gets the patterns that do not use that name or ID: check them.",
+        )?;
+    }
+    Ok(())
+}
+
+fn limit_names(draft: &mut ChainDraft, output: &mut MigrationOutput) -> anyhow::Result<()> {
     let refused = draft.refused_characters;
     if !refused.is_empty() {
         let precondition = format!("!regex_match(username, '[{refused}]') && !regex_match(clientid, '[{refused}]')");
-        for fields in draft.chain.authenticators.iter_mut().filter_map(Value::as_object_mut) {
-            fields.insert("precondition".into(), precondition.as_str().into());
+        for authenticator in &mut draft.chain.authenticators {
+            authenticator.append_precondition(precondition.clone());
         }
         draft
             .clients
@@ -182,7 +194,8 @@ fn limit_names(draft: &mut ChainDraft, output: &mut Output) -> anyhow::Result<()
             .retain(|name| !name.contains(|sign| refused.contains(sign)));
         let signs: Vec<_> = refused.chars().map(|sign| format!("`{sign}`")).collect();
         output.loss(format!(
-            "Clients with {} in their user name or client ID cannot log in; Mosquitto denied them some or all topics.",
+            "Clients with {} in their user name or client ID cannot log in; Mosquitto denied them some or \
+                 all topics.",
             signs.join(" or ")
         ))?;
     }
@@ -192,7 +205,12 @@ fn limit_names(draft: &mut ChainDraft, output: &mut Output) -> anyhow::Result<()
     Ok(())
 }
 
-fn configure_plugin(broker: &Broker, listener: &Listener, chain: &Chain, output: &mut Output) -> anyhow::Result<()> {
+fn configure_plugin(
+    broker: &MosquittoBroker,
+    listener: &MosquittoListener,
+    chain: &MigratedChain,
+    output: &mut MigrationOutput,
+) -> anyhow::Result<()> {
     // Only an ACL file accepts every subscription and then checks each message.
     let has_acl_file = broker
         .checks_of(listener)
@@ -201,10 +219,16 @@ fn configure_plugin(broker: &Broker, listener: &Listener, chain: &Chain, output:
     // The other plugins compare `$share/GROUP/` as a part of the topic, and rules here ignore it.
     let shared_subscriptions = has_acl_file || chain.allows_no_match;
     if !shared_subscriptions {
-        output.loss("Shared subscriptions are refused. To allow them wherever the plain subscription is allowed, remove `plugin_opt_shared_subscriptions`.")?;
+        output.loss(
+            "Shared subscriptions are refused. To allow them wherever the plain subscription is allowed, remove \
+             `plugin_opt_shared_subscriptions`.",
+        )?;
     }
     if has_acl_file {
-        output.loss("A subscription is refused if the client may read none of its topics, and a shared one unless it may read all. Mosquitto accepted them and held back the messages.")?;
+        output.loss(
+            "A subscription is refused if the client may read none of its topics, and a shared one unless it may \
+             read all. Mosquitto accepted them and held back the messages.",
+        )?;
     }
     let options = PluginOptions {
         chain: &chain.name,

@@ -4,7 +4,7 @@ use anyhow::bail;
 
 use super::config::Settings;
 use super::options::is_among;
-use crate::migrate::output::{Output, shortened};
+use crate::migrate::output::{MigrationOutput, shortened};
 
 /// These options are converted, or change no decision that is carried over.
 const GENERAL: &str = "\
@@ -27,7 +27,7 @@ const OF_HASHERS: &str = "\
 const OTHER_BACKENDS: &str = "grpc http js jwt ldap mongo plugin redis sqlite";
 
 /// Fails at an option that changes who a client is, and lists those that are not converted.
-pub(super) fn review(settings: &Settings, output: &mut Output) -> anyhow::Result<()> {
+pub(super) fn review(settings: &Settings, output: &mut MigrationOutput) -> anyhow::Result<()> {
     let enabled = |name| settings.option(name).filter(|setting| setting.value == "true");
     if let Some(setting) = enabled("check_prefix") {
         bail!(
@@ -43,7 +43,7 @@ pub(super) fn review(settings: &Settings, output: &mut Output) -> anyhow::Result
             setting.place
         );
     }
-    for setting in &settings.0 {
+    for setting in &settings.lines {
         if setting.option_name().is_some_and(|name| !is_known(name)) {
             output.loss(format!(
                 "{}: `{}` is not understood, and is left out: check whether your clients depend on it.",

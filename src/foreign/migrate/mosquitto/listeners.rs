@@ -5,12 +5,12 @@ use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 
-use super::checks::{Check, CheckKind};
+use super::checks::{AccessCheck, CheckKind};
 use super::config::{Setting, Settings};
 
 #[derive(Default)]
-pub(super) struct Listener {
-    /// Its port, and its address if it has one.
+pub(super) struct MosquittoListener {
+    /// The port of the listener, and its address if it has one.
     pub(super) name: String,
     /// The broker admits clients by their certificate or key, and asks for no login.
     pub(super) skips_login: bool,
@@ -19,12 +19,12 @@ pub(super) struct Listener {
 }
 
 #[derive(Default)]
-pub(super) struct Broker {
-    pub(super) checks: Vec<Check>,
+pub(super) struct MosquittoBroker {
+    pub(super) checks: Vec<AccessCheck>,
     /// If all listeners have the same checks, one stands for them all.
-    pub(super) listeners: Vec<Listener>,
+    pub(super) listeners: Vec<MosquittoListener>,
     /// This listener takes the settings before the first `listener` of a file.
-    default_listener: Listener,
+    default_listener: MosquittoListener,
     global_checks: BTreeSet<usize>,
     is_per_listener: bool,
 }
@@ -38,16 +38,16 @@ struct Position {
     is_ambiguous: bool,
 }
 
-impl Broker {
+impl MosquittoBroker {
     pub(super) fn new(settings: &Settings) -> anyhow::Result<Self> {
         let mut broker = Self::default();
-        for setting in &settings.0 {
+        for setting in &settings.lines {
             if setting.name == "per_listener_settings" {
                 broker.is_per_listener |= setting.is_on()?;
             }
         }
         let mut positions: HashMap<&Path, Position> = HashMap::new();
-        for setting in &settings.0 {
+        for setting in &settings.lines {
             broker.read(setting, positions.entry(&setting.source).or_default())?;
         }
         broker.add_default_listener(settings);
@@ -56,7 +56,7 @@ impl Broker {
         Ok(broker)
     }
 
-    pub(super) fn checks_of(&self, listener: &Listener) -> Vec<&Check> {
+    pub(super) fn checks_of(&self, listener: &MosquittoListener) -> Vec<&AccessCheck> {
         listener.checks.iter().filter_map(|at| self.checks.get(*at)).collect()
     }
 
@@ -87,7 +87,7 @@ impl Broker {
                 let plugin = position.plugin.and_then(|at| self.checks.get_mut(at));
                 let plugin = plugin
                     .with_context(|| format!("{}: `{name}` must follow its plugin in the same file", setting.place))?;
-                plugin.options.0.push(setting.clone());
+                plugin.options.lines.push(setting.clone());
             }
             _ => {}
         }
@@ -101,15 +101,15 @@ impl Broker {
         if self.listeners.iter().any(|other| other.name == name) {
             name = format!("{name}-{}", self.listeners.len() + 1);
         }
-        self.listeners.push(Listener {
+        self.listeners.push(MosquittoListener {
             name,
-            ..Listener::default()
+            ..MosquittoListener::default()
         });
     }
 
     fn add_check(&mut self, setting: &Setting, position: &mut Position) -> usize {
         let at = self.checks.len();
-        let check = Check::new(setting);
+        let check = AccessCheck::new(setting);
         if check.is_plugin() {
             position.plugin = Some(at);
         }
@@ -135,14 +135,15 @@ impl Broker {
     fn attach(&mut self, check: usize, setting: &Setting, position: &Position) -> anyhow::Result<()> {
         ensure!(
             !position.is_ambiguous,
-            "{}: versions of Mosquitto differ in which listener gets this line: write `listener` in place of the `port` above it",
+            "{}: versions of Mosquitto differ in which listener gets this line: write `listener` in place of \
+                 the `port` above it",
             setting.place
         );
         self.listener_at(position).checks.insert(check);
         Ok(())
     }
 
-    fn listener_at(&mut self, position: &Position) -> &mut Listener {
+    fn listener_at(&mut self, position: &Position) -> &mut MosquittoListener {
         let named = position.listener.and_then(|at| self.listeners.get_mut(at));
         named.unwrap_or(&mut self.default_listener)
     }

@@ -3,7 +3,7 @@
 use anyhow::bail;
 
 use super::config::{Setting, Settings};
-use crate::migrate::output::{Output, shortened};
+use crate::migrate::output::{MigrationOutput, shortened};
 
 /// These options say which checks each listener has.
 const CONVERTED: &str = "\
@@ -50,12 +50,12 @@ pub(super) fn is_among(name: &str, names: &str) -> bool {
 }
 
 pub(super) fn need_version_2_1(settings: &Settings) -> bool {
-    settings.0.iter().any(|setting| is_among(&setting.name, SINCE_2_1))
+    settings.lines.iter().any(|setting| is_among(&setting.name, SINCE_2_1))
 }
 
 /// Lists each option that concerns clients and is not converted. Fails at an unknown option, because it could deny something.
-pub(super) fn review(settings: &Settings, output: &mut Output) -> anyhow::Result<()> {
-    for setting in &settings.0 {
+pub(super) fn review(settings: &Settings, output: &mut MigrationOutput) -> anyhow::Result<()> {
+    for setting in &settings.lines {
         if let Some(effect) = effect_of(setting)? {
             output.loss(format!("{}: `{}`: {effect}.", setting.place, setting.name))?;
         }

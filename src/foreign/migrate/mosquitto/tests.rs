@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::mosquitto;
-use crate::migrate::Output;
+use crate::migrate::MigrationOutput;
 
 const HASH: &str =
     "$7$101$c2FsdHNhbHRzYWx0$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA==";
@@ -33,7 +33,7 @@ fn migrated_to(chain: &str, files: &[(&str, &str)]) -> String {
         .unwrap();
     }
     let out = copy.path().join("out");
-    let mut output = Output::create(&out).unwrap();
+    let mut output = MigrationOutput::create(&out).unwrap();
     output.set_main_chain(chain);
     match mosquitto(&copy.path().join("main.conf"), &mut output).and_then(|()| output.finish()) {
         Ok(report) => fs::read_dir(out)

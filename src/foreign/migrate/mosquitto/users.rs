@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::anyhow;
 use portcullis_hash::Algorithm;
-use portcullis_model::auth::AclRule;
+use portcullis_model::auth::{AclRule, RuleAction, RulePermission};
 use portcullis_model::text;
 use portcullis_model::text::shown_path;
 use serde_json::Value;
@@ -13,8 +13,8 @@ use serde_json::Value;
 use super::convert::ChainDraft;
 use crate::migrate::file_kind::FileKind;
 use crate::migrate::input::{read_bytes, read_entries, read_text};
-use crate::migrate::output::Output;
-use crate::migrate::rules::{convert, rule};
+use crate::migrate::output::MigrationOutput;
+use crate::migrate::rules::{TopicSyntax, convert};
 use crate::users::{ForeignEntry, ForeignFormat, MAX_DOCUMENT_BYTES};
 
 /// `schemes` are the beginnings of the hashes that the broker could check.
@@ -22,7 +22,7 @@ pub(super) fn password_file(
     path: &Path,
     schemes: &[&str],
     draft: &mut ChainDraft,
-    output: &mut Output,
+    output: &mut MigrationOutput,
 ) -> anyhow::Result<()> {
     let entries = read_entries(ForeignFormat::PasswordFile, path, &read_text(path, MAX_DOCUMENT_BYTES)?)?;
     let mut names = HashSet::new();
@@ -47,7 +47,10 @@ pub(super) fn password_file(
             }
             if !as_written.contains(user.user_id.as_bytes()) {
                 user.disabled = true;
-                output.loss(format!("{place} is disabled: the broker did not know this name, because the file has a byte order mark, another encoding or an unusual space."))?;
+                output.loss(format!(
+                    "{place} is disabled: the broker did not know this name, because the file has a byte order \
+                     mark, another encoding or an unusual space."
+                ))?;
             }
             // Versions of the broker differ in which line counts.
             if !names.insert(user.user_id.clone()) {
@@ -61,7 +64,11 @@ pub(super) fn password_file(
 }
 
 /// Each user gets the ACLs of its roles as its own rules, and the chain gets the default access.
-pub(super) fn dynamic_security(path: &Path, draft: &mut ChainDraft, output: &mut Output) -> anyhow::Result<()> {
+pub(super) fn dynamic_security(
+    path: &Path,
+    draft: &mut ChainDraft,
+    output: &mut MigrationOutput,
+) -> anyhow::Result<()> {
     output.record_read(path);
     output.loss(
         "`$CONTROL/dynamic-security` ends: `mosquitto_ctrl dynsec` and programs that manage users through this topic \
@@ -110,13 +117,13 @@ fn has_short_placeholder(rule: &AclRule) -> bool {
     rule.with_long_placeholders() != rule.topic
 }
 
-fn keep_placeholders_as_text(rules: &mut Vec<AclRule>, output: &mut Output) -> anyhow::Result<()> {
+fn keep_placeholders_as_text(rules: &mut Vec<AclRule>, output: &mut MigrationOutput) -> anyhow::Result<()> {
     for own in std::mem::take(rules) {
         if has_short_placeholder(&own) {
             output.loss(format!(
                 "`{own}`: Mosquitto 2.0 took `%u` and `%c` as text, so they do not become placeholders."
             ))?;
-            rules.extend(convert(own, false).rule);
+            rules.extend(convert(own, TopicSyntax::Plain).into_rule());
         } else {
             rules.push(own);
         }
@@ -124,16 +131,19 @@ fn keep_placeholders_as_text(rules: &mut Vec<AclRule>, output: &mut Output) -> a
     Ok(())
 }
 
-fn default_rules(document: &Value, output: &mut Output) -> anyhow::Result<Vec<AclRule>> {
+fn default_rules(document: &Value, output: &mut MigrationOutput) -> anyhow::Result<Vec<AclRule>> {
     let allows = |right: &str| document.pointer(&format!("/defaultACLAccess/{right}")) == Some(&Value::Bool(true));
     let mut rules = Vec::new();
     if allows("publishClientSend") {
-        rules.push(rule(true, "publish", "#"));
+        rules.push(AclRule::new(RulePermission::Allow, RuleAction::Publish, "#"));
     }
     if allows("subscribe") && allows("publishClientReceive") {
-        rules.push(rule(true, "subscribe", "#"));
+        rules.push(AclRule::new(RulePermission::Allow, RuleAction::Subscribe, "#"));
     } else if allows("subscribe") {
-        output.loss("`defaultACLAccess` allows subscribing but not receiving, so only the subscriptions that a role allows are carried over.")?;
+        output.loss(
+            "`defaultACLAccess` allows subscribing but not receiving, so only the subscriptions that a role \
+             allows are carried over.",
+        )?;
     }
     if !allows("unsubscribe") {
         output.loss("`defaultACLAccess` forbids unsubscribing, which is always allowed here.")?;
@@ -146,24 +156,22 @@ fn default_rules(document: &Value, output: &mut Output) -> anyhow::Result<Vec<Ac
     Ok(rules)
 }
 
-fn write(entry: ForeignEntry, path: &Path, draft: &mut ChainDraft, output: &mut Output) -> anyhow::Result<()> {
-    let (name, why) = match entry {
-        ForeignEntry::User { user, .. } => match Algorithm::recommended().import(&user.password, "") {
-            Ok(_) => {
-                draft.clients.add_user(&user);
-                return output.user(&draft.users_file, "", user);
+fn write(entry: ForeignEntry, path: &Path, draft: &mut ChainDraft, output: &mut MigrationOutput) -> anyhow::Result<()> {
+    let file = shown_path(path);
+    let left_out = |name: &str, why: &str| format!("{file}: the user `{name}` is left out: it {why}.");
+    match entry {
+        ForeignEntry::User { user, .. } => {
+            if let Err(fault) = Algorithm::recommended().import(&user.password, "") {
+                return output.loss(left_out(&user.user_id, &format!("has a hash that {}", fault.why)));
             }
-            Err(fault) => (user.user_id, format!("has a hash that {}", fault.why)),
-        },
-        ForeignEntry::Refused { line, user_id, why } if user_id.is_empty() => {
-            return output.loss(format!("{}:{line} {why}.", shown_path(path)));
+            draft.clients.add_user(&user);
+            output.user(&draft.users_file, "", user)
         }
-        ForeignEntry::Refused { user_id, why, .. } => (user_id, why),
-        ForeignEntry::PlaceholderNote(_) => return Ok(()),
-        ForeignEntry::Note(text) => return output.loss(format!("{}: {text}.", shown_path(path))),
-    };
-    output.loss(format!(
-        "{}: the user `{name}` is left out: it {why}.",
-        shown_path(path)
-    ))
+        ForeignEntry::Refused { line, user_id, why } if user_id.is_empty() => {
+            output.loss(format!("{file}:{line} {why}."))
+        }
+        ForeignEntry::Refused { user_id, why, .. } => output.loss(left_out(&user_id, &why)),
+        ForeignEntry::Note(text) => output.loss(format!("{file}: {text}.")),
+        ForeignEntry::PlaceholderNote(_) => Ok(()),
+    }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
-use crate::migrate::output::{Output, shortened};
+use crate::migrate::output::{MigrationOutput, shortened};
 use crate::users::{RabbitPermission, RabbitUser};
 
 /// Users and permissions are converted. The other sections stay in force at the broker, or describe the export.
@@ -49,7 +49,7 @@ pub(super) enum HostAccess {
 type AccountsByName = HashMap<String, RabbitAccount>;
 
 /// Reads the accounts, and lists what is not understood.
-pub(super) fn read_accounts(file: &Value, output: &mut Output) -> anyhow::Result<AccountsByName> {
+pub(super) fn read_accounts(file: &Value, output: &mut MigrationOutput) -> anyhow::Result<AccountsByName> {
     if let Some(sections) = file.as_object() {
         list_unknown_keys(sections, SECTIONS, "the definitions", output)?;
     }
@@ -69,7 +69,7 @@ pub(super) fn read_accounts(file: &Value, output: &mut Output) -> anyhow::Result
     Ok(accounts)
 }
 
-fn add_permissions(file: &Value, accounts: &mut AccountsByName, output: &mut Output) -> anyhow::Result<()> {
+fn add_permissions(file: &Value, accounts: &mut AccountsByName, output: &mut MigrationOutput) -> anyhow::Result<()> {
     for (number, row) in (1..).zip(rows::<RabbitPermission>(file, "permissions")) {
         list_unknown_keys(&row.other_fields, &["configure"], "a permission", output)?;
         if let Some(account) = row.user.as_str().and_then(|name| accounts.get_mut(name))
@@ -89,7 +89,11 @@ fn add_permissions(file: &Value, accounts: &mut AccountsByName, output: &mut Out
     Ok(())
 }
 
-fn add_topic_permissions(file: &Value, accounts: &mut AccountsByName, output: &mut Output) -> anyhow::Result<()> {
+fn add_topic_permissions(
+    file: &Value,
+    accounts: &mut AccountsByName,
+    output: &mut MigrationOutput,
+) -> anyhow::Result<()> {
     for (number, row) in (1..).zip(rows::<RabbitPermission>(file, "topic_permissions")) {
         list_unknown_keys(&row.other_fields, &["exchange"], "a topic permission", output)?;
         let Some(account) = row.user.as_str().and_then(|name| accounts.get_mut(name)) else {
@@ -111,7 +115,7 @@ fn list_unknown_keys(
     fields: &Map<String, Value>,
     known: &[&str],
     owner: &str,
-    output: &mut Output,
+    output: &mut MigrationOutput,
 ) -> anyhow::Result<()> {
     for key in fields.keys().filter(|key| !known.contains(&key.as_str())) {
         output.loss(format!(

@@ -3,16 +3,16 @@
 use std::path::Path;
 
 use anyhow::anyhow;
-use portcullis_model::auth::{GLOBAL_CHAIN, RABBITMQ_TAGS_ATTRIBUTE};
+use portcullis_model::auth::{AclRule, GLOBAL_CHAIN, RABBITMQ_TAGS_ATTRIBUTE, RuleAction, RulePermission};
 use portcullis_model::text;
 use portcullis_model::text::shown_path;
-use serde_json::json;
 
 use super::accounts::{HostAccess, RabbitAccount, read_accounts};
+use crate::apply_files::AuthenticatorEntry;
 use crate::migrate::file_kind::FileKind;
 use crate::migrate::input::{read_entries, read_text};
-use crate::migrate::output::{BROKER_FILE, Chain, Output, can_log_in, shortened};
-use crate::migrate::rules::{convert, rule};
+use crate::migrate::output::{BROKER_FILE, MigratedChain, MigrationOutput, can_log_in, shortened};
+use crate::migrate::rules::{TopicSyntax, convert};
 use crate::users::{ForeignEntry, ForeignFormat, ForeignUser, MAX_DOCUMENT_BYTES};
 
 const USERS: &str = "users.ndjson";
@@ -41,7 +41,7 @@ auth_http.vhost_path = http://portcullis:KEY@127.0.0.1:7603/rabbitmq/vhost
 auth_http.resource_path = http://portcullis:KEY@127.0.0.1:7603/rabbitmq/resource
 auth_http.topic_path = http://portcullis:KEY@127.0.0.1:7603/rabbitmq/topic";
 
-pub fn rabbitmq(path: &Path, output: &mut Output) -> anyhow::Result<()> {
+pub fn rabbitmq(path: &Path, output: &mut MigrationOutput) -> anyhow::Result<()> {
     output.record_read(path);
     for loss in COMMON_LOSSES {
         output.loss(loss)?;
@@ -49,15 +49,15 @@ pub fn rabbitmq(path: &Path, output: &mut Output) -> anyhow::Result<()> {
     convert_users(path, output).map_err(|error| DEFINITIONS.explain(path, error))?;
     write_broker_lines(output)?;
     let name = output.main_chain().to_owned();
-    let authenticators = vec![json!({"mechanism": "password_based", "backend": "built_in_database", "users": [USERS]})];
-    output.chain(Chain {
+    let authenticators = vec![AuthenticatorEntry::built_in(USERS)];
+    output.chain(MigratedChain {
         name,
         authenticators,
-        ..Chain::default()
+        ..MigratedChain::default()
     })
 }
 
-fn convert_users(path: &Path, output: &mut Output) -> anyhow::Result<()> {
+fn convert_users(path: &Path, output: &mut MigrationOutput) -> anyhow::Result<()> {
     let content = read_text(path, MAX_DOCUMENT_BYTES)?;
     let entries = read_entries(ForeignFormat::RabbitMq, path, &content)?;
     if !entries.iter().any(|entry| matches!(entry, ForeignEntry::User { .. })) {
@@ -106,7 +106,7 @@ fn convert_users(path: &Path, output: &mut Output) -> anyhow::Result<()> {
 }
 
 /// RabbitMQ names no listener, so its key selects the chain.
-fn write_broker_lines(output: &mut Output) -> anyhow::Result<()> {
+fn write_broker_lines(output: &mut MigrationOutput) -> anyhow::Result<()> {
     let chain = output.main_chain();
     let key = if chain == GLOBAL_CHAIN {
         "# The key: portcullis operator create rabbitmq --role client".to_owned()
@@ -125,7 +125,7 @@ fn write_broker_lines(output: &mut Output) -> anyhow::Result<()> {
     )
 }
 
-fn add_details(user: &mut ForeignUser, account: &RabbitAccount, output: &mut Output) -> anyhow::Result<()> {
+fn add_details(user: &mut ForeignUser, account: &RabbitAccount, output: &mut MigrationOutput) -> anyhow::Result<()> {
     let name = &user.user_id;
     if account.rows > 1 {
         user.disabled = true;
@@ -155,7 +155,7 @@ fn add_details(user: &mut ForeignUser, account: &RabbitAccount, output: &mut Out
 }
 
 /// Rules hold for all virtual hosts alike, and every user may connect to `/`.
-fn permit(user: &mut ForeignUser, account: &RabbitAccount, output: &mut Output) -> anyhow::Result<()> {
+fn permit(user: &mut ForeignUser, account: &RabbitAccount, output: &mut MigrationOutput) -> anyhow::Result<()> {
     let name = &user.user_id;
     if user.disabled {
         output.loss(format!(
@@ -186,18 +186,22 @@ fn permit(user: &mut ForeignUser, account: &RabbitAccount, output: &mut Output) 
 }
 
 /// Allows all topics, queues and exchanges, and each virtual host in which the user had no limit.
-fn allow_everything(user: &mut ForeignUser, account: &RabbitAccount, output: &mut Output) -> anyhow::Result<()> {
+fn allow_everything(
+    user: &mut ForeignUser,
+    account: &RabbitAccount,
+    output: &mut MigrationOutput,
+) -> anyhow::Result<()> {
     user.acl = ["#", "$queue/#", "$exchange/#"]
-        .map(|topic| rule(true, "all", topic))
+        .map(|topic| AclRule::new(RulePermission::Allow, RuleAction::All, topic))
         .into();
     for (host, access) in &account.hosts {
         if host == "/" {
             continue;
         }
-        let wanted = rule(true, "all", &format!("$vhost/{host}"));
+        let wanted = AclRule::new(RulePermission::Allow, RuleAction::All, format!("$vhost/{host}"));
         if *access == HostAccess::Everything
             && !host.contains(['+', '#'])
-            && let Some(rule) = convert(wanted, false).rule
+            && let Some(rule) = convert(wanted, TopicSyntax::Plain).into_rule()
         {
             user.acl.push(rule);
         } else {

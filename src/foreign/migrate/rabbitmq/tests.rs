@@ -5,10 +5,10 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::rabbitmq;
-use crate::migrate::{Output, Report};
+use crate::migrate::{MigrationOutput, MigrationReport};
 
 struct Moved {
-    report: Report,
+    report: MigrationReport,
     users: Vec<Value>,
 }
 
@@ -24,7 +24,7 @@ fn migrate(content: &impl ToString) -> anyhow::Result<Moved> {
     let folder = tempfile::tempdir()?;
     let path = folder.path().join("definitions.json");
     fs::write(&path, content.to_string())?;
-    let mut output = Output::create(&folder.path().join("out"))?;
+    let mut output = MigrationOutput::create(&folder.path().join("out"))?;
     rabbitmq(&path, &mut output)?;
     let report = output.finish()?;
     let rows = fs::read_to_string(folder.path().join("out/users.ndjson"))?;

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use super::super::authenticators::Authenticators;
 use super::super::bans::Bans;
 use super::super::{EmqxFiles, acl, emqx, erlang_source, hocon};
-use crate::migrate::{Output, Report};
+use crate::migrate::{MigrationOutput, MigrationReport};
 
 const EXPORTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../cluster-tests/data/emqx-5.8/exports");
 const TOKENS: &str = "authentication = [{mechanism = jwt, algorithm = hmac-based, secret = s}]\n";
@@ -51,8 +51,8 @@ impl Move {
         path
     }
 
-    fn run(&self) -> anyhow::Result<Report> {
-        let mut output = Output::create(&self.folder.path().join("out"))?;
+    fn run(&self) -> anyhow::Result<MigrationReport> {
+        let mut output = MigrationOutput::create(&self.folder.path().join("out"))?;
         output.set_main_chain(self.chain);
         emqx(&self.files, &mut output, &|_, _| ())?;
         output.finish()
@@ -184,7 +184,7 @@ fn an_odd_user_stops_nothing_and_is_no_superuser() {
 
 #[test]
 fn odd_rows_are_listed_and_allow_nothing() {
-    let term = |text: &str| erlang_source::parse(text).unwrap().remove(0).1;
+    let term = |text: &str| erlang_source::parse(text).unwrap().remove(0).term;
     let mut losses = Vec::new();
     assert!(acl::convert_stored_rule(&term("{allow, relay, \"a\"}."), "", &mut losses).is_empty());
     let widened = acl::convert_stored_rule(&term("{deny, relay, \"a\"}."), "", &mut losses);
@@ -192,7 +192,7 @@ fn odd_rows_are_listed_and_allow_nothing() {
     assert_eq!(losses.len(), 2);
 
     let folder = tempfile::tempdir().unwrap();
-    let mut output = Output::create(&folder.path().join("out")).unwrap();
+    let mut output = MigrationOutput::create(&folder.path().join("out")).unwrap();
     let ban = term("{{country, \"xy\"}, by, reason, 0, infinity}.");
     Bans::default()
         .write_row("emqx_banned", ban.tuple(), &mut output)
