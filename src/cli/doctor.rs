@@ -14,6 +14,7 @@ use tonic_types::StatusExt as _;
 
 use super::contexts::Target;
 use super::error::describe;
+use super::hosts::{host, is_loopback};
 use super::layout::{hanging, screen};
 use super::nodes::list_nodes;
 use super::options::GlobalOptions;
@@ -179,10 +180,9 @@ async fn check_endpoints<'a>(
 }
 
 fn check_encryption(endpoint: &str) -> Finding {
-    let local = ["http://localhost", "http://127.", "http://[::1]"];
     if endpoint.starts_with("https://") {
         Finding::ok("tls", endpoint, "encrypted, with a trusted certificate")
-    } else if local.iter().any(|local| endpoint.starts_with(local)) {
+    } else if is_loopback(&host(endpoint)) {
         Finding::ok("tls", endpoint, "not encrypted, but on this machine")
     } else {
         let found = "not encrypted: passwords and the API key can be read on the network";
@@ -287,6 +287,9 @@ mod tests {
             ("http://[::1]:7600", Severity::Ok),
             ("http://localhost:7600", Severity::Ok),
             ("http://node1:7600", Severity::Warning),
+            ("http://localhost.example.com:7600", Severity::Warning),
+            ("http://localhost2:7600", Severity::Warning),
+            ("http://127.example.com:7600", Severity::Warning),
             ("http://10.0.0.1:7600", Severity::Warning),
         ] {
             assert_eq!(check_encryption(endpoint).severity(), severity, "{endpoint}");

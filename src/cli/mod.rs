@@ -17,6 +17,7 @@ mod error;
 mod help;
 mod hints;
 mod history;
+mod hosts;
 mod input;
 mod layout;
 mod local;

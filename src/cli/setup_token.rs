@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use http::Uri;
+use super::hosts::{has_address, host, is_loopback};
 
 /// `dashboard_url` comes from the node that created the token; `endpoint` is the address at which the caller reached that node.
 pub(super) fn instructions(token: &str, dashboard_url: &str, endpoint: &str) -> String {
@@ -23,7 +23,8 @@ fn setup_page(token: &str, dashboard_url: &str, endpoint: &str) -> String {
         return format!("this page on another node ({why}):\n{}", setup_link(token, ""));
     }
     let link = setup_link(token, dashboard_url);
-    let (host, called) = (host(dashboard_url), host(endpoint));
+    let called = host(endpoint);
+    let host = host(dashboard_url);
     if has_address(&host, IpAddr::is_unspecified) {
         format!("this link:\n{}", link.replacen(&host, &called, 1))
     } else if is_loopback(&host) && !is_loopback(&called) {
@@ -31,21 +32,6 @@ fn setup_page(token: &str, dashboard_url: &str, endpoint: &str) -> String {
     } else {
         format!("this link:\n{link}")
     }
-}
-
-/// Returns the host of a URL. An IPv6 address keeps its brackets.
-fn host(url: &str) -> String {
-    let uri = url.parse::<Uri>().unwrap_or_default();
-    uri.host().unwrap_or_default().to_owned()
-}
-
-fn is_loopback(host: &str) -> bool {
-    host == "localhost" || has_address(host, IpAddr::is_loopback)
-}
-
-fn has_address(host: &str, property: impl Fn(&IpAddr) -> bool) -> bool {
-    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    address.is_ok_and(|address| property(&address))
 }
 
 #[cfg(test)]
