@@ -202,6 +202,13 @@ pub(super) struct DatabaseOptions {
     pub(super) namespace: NamespaceOption,
 }
 
+impl DatabaseOptions {
+    /// The ID without the `/NAMESPACE` that `portcullis user` appends to `authenticator`.
+    pub(super) fn authenticator_id(&self) -> &str {
+        self.authenticator.split('/').next().unwrap_or_default()
+    }
+}
+
 #[derive(Args, Clone, Debug, Default)]
 pub(super) struct NamespaceOption {
     /// Namespace of a tenant [default: none, or that of the API key]

@@ -245,7 +245,7 @@ pub(super) async fn update(options: UserChanges, global: &GlobalOptions) -> anyh
 impl NewUserOptions {
     fn other_authenticators(&self) -> Vec<String> {
         let mut ids = self.also_in.clone();
-        let has_scram = self.database.authenticator == SCRAM_DATABASE || ids.iter().any(|id| id == SCRAM_DATABASE);
+        let has_scram = self.database.authenticator_id() == SCRAM_DATABASE || ids.iter().any(|id| id == SCRAM_DATABASE);
         if self.scram && !has_scram {
             ids.push(SCRAM_DATABASE.to_owned());
         }
@@ -381,6 +381,13 @@ mod tests {
         assert_eq!(others(&["--scram", "--also-in", "b"]), ["b", SCRAM_DATABASE]);
         assert_eq!(others(&["--scram", "--also-in", SCRAM_DATABASE]), [SCRAM_DATABASE]);
         assert_eq!(others(&["--authenticator", SCRAM_DATABASE, "--scram"]), [""; 0]);
+    }
+
+    #[test]
+    fn the_scram_database_is_named_once_in_a_namespace() {
+        let mut options = parse::<NewUserOptions>(&["--scram", "--namespace", "acme"]).unwrap();
+        options.database.authenticator = format!("{SCRAM_DATABASE}/acme");
+        assert_eq!(options.other_authenticators(), [""; 0]);
     }
 
     #[test]
