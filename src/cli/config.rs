@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::anyhow;
+use anyhow::ensure;
 use clap::Subcommand;
 use serde_json::json;
 
@@ -65,11 +65,12 @@ fn check_tls(settings: &Settings) -> anyhow::Result<()> {
         ("http", &settings.http.tls),
         ("adapters", &settings.adapters.tls),
     ];
-    let problems = sections
-        .iter()
-        .filter_map(|(section, tls)| Some(format!("`{section}.tls`: {}", tls.check().err()?)));
-    match problems.collect::<Vec<_>>().join("\n") {
-        problems if problems.is_empty() => Ok(()),
-        problems => Err(anyhow!(problems)),
+    let mut problems = Vec::new();
+    for (section, tls) in sections {
+        if let Err(error) = tls.check() {
+            problems.push(format!("`{section}.tls`: {error}"));
+        }
     }
+    ensure!(problems.is_empty(), "{}", problems.join("\n"));
+    Ok(())
 }

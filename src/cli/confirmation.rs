@@ -77,8 +77,12 @@ impl Confirmation {
 
     /// Asks before `no_match` of a chain becomes `allow`.
     pub(super) fn accept_open_topics(self, chain: &str) -> anyhow::Result<()> {
-        let warning = format!("Every client of the chain `{chain}` will be allowed every topic that no rule denies.");
-        self.accept(self.will_ask().then_some(warning).as_slice())
+        if !self.will_ask() {
+            return Ok(());
+        }
+        self.accept(&[format!(
+            "Every client of the chain `{chain}` will be allowed every topic that no rule denies."
+        )])
     }
 }
 
@@ -111,7 +115,9 @@ fn newly_open(before: &[AuthenticatorRecord], when_empty: NoAuthenticator, chang
         RiskyChange::Disable { chain, id } | RiskyChange::Delete { chain, id } => {
             let disabled = record(chain, id, false);
             after.retain(|one| one.key != disabled.key);
-            after.extend(matches!(change, RiskyChange::Disable { .. }).then_some(disabled));
+            if matches!(change, RiskyChange::Disable { .. }) {
+                after.push(disabled);
+            }
         }
         RiskyChange::AllowEmptyChains => when_empty_after = NoAuthenticator::Allow,
     }

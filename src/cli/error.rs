@@ -34,10 +34,7 @@ pub(super) fn report(error: &anyhow::Error, format: OutputFormat) {
 
 /// Formats an error. For a gRPC status, the invalid fields, the reason and the retry delay follow the message.
 pub(super) fn describe(error: &anyhow::Error) -> String {
-    let mut text = match error.downcast_ref::<Status>() {
-        Some(status) => message(error, describe_status(status)),
-        None => message(error, String::new()),
-    };
+    let mut text = message(error, error.downcast_ref::<Status>().map(describe_status));
     if let Some(Hint(hint)) = error.downcast_ref() {
         text = format!("{text}\n  {}", printable(hint));
     }
@@ -45,13 +42,12 @@ pub(super) fn describe(error: &anyhow::Error) -> String {
 }
 
 /// Joins the causes, without the hint. `status` stands for a gRPC status among them.
-fn message(error: &anyhow::Error, status: String) -> String {
+fn message(error: &anyhow::Error, status: Option<String>) -> String {
     let hint = error.downcast_ref::<Hint>().map(Hint::to_string);
     let causes = error.chain().take_while(|cause| !cause.is::<Status>());
     let causes = causes
         .map(ToString::to_string)
         .filter(|cause| Some(cause) != hint.as_ref());
-    let status = (!status.is_empty()).then_some(status);
     causes.chain(status).collect::<Vec<_>>().join(": ")
 }
 
@@ -78,7 +74,9 @@ fn describe_status(status: &Status) -> String {
         let _ = write!(text, "\n  `{field}`: {why}");
     }
     // On a terminal the reason would only repeat the message.
-    if let Some(info) = details.error_info().filter(|_| screen().stderr.is_none()) {
+    if let Some(info) = details.error_info()
+        && screen().stderr.is_none()
+    {
         let mut metadata: Vec<_> = info
             .metadata
             .iter()
@@ -103,19 +101,26 @@ fn describe_status(status: &Status) -> String {
 
 fn to_json(error: &anyhow::Error) -> Value {
     let status = error.downcast_ref::<Status>();
-    let code = match (status, error.downcast_ref::<ClientError>()) {
-        (Some(status), _) => code_name(status.code()),
-        (_, Some(ClientError::Unreachable { .. })) => code_name(Code::Unavailable),
-        _ if error.is::<UsageError>() => "USAGE".to_owned(),
-        _ => "FAILED".to_owned(),
+    let code = if let Some(status) = status {
+        code_name(status.code())
+    } else if matches!(
+        error.downcast_ref::<ClientError>(),
+        Some(ClientError::Unreachable { .. })
+    ) {
+        code_name(Code::Unavailable)
+    } else if error.is::<UsageError>() {
+        "USAGE".to_owned()
+    } else {
+        "FAILED".to_owned()
     };
+
     let details = status.map(|status| status.get_error_details()).unwrap_or_default();
     let violations = details.bad_request().into_iter().flat_map(|bad| &bad.field_violations);
     let violations = violations.map(|one| json!({"field": one.field, "description": one.description}));
     let violations: Vec<_> = violations.collect();
     let mut fields = json!({
         "code": code,
-        "message": message(error, status.map(status_message).unwrap_or_default().to_owned()),
+        "message": message(error, status.map(status_message).map(str::to_owned)),
         "reason": details.error_info().map(|info| &info.reason),
         "metadata": details.error_info().map(|info| BTreeMap::from_iter(&info.metadata)),
         "violations": violations,

@@ -8,10 +8,13 @@ use tonic_types::StatusExt as _;
 use super::authenticators::list_all;
 use super::contexts::{Origin, Target};
 use super::error::Hint;
-use super::names::{Named, suggestion};
+use super::names::{NamedObject, suggestion};
 use super::operators::{list_accounts, list_operators};
 use super::options::{DatabaseOptions, GlobalOptions};
 use super::users::found_elsewhere;
+
+/// A misspelt name is compared with this many users for each prefix.
+const COMPARED_USERS: i32 = 200;
 
 /// `database` is where the command has looked for users.
 pub(super) async fn with_hint(
@@ -24,8 +27,10 @@ pub(super) async fn with_hint(
         return error;
     }
     let hint = match missing_object(&error) {
-        Some((kind, _)) if kind == "ban" => Some("`portcullis ban list` shows all, with their namespaces.".to_owned()),
-        Some((kind, name)) => near_miss(&kind, &name, global, database).await,
+        Some(missing) if missing.kind == "ban" => {
+            Some("`portcullis ban list` shows all, with their namespaces.".to_owned())
+        }
+        Some(missing) => near_miss(&missing.kind, &missing.name, global, database).await,
         None => global.target().ok().and_then(|target| connection_hint(&error, target)),
     };
     match hint {
@@ -34,16 +39,24 @@ pub(super) async fn with_hint(
     }
 }
 
-/// The kind and the name of what does not exist.
-fn missing_object(error: &anyhow::Error) -> Option<(String, String)> {
+struct MissingObject {
+    /// The word that the node has sent, such as `user`.
+    kind: String,
+    name: String,
+}
+
+fn missing_object(error: &anyhow::Error) -> Option<MissingObject> {
     let status = error
         .downcast_ref::<Status>()
         .filter(|status| status.code() == Code::NotFound)?;
     let mut metadata = status.get_details_error_info()?.metadata;
-    metadata.remove("kind").zip(metadata.remove("name"))
+    Some(MissingObject {
+        kind: metadata.remove("kind")?,
+        name: metadata.remove("name")?,
+    })
 }
 
-/// `None` if nothing is similar, or if the key may not list the candidates.
+/// Suggests a similar name. Returns `None` if nothing is similar, or if the key may not list the candidates.
 pub(super) async fn near_miss(
     kind: &str,
     name: &str,
@@ -60,18 +73,20 @@ pub(super) async fn near_miss(
         }
         "chain" => {
             let all = list_all(&client, "").await.ok()?.authenticators;
-            all.into_iter().map(|one| Named::plain(one.chain)).collect()
+            all.into_iter().map(|one| NamedObject::plain(one.chain)).collect()
         }
         "operator" => list_operators(&client)
             .await
             .ok()?
             .operators
             .iter()
-            .map(Named::operator)
+            .map(NamedObject::operator)
             .collect(),
         "account" => {
             let all = list_accounts(&client).await.ok()?.accounts;
-            all.into_iter().map(|account| Named::plain(account.name)).collect()
+            all.into_iter()
+                .map(|account| NamedObject::plain(account.name))
+                .collect()
         }
         "user" => match found_elsewhere(&client, name, database?).await {
             Some(hint) => return Some(hint),
@@ -89,7 +104,7 @@ pub(super) async fn near_miss(
 
 fn similar_authenticator(name: &str, all: &[Authenticator]) -> String {
     let named = |one: &Authenticator| {
-        let mut named = Named::authenticator(&one.id);
+        let mut named = NamedObject::authenticator(&one.id);
         named.names.extend([one.backend.clone(), one.mechanism.clone()]);
         named
     };
@@ -102,7 +117,7 @@ fn similar_authenticator(name: &str, all: &[Authenticator]) -> String {
 }
 
 /// Users whose names begin alike. A database can have millions, so this reads a few pages only.
-async fn similar_users(client: &Client, name: &str, database: &DatabaseOptions) -> Option<Vec<Named>> {
+async fn similar_users(client: &Client, name: &str, database: &DatabaseOptions) -> Option<Vec<NamedObject>> {
     let mut users = Vec::new();
     let length = name.chars().count();
     for prefix_length in [length.saturating_sub(2), length / 2, 0] {
@@ -110,11 +125,11 @@ async fn similar_users(client: &Client, name: &str, database: &DatabaseOptions) 
             chain: database.chain.clone(),
             authenticator: database.authenticator.clone(),
             prefix: name.chars().take(prefix_length).collect(),
-            page_size: 200,
+            page_size: COMPARED_USERS,
             ..ListUsersRequest::default()
         };
         let page = client.users().list(request).await.ok()?.into_inner();
-        users.extend(page.users.into_iter().map(|user| Named::plain(user.user_id)));
+        users.extend(page.users.into_iter().map(|user| NamedObject::plain(user.user_id)));
     }
     Some(users)
 }

@@ -9,7 +9,9 @@ use portcullis_model::text;
 use portcullis_model::text::{MAX_KEY_BYTES, MAX_SETTINGS_BYTES, PemKind, shown_path};
 use zeroize::Zeroizing;
 
-use super::output::{note, warn};
+use super::output::note;
+
+const MAX_ANSWER_BYTES: u64 = 64;
 
 /// Reads a file with certificates or a private key.
 pub(super) fn read_pem(file: &Path, kind: PemKind) -> anyhow::Result<String> {
@@ -44,37 +46,43 @@ fn cannot_read(file: &Path) -> String {
     format!("cannot read `{}`", shown_path(file))
 }
 
-/// Reads a password from standard input, or asks for it on the terminal. `is_new` asks twice, for passwords that are stored.
+/// Reads a password from standard input, or asks for it on the terminal.
 ///
-/// Call it before connecting, so that no timeout runs while the user types.
-pub(super) fn password(from_stdin: bool, is_new: bool) -> anyhow::Result<Zeroizing<String>> {
-    let password = read_password(from_stdin, is_new)?;
-    if is_new && text::is_unfilled(&password) {
-        warn([
-            &"the password is a placeholder that was not filled in, so others can guess it: set another one".to_owned(),
-        ]);
-    }
-    Ok(password)
-}
-
-fn read_password(from_stdin: bool, repeat: bool) -> anyhow::Result<Zeroizing<String>> {
+/// Call this before connecting, so that no timeout runs while the user types.
+pub(super) fn password(from_stdin: bool) -> anyhow::Result<Zeroizing<String>> {
     if from_stdin {
-        let password = single_line(&read_secret()?)?;
-        if password.trim().len() < password.len() {
-            note("warning: the input begins or ends with a space, which counts as a part of it");
-        }
-        return Ok(password);
+        return password_from_stdin();
     }
     ensure!(
         io::stdin().is_terminal(),
         "cannot ask for the password without a terminal. Use --password-stdin."
     );
-    let ask = |prompt| rpassword::prompt_password(prompt).context("cannot read the password from the terminal");
-    let password = Zeroizing::new(ask("Password: ")?);
-    if repeat && *password != *Zeroizing::new(ask("Repeat password: ")?) {
+    ask_password("Password: ")
+}
+
+/// Reads a password that will be stored. A terminal asks for it twice.
+pub(super) fn new_password(from_stdin: bool) -> anyhow::Result<Zeroizing<String>> {
+    let password = password(from_stdin)?;
+    if !from_stdin && *password != *ask_password("Repeat password: ")? {
         bail!("the passwords differ");
     }
+    if text::is_unfilled(&password) {
+        note("warning: the password is a placeholder that was not filled in, so others can guess it: set another one");
+    }
     Ok(password)
+}
+
+pub(super) fn password_from_stdin() -> anyhow::Result<Zeroizing<String>> {
+    let password = single_line(&read_secret()?)?;
+    if password.trim().len() < password.len() {
+        note("warning: the input begins or ends with a space, which counts as a part of it");
+    }
+    Ok(password)
+}
+
+fn ask_password(prompt: &str) -> anyhow::Result<Zeroizing<String>> {
+    let password = rpassword::prompt_password(prompt).context("cannot read the password from the terminal")?;
+    Ok(Zeroizing::new(password))
 }
 
 /// Reads a secret from standard input.
@@ -105,7 +113,7 @@ pub(super) fn confirm(question: &str) -> anyhow::Result<bool> {
     let mut terminal = io::stderr().lock();
     write!(terminal, "{question} [y/N] ")
         .and_then(|()| terminal.flush())
-        .and_then(|()| io::stdin().lock().take(64).read_line(&mut answer))
+        .and_then(|()| io::stdin().lock().take(MAX_ANSWER_BYTES).read_line(&mut answer))
         .context("cannot ask on the terminal")?;
     Ok(is_yes(&answer))
 }

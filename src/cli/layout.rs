@@ -4,12 +4,12 @@ use std::io::{self, IsTerminal};
 use std::os::fd::AsFd;
 use std::sync::OnceLock;
 
-use terminal_size::terminal_size_of;
+use terminal_size::{Width, terminal_size_of};
 use unicode_width::UnicodeWidthStr as _;
 
-/// For terminals that do not report their size.
+/// The width of a terminal that does not report its size.
 const DEFAULT_WIDTH: usize = 80;
-/// Between two columns.
+/// The number of spaces between two columns.
 const GAP: usize = 2;
 /// Text in a narrower column is hard to read, so it moves below its row.
 const MIN_WRAPPED_COLUMN: usize = 24;
@@ -25,10 +25,18 @@ pub(super) struct Screen {
 }
 
 pub(super) fn measure_screen(is_wide: bool) {
-    SCREEN.get_or_init(|| Screen {
-        stdout: width_of(io::stdout()).filter(|_| !is_wide),
-        stderr: width_of(io::stderr()).filter(|_| !is_wide),
-        is_wide,
+    SCREEN.get_or_init(|| {
+        if is_wide {
+            return Screen {
+                is_wide,
+                ..Screen::default()
+            };
+        }
+        Screen {
+            stdout: width_of(io::stdout()),
+            stderr: width_of(io::stderr()),
+            is_wide,
+        }
     });
 }
 
@@ -37,8 +45,13 @@ pub(super) fn screen() -> Screen {
 }
 
 fn width_of(stream: impl AsFd + IsTerminal) -> Option<usize> {
-    let measure = || terminal_size_of(&stream).map_or(DEFAULT_WIDTH, |(width, _)| width.0.into());
-    stream.is_terminal().then(measure)
+    if !stream.is_terminal() {
+        return None;
+    }
+    match terminal_size_of(&stream) {
+        Some((Width(columns), _)) => Some(columns.into()),
+        None => Some(DEFAULT_WIDTH),
+    }
 }
 
 /// Wraps each line at spaces, and keeps its indentation.
@@ -80,7 +93,9 @@ fn words(text: &str) -> Vec<String> {
                 is_command = begins_command;
             }
         }
-        is_quoted ^= has_pairs && !piece.matches('`').count().is_multiple_of(2);
+        if has_pairs && !piece.matches('`').count().is_multiple_of(2) {
+            is_quoted = !is_quoted;
+        }
     }
     words
 }
@@ -119,57 +134,13 @@ pub(super) fn fit_table(headings: &[String], rows: &[Vec<String>], width: usize)
     if rows.is_empty() {
         return "Nothing found.".to_owned();
     }
-    let cells = |column: usize| {
-        let cells = rows.iter().filter_map(move |row| row.get(column));
-        cells.chain(headings.get(column))
-    };
-    // A very long name gets a line of its own, so that it does not widen all rows.
-    let is_aligned = |column: usize, cell: &str| column > 0 || cell.width() <= width * 3 / 5;
-    let has_text = |column: &usize| {
-        let mut cells = rows.iter().filter_map(|row| row.get(*column));
-        *column == 0 || cells.any(|cell| !cell.is_empty())
-    };
-    let measure = |column: usize| {
-        let aligned = cells(column).filter(|cell| is_aligned(column, cell));
-        (column, aligned.map(|cell| cell.width()).max().unwrap_or(0))
-    };
-    let mut shown: Vec<(usize, usize)> = (0..headings.len()).filter(has_text).map(measure).collect();
-    let mut below = Vec::new();
-    while let [before @ .., (last, last_width)] = shown.as_slice()
-        && !before.is_empty()
-    {
-        let room = width.saturating_sub(before.iter().map(|(_, width)| width + GAP).sum());
-        let can_wrap = room >= MIN_WRAPPED_COLUMN && cells(*last).all(|cell| longest_word(cell) <= room);
-        if *last_width <= room || can_wrap {
-            break;
-        }
-        // The first two columns identify a row.
-        let widest = shown.iter().enumerate().skip(2).max_by_key(|(_, (_, width))| *width);
-        let place = widest.map_or(1, |(place, _)| place);
-        below.push(shown.remove(place).0);
-    }
-    below.sort_unstable();
-    let format_row = |row: &[String]| {
-        let mut lines = Vec::new();
-        let mut line = String::new();
-        for (place, (column, column_width)) in (1..).zip(&shown) {
-            let cell = row.get(*column).filter(|cell| !cell.is_empty());
-            let cell = cell.map_or("-", String::as_str);
-            if place == shown.len() {
-                line = hanging(&line, cell, width);
-            } else if is_aligned(*column, cell) {
-                line += &padded(cell, *column_width);
-            } else {
-                lines.push(cell.to_owned());
-                line = padded("", *column_width);
-            }
-        }
-        lines.push(line);
-        lines
-    };
-    let mut lines = format_row(headings);
+    let table = TableLayout { headings, rows, width };
+    let mut shown = table.columns_with_text();
+    let below = table.remove_until_it_fits(&mut shown);
+
+    let mut lines = table.format_row(&shown, headings);
     for row in rows {
-        lines.extend(format_row(row));
+        lines.extend(table.format_row(&shown, row));
         for (heading, cell) in below.iter().filter_map(|at| headings.get(*at).zip(row.get(*at))) {
             if !cell.is_empty() {
                 lines.push(hanging(&format!("  {}: ", heading.to_lowercase()), cell, width));
@@ -177,6 +148,86 @@ pub(super) fn fit_table(headings: &[String], rows: &[Vec<String>], width: usize)
         }
     }
     lines.join("\n")
+}
+
+struct TableLayout<'a> {
+    headings: &'a [String],
+    rows: &'a [Vec<String>],
+    /// The width of the terminal.
+    width: usize,
+}
+
+struct MeasuredColumn {
+    index: usize,
+    width: usize,
+}
+
+impl TableLayout<'_> {
+    /// The cells of a column, and its heading.
+    fn cells(&self, index: usize) -> impl Iterator<Item = &String> {
+        let cells = self.rows.iter().filter_map(move |row| row.get(index));
+        cells.chain(self.headings.get(index))
+    }
+
+    /// A very long name in the first column gets a line of its own, so that it does not widen all rows.
+    fn is_aligned(&self, index: usize, cell: &str) -> bool {
+        index > 0 || cell.width() <= self.width * 3 / 5
+    }
+
+    fn columns_with_text(&self) -> Vec<MeasuredColumn> {
+        let mut columns = Vec::new();
+        for index in 0..self.headings.len() {
+            let is_empty = self.rows.iter().filter_map(|row| row.get(index)).all(String::is_empty);
+            if is_empty && index > 0 {
+                continue;
+            }
+            let aligned = self.cells(index).filter(|cell| self.is_aligned(index, cell));
+            let width = aligned.map(|cell| cell.width()).max().unwrap_or(0);
+            columns.push(MeasuredColumn { index, width });
+        }
+        columns
+    }
+
+    /// Removes the widest columns, and returns their indexes in ascending order.
+    fn remove_until_it_fits(&self, shown: &mut Vec<MeasuredColumn>) -> Vec<usize> {
+        let mut removed = Vec::new();
+        while let [before @ .., last] = shown.as_slice()
+            && !before.is_empty()
+        {
+            let room = self
+                .width
+                .saturating_sub(before.iter().map(|column| column.width + GAP).sum());
+            let can_wrap = room >= MIN_WRAPPED_COLUMN && self.cells(last.index).all(|cell| longest_word(cell) <= room);
+            if last.width <= room || can_wrap {
+                break;
+            }
+            // The first two columns identify a row.
+            let widest = shown.iter().enumerate().skip(2).max_by_key(|(_, column)| column.width);
+            let place = widest.map_or(1, |(place, _)| place);
+            removed.push(shown.remove(place).index);
+        }
+        removed.sort_unstable();
+        removed
+    }
+
+    fn format_row(&self, shown: &[MeasuredColumn], row: &[String]) -> Vec<String> {
+        let mut lines = Vec::new();
+        let mut line = String::new();
+        for (place, column) in shown.iter().enumerate() {
+            let cell = row.get(column.index).filter(|cell| !cell.is_empty());
+            let cell = cell.map_or("-", String::as_str);
+            if place + 1 == shown.len() {
+                line = hanging(&line, cell, self.width);
+            } else if self.is_aligned(column.index, cell) {
+                line += &padded(cell, column.width);
+            } else {
+                lines.push(cell.to_owned());
+                line = padded("", column.width);
+            }
+        }
+        lines.push(line);
+        lines
+    }
 }
 
 #[cfg(test)]

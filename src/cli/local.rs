@@ -13,6 +13,9 @@ use crate::config;
 use crate::config::{LoadError, Settings};
 use crate::node::control::{ControlRequest, send_request};
 
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
+const RECOVER_TIMEOUT: Duration = Duration::from_secs(15);
+
 #[derive(Args, Debug)]
 pub(super) struct ConfigFile {
     /// Configuration file of the node [default: /etc/portcullis/portcullis.toml, if it exists]
@@ -25,9 +28,10 @@ impl ConfigFile {
         config::load(self.config.as_deref())
     }
 
-    async fn ask(&self, request: ControlRequest, seconds: u64) -> anyhow::Result<Result<String, String>> {
+    /// The outer error means that no node has answered. The inner error is the refusal of the node.
+    async fn ask(&self, request: ControlRequest, timeout: Duration) -> anyhow::Result<Result<String, String>> {
         let folder = self.load()?.node.data_dir;
-        let answer = tokio::time::timeout(Duration::from_secs(seconds), send_request(&folder, request)).await;
+        let answer = tokio::time::timeout(timeout, send_request(&folder, request)).await;
         answer.unwrap_or_else(|elapsed| Err(elapsed.into())).with_context(|| {
             format!(
                 "no node answers in `{}`; it must run, and you must be its user or root",
@@ -38,27 +42,20 @@ impl ConfigFile {
 }
 
 pub(super) async fn health(config: ConfigFile, only_live: bool) -> anyhow::Result<ExitCode> {
-    let answer = config
-        .ask(
-            if only_live {
-                ControlRequest::IsLive
-            } else {
-                ControlRequest::IsReady
-            },
-            2,
-        )
-        .await?;
+    let request = if only_live {
+        ControlRequest::IsLive
+    } else {
+        ControlRequest::IsReady
+    };
+    let answer = config.ask(request, HEALTH_TIMEOUT).await?;
     let (Ok(line) | Err(line)) = &answer;
-    print(line).map(|()| exit_code(answer.is_ok()))
+    print(line)?;
+    Ok(exit_code(answer.is_ok()))
 }
 
 pub(super) async fn recover(config: ConfigFile) -> anyhow::Result<()> {
-    print(
-        &config
-            .ask(ControlRequest::RecoverAdmin, 15)
-            .await?
-            .map_err(anyhow::Error::msg)?,
-    )
+    let answer = config.ask(ControlRequest::RecoverAdmin, RECOVER_TIMEOUT).await?;
+    print(&answer.map_err(anyhow::Error::msg)?)
 }
 
 pub(super) fn first_key(config: &ConfigFile) -> anyhow::Result<()> {

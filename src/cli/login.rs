@@ -88,7 +88,7 @@ pub(super) async fn run(mut options: LoginOptions, global: &GlobalOptions) -> an
     let password = if options.no_password {
         Zeroizing::default()
     } else {
-        input::password(options.password_stdin || options.token_stdin, false)?
+        input::password(options.password_stdin || options.token_stdin)?
     };
     let client = global.connect().await?;
     // SCRAM proves the password without sending it.

@@ -15,15 +15,15 @@ use super::options::GlobalOptions;
 use super::output::time;
 
 /// An object that has names beside its id.
-pub(super) struct Named {
+pub(super) struct NamedObject {
     id: String,
     /// Suggestions show the first one.
     pub(super) names: Vec<String>,
-    /// Tells it from others of the same name.
+    /// This text distinguishes the object from others of the same name.
     about: String,
 }
 
-impl Named {
+impl NamedObject {
     pub(super) fn plain(id: String) -> Self {
         Self {
             names: vec![id.clone()],
@@ -71,8 +71,8 @@ impl Named {
 }
 
 /// The id that a name means. An id comes first, then a name in the same letter case. Fails if several objects have the name.
-pub(super) fn find<'a>(name: &str, all: &'a [Named]) -> anyhow::Result<Option<&'a str>> {
-    let tests: [&dyn Fn(&Named) -> bool; 3] = [
+pub(super) fn find<'a>(name: &str, all: &'a [NamedObject]) -> anyhow::Result<Option<&'a str>> {
+    let tests: [&dyn Fn(&NamedObject) -> bool; 3] = [
         &|one| one.id == name,
         &|one| one.names.iter().any(|own| own == name),
         &|one| one.has_name(name),
@@ -82,7 +82,7 @@ pub(super) fn find<'a>(name: &str, all: &'a [Named]) -> anyhow::Result<Option<&'
             [] => {}
             [one] => return Ok(Some(&one.id)),
             ref several => {
-                let line = |one: &&Named| format!("\n  {}{}", printable(&one.id), one.about);
+                let line = |one: &&NamedObject| format!("\n  {}{}", printable(&one.id), one.about);
                 let lines: String = several.iter().map(line).collect();
                 bail!("`{}` is ambiguous. Use one of these IDs:{lines}", printable(name));
             }
@@ -92,8 +92,8 @@ pub(super) fn find<'a>(name: &str, all: &'a [Named]) -> anyhow::Result<Option<&'
 }
 
 /// The object whose name or id is most similar.
-pub(super) fn suggestion<'a>(name: &str, all: &'a [Named]) -> Option<&'a str> {
-    let spellings = |one: &'a Named| {
+pub(super) fn suggestion<'a>(name: &str, all: &'a [NamedObject]) -> Option<&'a str> {
+    let spellings = |one: &'a NamedObject| {
         let names = one.names.iter().chain([&one.id]).filter(|name| !name.is_empty());
         names.map(move |name| (name.to_lowercase(), one))
     };
@@ -104,9 +104,9 @@ pub(super) fn suggestion<'a>(name: &str, all: &'a [Named]) -> Option<&'a str> {
     one.names.first().map(String::as_str)
 }
 
-/// Whether it can mean an authenticator with another id. Other names need no request.
+/// Whether the name can mean an authenticator with another id. Other names need no request.
 fn is_name_of_type(name: &str) -> bool {
-    let types = Named::types();
+    let types = NamedObject::types();
     types.iter().all(|one| one.id != name) && types.iter().any(|one| one.has_name(name))
 }
 
@@ -135,13 +135,16 @@ pub(super) async fn resolve_authenticator(
         all => all?.authenticators,
     };
     let mut ids: Vec<_> = all.iter().map(|one| one.id.as_str()).collect();
-    // Without a chain, the list has all of them.
+    // Without a chain, the list has the authenticators of all chains, so an ID can repeat.
     ids.sort_unstable();
     ids.dedup();
-    replace(name, &ids.into_iter().map(Named::authenticator).collect::<Vec<_>>())
+    replace(
+        name,
+        &ids.into_iter().map(NamedObject::authenticator).collect::<Vec<_>>(),
+    )
 }
 
-/// The same for an authenticator that may have been deleted.
+/// Like [`resolve_authenticator`], for an authenticator that may have been deleted.
 pub(super) async fn resolve_with_versions(
     global: &GlobalOptions,
     chain: &str,
@@ -159,16 +162,16 @@ pub(super) async fn resolve_with_versions(
         Err(status) if status.code() == Code::NotFound => resolve_authenticator(global, chain, name).await?,
         _ => return Ok(()),
     }
-    replace(name, &Named::types())
+    replace(name, &NamedObject::types())
 }
 
 /// Replaces the name of an operator with its id.
 pub(super) async fn resolve_operator(client: &Client, name: &mut String) -> anyhow::Result<()> {
     let all = list_operators(client).await?.operators;
-    replace(name, &all.iter().map(Named::operator).collect::<Vec<_>>())
+    replace(name, &all.iter().map(NamedObject::operator).collect::<Vec<_>>())
 }
 
-fn replace(name: &mut String, all: &[Named]) -> anyhow::Result<()> {
+fn replace(name: &mut String, all: &[NamedObject]) -> anyhow::Result<()> {
     if let Some(id) = find(name, all)? {
         id.clone_into(name);
     }
@@ -190,7 +193,7 @@ mod tests {
             "password_based:http",
             "scram:http",
         ]
-        .map(Named::authenticator);
+        .map(NamedObject::authenticator);
         for (name, id) in [
             ("postgresql", Some(POSTGRESQL)),
             ("POSTGRESQL", Some(POSTGRESQL)),
@@ -207,7 +210,7 @@ mod tests {
 
     #[test]
     fn a_near_miss_gets_a_suggestion() {
-        let all = [POSTGRESQL, "jwt"].map(Named::authenticator);
+        let all = [POSTGRESQL, "jwt"].map(NamedObject::authenticator);
         for (name, meant) in [("postgres", Some(POSTGRESQL)), ("jw", Some("jwt")), ("ldap", None)] {
             assert_eq!(suggestion(name, &all), meant, "{name}");
         }

@@ -7,7 +7,7 @@ use portcullis_client::Client;
 use portcullis_client::pb::v1::{DeleteNamespaceRequest, ListNamespacesRequest, ListNamespacesResponse};
 
 use super::confirmation::Confirmation;
-use super::options::GlobalOptions;
+use super::options::{GlobalOptions, MAX_PAGE_SIZE};
 use super::output::{count, table};
 
 #[derive(Debug, Subcommand)]
@@ -69,7 +69,7 @@ async fn list_all(client: &Client) -> anyhow::Result<ListNamespacesResponse> {
     let mut all = ListNamespacesResponse::default();
     loop {
         let request = ListNamespacesRequest {
-            page_size: 1000,
+            page_size: MAX_PAGE_SIZE,
             page_token: all.next_page_token,
         };
         let page = client.users().list_namespaces(request).await?.into_inner();

@@ -335,7 +335,7 @@ async fn run_account(command: AccountCommand, global: &GlobalOptions) -> anyhow:
             namespace,
             password_stdin,
         } => {
-            let password = input::password(password_stdin, true)?.to_string();
+            let password = input::new_password(password_stdin)?.to_string();
             let client = global.connect().await?;
             let namespace = NamespaceOption {
                 name: namespace.unwrap_or_default(),

@@ -10,17 +10,18 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
 use portcullis_client::pb::v1::CheckClientsRequest;
 use portcullis_client::{Client, Connection};
+use portcullis_model::auth::GLOBAL_CHAIN;
 use portcullis_model::fields::parse_duration;
 use portcullis_model::text;
 use portcullis_model::text::PemKind;
 use serde::Serialize;
 
 use super::contexts::{ClusterContext, DEFAULT_ENDPOINT, Target};
-use super::input::{password, read_key, read_pem};
+use super::input::{new_password, read_key, read_pem};
 use super::output::{OutputFormat, note, print, print_json};
 
-/// The chain of all listeners that have none of their own.
-pub(super) const GLOBAL_CHAIN: &str = "global";
+/// The largest page that a node returns of a list.
+pub(super) const MAX_PAGE_SIZE: i32 = 1000;
 /// The authenticator whose users commands change by default.
 pub(super) const BUILT_IN_DATABASE: &str = "password_based:built_in_database";
 
@@ -96,7 +97,7 @@ pub(super) struct GlobalOptions {
     /// ID of a change; a retry with it is applied once, and another change is refused [default: random]
     #[arg(long, global = true, value_name = "ID")]
     request_id: Option<String>,
-    /// For commands that cannot be meant for a running `dev`.
+    /// Whether the command cannot be meant for a running `dev`.
     #[arg(skip)]
     pub(super) ignores_dev: bool,
     #[arg(skip)]
@@ -116,7 +117,9 @@ impl GlobalOptions {
             self.endpoint.clear();
         }
         self.api_key.take_if(|key| key.is_empty() || is_overridden("api_key"));
-        self.api_key_file.take_if(|_| is_overridden("api_key_file"));
+        if is_overridden("api_key_file") {
+            self.api_key_file = None;
+        }
         self.context.take_if(|name| name.is_empty() && !has_context);
     }
 
@@ -125,19 +128,19 @@ impl GlobalOptions {
         let pem = |file: &Option<PathBuf>, kind| file.as_deref().map(|file| read_pem(file, kind)).transpose();
         Ok(ClusterContext {
             endpoints: self.endpoint.clone(),
-            api_key: match (&self.api_key, &self.api_key_file) {
-                (Some(key), _) => Some(
-                    text::key(key.as_bytes())
-                        .context("cannot read the API key")?
-                        .to_string(),
-                ),
-                (None, Some(file)) => Some(read_key(file)?),
-                (None, None) => None,
-            },
+            api_key: self.given_api_key()?,
             ca: pem(&self.ca, PemKind::Certificates)?,
             cert: pem(&self.cert, PemKind::Certificates)?,
             key: pem(&self.key, PemKind::PrivateKey)?,
         })
+    }
+
+    fn given_api_key(&self) -> anyhow::Result<Option<String>> {
+        if let Some(key) = &self.api_key {
+            let key = text::key(key.as_bytes()).context("cannot read the API key")?;
+            return Ok(Some(key.to_string()));
+        }
+        self.api_key_file.as_deref().map(read_key).transpose()
     }
 
     /// The cluster of this command. It is chosen once, so that all requests go to the same one.
@@ -223,7 +226,7 @@ pub(super) struct NamespaceOption {
 }
 
 impl NamespaceOption {
-    /// A node of release 0.1.0 would ignore the namespace, and act outside of it.
+    /// Returns the name. Fails on a node of release 0.1.0, which would ignore the namespace, and act outside of it.
     pub(super) async fn checked(self, client: &Client) -> anyhow::Result<String> {
         if !self.name.is_empty() {
             require_new_node(client, "--namespace").await?;
@@ -267,8 +270,10 @@ impl NewPasswordOptions {
     }
 
     pub(super) fn read(&self) -> anyhow::Result<Option<String>> {
-        let password = self.is_given().then(|| password(self.password_stdin, true));
-        Ok(password.transpose()?.map(|password| password.to_string()))
+        if !self.is_given() {
+            return Ok(None);
+        }
+        Ok(Some(new_password(self.password_stdin)?.to_string()))
     }
 }
 

@@ -34,7 +34,10 @@ pub(super) fn print(text: &str) -> anyhow::Result<()> {
 
 fn fitted(message: &str, width: Option<usize>) -> String {
     let message = text::printable_lines(message);
-    width.map_or_else(|| message.to_string(), |width| wrap(&message, width))
+    match width {
+        Some(width) => wrap(&message, width),
+        None => message.to_string(),
+    }
 }
 
 /// Prints text and a line break. If the reader has closed the pipe, as `head` does, this is no error.
@@ -117,7 +120,7 @@ pub(super) fn note(text: &str) {
 
 /// Errors are ignored, because there is no other place to report them.
 pub(super) fn note_verbatim(text: &str) {
-    drop(writeln!(io::stderr().lock(), "{text}"));
+    let _ = writeln!(io::stderr().lock(), "{text}");
 }
 
 pub(super) fn warn<'a>(warnings: impl IntoIterator<Item = &'a String>) {
@@ -127,10 +130,14 @@ pub(super) fn warn<'a>(warnings: impl IntoIterator<Item = &'a String>) {
 }
 
 pub(super) fn exit_code(is_success: bool) -> ExitCode {
-    ExitCode::from(u8::from(!is_success))
+    if is_success {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
 }
 
-/// The columns for a terminal. Those with the headings `wide` appear only in a pipe and with `--wide`.
+/// Leaves out the columns with the headings `wide`, except in a pipe and with `--wide`.
 pub(super) fn brief<T>(columns: &[Column<T>], wide: &[&str]) -> Vec<Column<T>> {
     without(columns, if screen().stdout.is_some() { wide } else { &[] })
 }
@@ -228,6 +235,11 @@ pub(super) fn yes_no(value: bool) -> String {
 pub(super) fn time(time: Option<&pbjson_types::Timestamp>) -> String {
     time.and_then(|time| jiff::Timestamp::new(time.seconds, time.nanos).ok())
         .map_or_else(String::new, |time| format!("{time:.0}"))
+}
+
+/// Formats the day of a time in UTC, or nothing.
+pub(super) fn date(at: Option<&pbjson_types::Timestamp>) -> String {
+    time(at).chars().take_while(|letter| *letter != 'T').collect()
 }
 
 /// Formats a duration as `350us`, `12ms`, `4.2s` or `3h 5m`, or nothing.

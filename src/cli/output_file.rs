@@ -25,7 +25,7 @@ impl OutputFile {
                 path.display()
             );
             let folder = path.parent().with_context(|| cannot_write(path))?;
-            // In the same folder, because a file cannot be renamed to another file system.
+            // The temporary file is in the same folder, because a file cannot be renamed to another file system.
             Some(NamedTempFile::new_in(folder).with_context(|| cannot_write(path))?)
         };
         let path = path.to_owned();

@@ -37,71 +37,60 @@ impl Wait {
         effect: &str,
     ) -> anyhow::Result<ExitCode> {
         if !self.wait {
-            return global.show(response, |_| text).map(|()| ExitCode::SUCCESS);
+            global.show(response, |_| text)?;
+            return Ok(ExitCode::SUCCESS);
         }
-        let asked = async {
-            anyhow::Ok(
-                global
-                    .connect()
-                    .await?
-                    .users()
-                    .get_receipt(GetReceiptRequest { revision })
-                    .await?
-                    .into_inner(),
-            )
-        };
-        let receipt = match asked.await {
+        let receipt = match fetch_receipt(global, revision).await {
             Ok(receipt) => receipt,
-            // The response can have a password that is shown only once.
             Err(error) => {
-                return global
-                    .show(response, |_| text)
-                    .and(Err(error.context("the change is stored, but there is no receipt")));
+                // The response can have a password that is shown only once.
+                global.show(response, |_| text)?;
+                return Err(error.context("the change is stored, but there is no receipt"));
             }
         };
-        global.show(
-            &WithReceipt {
-                response,
-                receipt: &receipt,
-            },
-            |_| format!("{text}\n{}", describe(&receipt, effect)),
-        )?;
-        Ok(if receipt.silent_nodes.is_empty() {
-            ExitCode::SUCCESS
+
+        let both = WithReceipt {
+            response,
+            receipt: &receipt,
+        };
+        global.show(&both, |_| format!("{text}\n{}", describe(&receipt, effect)))?;
+        if receipt.silent_nodes.is_empty() {
+            Ok(ExitCode::SUCCESS)
         } else {
-            ExitCode::from(UNCONFIRMED)
-        })
+            Ok(ExitCode::from(UNCONFIRMED))
+        }
     }
+}
+
+async fn fetch_receipt(global: &GlobalOptions, revision: u64) -> anyhow::Result<Receipt> {
+    let mut users = global.connect().await?.users();
+    Ok(users.get_receipt(GetReceiptRequest { revision }).await?.into_inner())
 }
 
 fn describe(receipt: &Receipt, effect: &str) -> String {
     let confirmed = receipt.confirmed_nodes.len();
-    let silent = &receipt.silent_nodes;
+    let all = count((confirmed + receipt.silent_nodes.len()) as u64, "node");
+    // The first word is a verb: one node "refuses", several "refuse".
     let effect = if confirmed == 1 {
         effect.replacen(' ', "s ", 1)
     } else {
         effect.to_owned()
     };
-    let lines = silent.iter().map(|node| {
-        // Rounded up, because it is a promise.
+
+    let mut text = format!("{confirmed} of {all} {effect}.");
+    for node in &receipt.silent_nodes {
+        let state = if node.is_removed {
+            "was removed while it was silent"
+        } else {
+            "is silent"
+        };
+        // The time is rounded up, because operators rely on it.
         let until = node.may_accept_until.map(|at| pbjson_types::Timestamp {
             seconds: at.seconds + 1,
             nanos: 0,
         });
-        format!(
-            "\nNode {} {}. It can still accept until {}.",
-            node.node,
-            if node.is_removed {
-                "was removed while it was silent"
-            } else {
-                "is silent"
-            },
-            time(until.as_ref())
-        )
-    });
-    format!(
-        "{confirmed} of {} {effect}.{}",
-        count((confirmed + silent.len()) as u64, "node"),
-        lines.collect::<String>()
-    )
+        let until = time(until.as_ref());
+        text += &format!("\nNode {} {state}. It can still accept until {until}.", node.node);
+    }
+    text
 }

@@ -7,7 +7,7 @@ use portcullis_client::pb::v1::{
     AclRule, GetRuleSetRequest, ListRuleSetsRequest, ListRuleSetsResponse, RuleSet, SetRuleSetsRequest,
 };
 
-use super::options::{GlobalOptions, NamespaceOption};
+use super::options::{GlobalOptions, MAX_PAGE_SIZE, NamespaceOption};
 use super::output::{fields, table, time, warn};
 use super::rules::rule_table;
 
@@ -120,7 +120,7 @@ pub(super) async fn list_all(client: &Client, chain: &str, namespace: &str) -> a
             chain: chain.to_owned(),
             namespace: namespace.to_owned(),
             kind: kind.into(),
-            page_size: 1000,
+            page_size: MAX_PAGE_SIZE,
             page_token: String::new(),
         };
         loop {

@@ -8,11 +8,12 @@ use clap::{Args, Subcommand};
 use pbjson_types::FieldMask;
 use portcullis_client::pb::v1::{AclRule, ChainPart, ChainRules, Decision, GetRulesRequest, UpdateRulesRequest};
 use portcullis_model::auth;
+use portcullis_model::auth::GLOBAL_CHAIN;
 
 use super::confirmation::Confirmation;
 use super::history::{HistoryCommand, HistoryTarget};
 use super::input::read_text;
-use super::options::{GLOBAL_CHAIN, GlobalOptions, IfRevision, NamespaceOption, one_of};
+use super::options::{GlobalOptions, IfRevision, NamespaceOption, one_of};
 use super::output::{fields, note, table, time};
 use super::rule_sets;
 use super::rule_sets::RuleOwner;

@@ -1,7 +1,7 @@
 //! Parses the command line and runs the command.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -217,7 +217,7 @@ fn refuse(error: &clap::Error, arguments: &[OsString]) -> ExitCode {
     ExitCode::from(INVALID_ARGUMENTS)
 }
 
-/// For arguments that cannot be parsed.
+/// Looks for `--output json` in arguments that cannot be parsed.
 fn wants_json(arguments: &[OsString]) -> bool {
     let is_joined = |one: &OsString| ["--output=json", "-ojson", "-o=json"].iter().any(|form| one == form);
     let is_pair =
@@ -232,7 +232,7 @@ fn run(command: RootCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode>
             config,
             join,
             join_token_file,
-        } => Ok(serve::run(&config, join.zip(join_token_file), global.output)),
+        } => Ok(serve::run(&config, join, join_token_file, global.output)),
         RootCommand::Secrets(command) => secrets::run(command),
         RootCommand::Config(command) => config::run(command, global),
         RootCommand::Context(command) => contexts::run(command, global),
@@ -256,10 +256,7 @@ fn run(command: RootCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode>
         RootCommand::Status { wait } => call(global, status::run(global, wait)),
         RootCommand::Health { live, config } => block_on(local::health(config, live)),
         RootCommand::Restore(options) => block_on(backup::restore(options)),
-        RootCommand::Man { folder } => std::fs::create_dir_all(&folder)
-            .and_then(|()| clap_mangen::generate_to(self::command(), &folder))
-            .map(|()| ExitCode::SUCCESS)
-            .with_context(|| format!("cannot write to `{}`", folder.display())),
+        RootCommand::Man { folder } => write_man_pages(&folder),
         RootCommand::Doctor => block_on(doctor::run(global)),
         RootCommand::Completion { shell } => print_verbatim(&completion(shell)).map(|()| ExitCode::SUCCESS),
     }
@@ -283,6 +280,13 @@ fn block_on(command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::
 /// All commands with their arguments, including the hidden ones.
 pub fn command() -> clap::Command {
     help::arrange(CommandLine::command())
+}
+
+fn write_man_pages(folder: &Path) -> anyhow::Result<ExitCode> {
+    let cannot_write = || format!("cannot write to `{}`", folder.display());
+    std::fs::create_dir_all(folder).with_context(cannot_write)?;
+    clap_mangen::generate_to(command(), folder).with_context(cannot_write)?;
+    Ok(ExitCode::SUCCESS)
 }
 
 fn completion(shell: Shell) -> String {

@@ -33,9 +33,12 @@ pub(super) fn run(SecretsCommand::Create { folder }: SecretsCommand) -> anyhow::
 
 /// Returns the API key.
 pub(super) fn create(folder: &Path) -> anyhow::Result<Zeroizing<String>> {
-    let created = DirBuilder::new().recursive(true).mode(0o700).create(folder);
-    let created = created.and_then(|()| secret_in_file(&folder.join("cluster")));
-    created
-        .and_then(|_| api_key_in_file(&folder.join("admin")))
-        .with_context(|| format!("cannot write to `{}`", folder.display()))
+    let cannot_write = || format!("cannot write to `{}`", folder.display());
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(folder)
+        .with_context(cannot_write)?;
+    secret_in_file(&folder.join("cluster")).with_context(cannot_write)?;
+    api_key_in_file(&folder.join("admin")).with_context(cannot_write)
 }

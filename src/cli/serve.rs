@@ -17,8 +17,13 @@ pub(super) const INVALID_CONFIGURATION: u8 = 78;
 /// `EX_SOFTWARE`: the node has run, and a restart may help.
 const NODE_FAILED: u8 = 70;
 
-/// `join` is the address of a member and the file with its token.
-pub(super) fn run(config: &ConfigFile, join: Option<(String, PathBuf)>, format: OutputFormat) -> ExitCode {
+/// `join` is the address of the member that has issued the token.
+pub(super) fn run(
+    config: &ConfigFile,
+    join: Option<String>,
+    token_file: Option<PathBuf>,
+    format: OutputFormat,
+) -> ExitCode {
     // The log does not run yet.
     let invalid = |error: &dyn Display| {
         match format {
@@ -31,8 +36,11 @@ pub(super) fn run(config: &ConfigFile, join: Option<(String, PathBuf)>, format: 
         Ok(settings) => settings,
         Err(error) => return invalid(&error),
     };
-    if let Some(join) = join {
-        (settings.cluster.join, settings.cluster.join_token_file) = join;
+    if let Some(address) = join
+        && let Some(token_file) = token_file
+    {
+        settings.cluster.join = address;
+        settings.cluster.join_token_file = token_file;
     }
     let _flush = match telemetry::start(&settings.telemetry) {
         Ok(flush) => flush,

@@ -11,11 +11,12 @@ use portcullis_client::pb::v1::authenticator_status::Status;
 use portcullis_client::pb::v1::{
     Authenticator, CreateAuthenticatorRequest, NodeTest, TestAuthenticatorRequest, TestAuthenticatorResponse,
 };
+use portcullis_model::auth::GLOBAL_CHAIN;
 
 use super::file::{AuthenticatorFile, require_match};
 use super::tables::{show, test_results};
 use crate::cli::confirmation::{Confirmation, RiskyChange};
-use crate::cli::options::{GLOBAL_CHAIN, GlobalOptions, IfRevision};
+use crate::cli::options::{GlobalOptions, IfRevision};
 use crate::cli::output::{exit_code, warn};
 
 /// Nodes wait up to 20 s for a backend that is tested.

@@ -12,6 +12,7 @@ use portcullis_client::pb::v1::{
     GetAuthenticatorStatusRequest, ListAuthenticatorsRequest, ListAuthenticatorsResponse, MoveAuthenticatorRequest,
     PurgeCacheRequest, ReorderAuthenticatorsRequest, ResetMetricsRequest, SetEnabledRequest,
 };
+use portcullis_model::auth::GLOBAL_CHAIN;
 
 use super::changes::{AuthenticatorId, ChangeTarget, create, test};
 use super::tables::{authenticator_list, node_outcomes, show, status_list};
@@ -23,7 +24,7 @@ use crate::cli::hints::near_miss;
 use crate::cli::history::{HistoryCommand, HistoryTarget};
 use crate::cli::input::can_ask;
 use crate::cli::names::{resolve_authenticator, resolve_with_versions};
-use crate::cli::options::{GLOBAL_CHAIN, GlobalOptions};
+use crate::cli::options::{GlobalOptions, MAX_PAGE_SIZE};
 use crate::cli::output::{count, exit_code, note, warn};
 
 const FILE_HELP: &str = "\
@@ -252,7 +253,7 @@ pub(in crate::cli) async fn list_all(client: &Client, chain: &str) -> anyhow::Re
     loop {
         let request = ListAuthenticatorsRequest {
             chain: chain.to_owned(),
-            page_size: 1000,
+            page_size: MAX_PAGE_SIZE,
             page_token: all.next_page_token,
         };
         let page = client.authenticators().list(request).await?.into_inner();

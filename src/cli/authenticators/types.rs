@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::tables::{backend_list, backend_name, shown_value};
 use crate::cli::layout::{hanging, screen};
-use crate::cli::names::{Named, find, suggestion};
+use crate::cli::names::{NamedObject, find, suggestion};
 use crate::cli::options::GlobalOptions;
 use crate::cli::output::{OutputFormat, join, normalize, note, print, print_json};
 
@@ -35,7 +35,7 @@ pub(super) async fn show_backends(global: &GlobalOptions) -> anyhow::Result<()> 
 }
 
 /// The default id of the type with this name. A name that a SCRAM type shares means the type for passwords.
-fn find_type<'a>(name: &str, all: &'a [Named]) -> anyhow::Result<&'a str> {
+fn find_type<'a>(name: &str, all: &'a [NamedObject]) -> anyhow::Result<&'a str> {
     let name = match name.to_lowercase().as_str() {
         "postgres" => "postgresql",
         "mariadb" => "mysql",
@@ -58,7 +58,7 @@ pub(super) async fn show_schema(name: &str, global: &GlobalOptions) -> anyhow::R
     let backends = backends(global).await?.backends;
     let named: Vec<_> = backends
         .iter()
-        .map(|one| Named::authenticator(&backend_name(one)))
+        .map(|one| NamedObject::authenticator(&backend_name(one)))
         .collect();
     let id = find_type(name, &named)?;
     let backend = backends.iter().find(|backend| backend_name(backend) == id);
@@ -119,7 +119,7 @@ fn explain_settings(prefix: &str, schema: &Value, width: usize, lines: &mut Vec<
 }
 
 pub(super) fn show_example(name: &str) -> anyhow::Result<()> {
-    let types = Named::types();
+    let types = NamedObject::types();
     let id = find_type(name, &types)?;
     let kind = kinds()
         .iter()
@@ -193,7 +193,7 @@ mod tests {
 
     #[test]
     fn a_type_is_found_by_its_id_or_name() {
-        let types = Named::types();
+        let types = NamedObject::types();
         for (name, id) in [
             ("password_based:mysql", "password_based:mysql"),
             ("PostgreSQL", "password_based:postgresql"),

@@ -267,7 +267,7 @@ impl NewUserOptions {
             scram_keys(&input::read_secret()?)
         } else if self.hash_stdin {
             Ok(NewPassword {
-                password_hash: input::password(true, false)?.to_string(),
+                password_hash: input::password_from_stdin()?.to_string(),
                 salt: self.salt.clone(),
                 ..NewPassword::default()
             })
@@ -320,7 +320,7 @@ pub(super) fn fingerprint(certificate: Option<&Path>, name: &str) -> anyhow::Res
 
 pub(super) fn new_password(from_stdin: bool) -> anyhow::Result<NewPassword> {
     Ok(NewPassword {
-        password: Some(input::password(from_stdin, true)?.to_string()),
+        password: Some(input::new_password(from_stdin)?.to_string()),
         ..NewPassword::default()
     })
 }

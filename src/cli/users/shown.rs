@@ -5,7 +5,7 @@ use portcullis_client::pb::v1::user::Status;
 use portcullis_client::pb::v1::{ListUsersResponse, User};
 
 use super::lock;
-use crate::cli::output::{Column, brief, details, list, pairs, time, yes_no};
+use crate::cli::output::{Column, brief, date, details, list, pairs, time, yes_no};
 use crate::cli::rules::rule_table;
 
 const COLUMNS: &[Column<User>] = &[
@@ -31,9 +31,7 @@ const OPTIONAL_COLUMNS: &[Column<User>] = &[
     }),
 ];
 const STATUS: Column<User> = ("STATUS", status);
-const LAST_LOGIN: Column<User> = ("LAST LOGIN", |user| {
-    time(user.last_login.as_ref()).chars().take(10).collect()
-});
+const LAST_LOGIN: Column<User> = ("LAST LOGIN", |user| date(user.last_login.as_ref()));
 
 const DETAIL_COLUMNS: &[Column<User>] = &[
     ("UPDATED", |user| time(user.updated_at.as_ref())),
