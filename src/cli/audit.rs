@@ -5,9 +5,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use portcullis_client::Client;
 use portcullis_client::pb::timestamp;
 use portcullis_client::pb::v1::{AuditEvent, AuditFilter, AuditVerification, VerifyAuditRequest};
 use portcullis_model::auth::{Clock as _, GLOBAL_CHAIN, SystemClock, Timestamp};
+use portcullis_model::text::{TimeError, parse_time};
 use portcullis_server::words;
 use portcullis_server::words::changes::describe_call;
 
@@ -26,35 +28,53 @@ const COLUMNS: &[Column<AuditEvent>] = &[
     ("TIME", |event| time(event.time.as_ref())),
     ("ACTOR", |event| event.actor.clone()),
     ("FROM", |event| join(" ", &[&event.address, &event.interface])),
-    ("EVENT", |event| match (event.action.as_str(), screen().stdout) {
-        ("", Some(_)) => describe_call(&event.method),
-        ("", None) => event.method.clone(),
-        (action, _) => action.to_owned(),
-    }),
-    ("OBJECT", |event| {
-        let is_implied = event.chain == GLOBAL_CHAIN && !event.authenticator.is_empty();
-        join(
-            "/",
-            &[
-                if is_implied { "" } else { &event.chain },
-                match screen().stdout {
-                    Some(_) => words::authenticator(&event.authenticator),
-                    None => &event.authenticator,
-                },
-                &event.name,
-            ],
-        )
-    }),
+    ("EVENT", action),
+    ("OBJECT", object),
     ("OUTCOME", |event| join(" ", &[&event.outcome, &event.reason])),
-    ("DETAIL", |event| {
-        let count = if event.count > 0 {
-            format!("count {}", event.count)
+    ("DETAIL", detail),
+];
+
+const VERIFICATION_COLUMNS: &[Column<AuditVerification>] = &[
+    ("NODE", |node| node.node.to_string()),
+    ("EVENTS", |node| node.events.to_string()),
+    ("RESULT", |node| {
+        if node.problems.is_empty() {
+            "intact".to_owned()
         } else {
-            String::new()
-        };
-        join(", ", &[&count, &event.detail, &changed_fields(&event.differences)])
+            node.problems.join("; ")
+        }
     }),
 ];
+
+fn action(event: &AuditEvent) -> String {
+    if !event.action.is_empty() {
+        event.action.clone()
+    } else if screen().stdout.is_some() {
+        describe_call(&event.method)
+    } else {
+        event.method.clone()
+    }
+}
+
+fn object(event: &AuditEvent) -> String {
+    let is_chain_implied = event.chain == GLOBAL_CHAIN && !event.authenticator.is_empty();
+    let chain = if is_chain_implied { "" } else { &event.chain };
+    let authenticator = if screen().stdout.is_some() {
+        words::authenticator(&event.authenticator)
+    } else {
+        &event.authenticator
+    };
+    join("/", &[chain, authenticator, &event.name])
+}
+
+fn detail(event: &AuditEvent) -> String {
+    let count = if event.count > 0 {
+        format!("count {}", event.count)
+    } else {
+        String::new()
+    };
+    join(", ", &[&count, &event.detail, &changed_fields(&event.differences)])
+}
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AuditCommand {
@@ -103,11 +123,10 @@ pub(super) struct FilterOptions {
 
 impl From<FilterOptions> for AuditFilter {
     fn from(options: FilterOptions) -> Self {
-        let [actor, object, outcome] = [options.actor, options.object, options.outcome].map(Option::unwrap_or_default);
         Self {
-            actor,
-            object,
-            outcome,
+            actor: options.actor.unwrap_or_default(),
+            object: options.object.unwrap_or_default(),
+            outcome: options.outcome.unwrap_or_default(),
             routine: options.all,
             ..Self::default()
         }
@@ -126,88 +145,111 @@ impl From<SearchOptions> for AuditFilter {
 }
 
 pub(super) async fn run(command: AuditCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
-    let mut audit = global.connect_with_timeout(TIMEOUT).await?.audit();
-    let (options, is_changes) = match command {
-        AuditCommand::List(options) => (options, false),
-        AuditCommand::Changes(options) => (options, true),
-        AuditCommand::Follow(mut options) => {
-            if let Some(object) = &mut options.object {
-                resolve_authenticator(global, "", object).await?;
+    let client = global.connect_with_timeout(TIMEOUT).await?;
+    match command {
+        AuditCommand::List(options) => show_events(&client, EventSource::AuditFiles, options, global).await,
+        AuditCommand::Changes(options) => show_events(&client, EventSource::StoredChanges, options, global).await,
+        AuditCommand::Follow(options) => follow(&client, options, global).await,
+        AuditCommand::Verify => verify(&client, global).await,
+    }
+}
+
+async fn follow(client: &Client, mut options: FilterOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+    if let Some(object) = &mut options.object {
+        resolve_authenticator(global, "", object).await?;
+    }
+    let mut messages = client.audit().watch(AuditFilter::from(options)).await?.into_inner();
+    note("Waiting for events. Press Ctrl-C to stop.");
+
+    let mut silent = BTreeMap::<u64, String>::new();
+    while let Some(message) = messages.message().await? {
+        for (node, error) in &message.silent_nodes {
+            if !silent.contains_key(node) {
+                warn_silent(*node, error);
             }
-            let mut messages = audit.watch(AuditFilter::from(options)).await?.into_inner();
-            let mut silent = BTreeMap::new();
-            note("Waiting for events. Press Ctrl-C to stop.");
-            while let Some(message) = messages.message().await? {
-                message
-                    .silent_nodes
-                    .iter()
-                    .filter(|(node, _)| !silent.contains_key(*node))
-                    .for_each(warn_silent);
-                silent = message.silent_nodes;
-                for event in &message.events {
-                    let cells = COLUMNS.iter().map(|(_, cell)| printable(&cell(event)) + "  ");
-                    match global.output {
-                        OutputFormat::Json => print_verbatim(&printable_json(&serde_json::to_string(event)?))?,
-                        OutputFormat::Table => print(&cells.collect::<String>())?,
-                    }
-                }
-            }
-            return Ok(ExitCode::SUCCESS);
         }
-        AuditCommand::Verify => {
-            let columns: &[Column<AuditVerification>] = &[
-                ("NODE", |node| node.node.to_string()),
-                ("EVENTS", |node| node.events.to_string()),
-                ("RESULT", |node| {
-                    if node.problems.is_empty() {
-                        "intact".to_owned()
-                    } else {
-                        node.problems.join("; ")
-                    }
-                }),
-            ];
-            let response = audit.verify(VerifyAuditRequest {}).await?.into_inner();
-            global.show(&response, |response| list(columns, &response.nodes))?;
-            return Ok(exit_code(response.nodes.iter().all(|node| node.problems.is_empty())));
+        silent = message.silent_nodes;
+        for event in &message.events {
+            print_event(event, global.output)?;
         }
-    };
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn print_event(event: &AuditEvent, format: OutputFormat) -> anyhow::Result<()> {
+    match format {
+        OutputFormat::Json => print_verbatim(&printable_json(&serde_json::to_string(event)?)),
+        OutputFormat::Table => {
+            let cells = COLUMNS.iter().map(|(_, cell)| printable(&cell(event)) + "  ");
+            print(&cells.collect::<String>())
+        }
+    }
+}
+
+async fn verify(client: &Client, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+    let response = client.audit().verify(VerifyAuditRequest {}).await?.into_inner();
+    global.show(&response, |response| list(VERIFICATION_COLUMNS, &response.nodes))?;
+    Ok(exit_code(response.nodes.iter().all(|node| node.problems.is_empty())))
+}
+
+#[derive(Clone, Copy)]
+enum EventSource {
+    AuditFiles,
+    StoredChanges,
+}
+
+async fn show_events(
+    client: &Client,
+    source: EventSource,
+    options: SearchOptions,
+    global: &GlobalOptions,
+) -> anyhow::Result<ExitCode> {
+    let mut audit = client.audit();
     let limit = options.limit;
     let mut filter = AuditFilter::from(options);
-    let mut search = async |filter: AuditFilter| match is_changes {
-        true => audit.list_changes(filter).await,
-        false => audit.list(filter).await,
+    let mut search = async |filter: AuditFilter| match source {
+        EventSource::StoredChanges => audit.list_changes(filter).await,
+        EventSource::AuditFiles => audit.list(filter).await,
     };
     let mut found = search(filter.clone()).await?.into_inner();
-    // The name of a user comes first. Otherwise it can be that of an authenticator.
+    // If no object has exactly this name, it can be the short name of an authenticator.
     if found.events.is_empty() {
         let name = filter.object.clone();
         if resolve_with_versions(global, "", &mut filter.object).await.is_ok() && filter.object != name {
             found = search(filter).await?.into_inner();
         }
     }
-    let wide: &[_] = if is_changes { &["FROM", "OUTCOME"] } else { &["FROM"] };
+
+    let wide: &[_] = match source {
+        EventSource::StoredChanges => &["FROM", "OUTCOME"],
+        EventSource::AuditFiles => &["FROM"],
+    };
     global.show(&found, |found| list(&brief(COLUMNS, wide), &found.events))?;
-    found.silent_nodes.iter().for_each(warn_silent);
+    for (node, error) in &found.silent_nodes {
+        warn_silent(*node, error);
+    }
     if found.events.len() == limit as usize {
         note("There may be older events. Use --limit or --until.");
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn warn_silent((node, error): (&u64, &String)) {
+fn warn_silent(node: u64, error: &str) {
     note(&format!("warning: the events of node {node} are missing: {error}"));
 }
 
+/// Parses a time, or an age that counts back from now.
 pub(super) fn moment(text: &str) -> Result<Timestamp, String> {
-    let millis = match (
-        text.parse::<jiff::Timestamp>()
-            .or_else(|_| portcullis_model::text::parse_time(text)),
-        duration(text),
-    ) {
-        (Ok(time), _) => u64::try_from(time.as_millisecond()),
-        (_, Ok(age)) => u64::try_from(SystemClock.since_epoch().saturating_sub(age).as_millis()),
-        (Err(error @ portcullis_model::text::TimeError::Ambiguous), _) => return Err(error.to_string()),
-        _ => return Err("must be an age such as 24h, or a time such as 2027-01-31T08:00:00Z".to_owned()),
+    let time_error = match text.parse::<jiff::Timestamp>().or_else(|_| parse_time(text)) {
+        Ok(time) => return Ok(Timestamp(u64::try_from(time.as_millisecond()).unwrap_or(0))),
+        Err(error) => error,
     };
-    Ok(Timestamp(millis.unwrap_or(0)))
+    if let Ok(age) = duration(text) {
+        let since_epoch = SystemClock.since_epoch().saturating_sub(age);
+        return Ok(Timestamp(u64::try_from(since_epoch.as_millis()).unwrap_or(0)));
+    }
+    if matches!(time_error, TimeError::Ambiguous) {
+        return Err(time_error.to_string());
+    }
+    Err("must be an age such as 24h, or a time such as 2027-01-31T08:00:00Z".to_owned())
 }

@@ -45,6 +45,7 @@ pub(super) async fn backup(client: &Client, path: &Path) -> anyhow::Result<()> {
         !file.is_terminal(),
         "a backup is binary: name a file, or redirect the output"
     );
+
     let mut stream = client.nodes().backup(BackupRequest {}).await?.into_inner();
     let header = stream
         .message()
@@ -81,11 +82,12 @@ pub(super) async fn backup(client: &Client, path: &Path) -> anyhow::Result<()> {
 }
 
 pub(super) async fn restore(options: RestoreOptions) -> anyhow::Result<ExitCode> {
-    let mut copy = (options.source == Path::new("-"))
-        .then(tempfile::NamedTempFile::new)
-        .transpose()?;
-    if let Some(copy) = &mut copy {
-        std::io::copy(&mut std::io::stdin(), copy).context("cannot copy standard input")?;
+    // A restore needs a path, so standard input is copied to a file.
+    let mut copy = None;
+    if options.source == Path::new("-") {
+        let mut file = tempfile::NamedTempFile::new()?;
+        std::io::copy(&mut std::io::stdin(), &mut file).context("cannot copy standard input")?;
+        copy = Some(file);
     }
     let source = copy.as_ref().map_or(&*options.source, |copy| copy.path());
     let failed = |error| anyhow!("cannot restore `{}`: {error}", options.source.display());
@@ -97,6 +99,7 @@ pub(super) async fn restore(options: RestoreOptions) -> anyhow::Result<ExitCode>
         print(&format!("The backup is intact: {description}"))?;
         return Ok(ExitCode::SUCCESS);
     }
+
     // A mistake would take a member out of a healthy cluster.
     ensure!(
         options.yes || !source.is_dir() || can_ask(),
@@ -113,6 +116,7 @@ pub(super) async fn restore(options: RestoreOptions) -> anyhow::Result<ExitCode>
         options.yes || confirm("Later changes are lost, and the old members cannot return. Restore?")?,
         "nothing was restored"
     );
+
     let cluster_id = pending.cluster_id.clone();
     if let Some(old) = pending.commit().map_err(failed)? {
         print(&format!(

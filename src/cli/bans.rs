@@ -14,9 +14,12 @@ use portcullis_server::admin::ban_subject;
 use super::confirmation::Confirmation;
 use super::layout::screen;
 use super::namespaces::count_users;
-use super::options::{GlobalOptions, NamespaceOption, duration};
+use super::options::{GlobalOptions, MAX_PAGE_SIZE, NamespaceOption, duration};
 use super::output::{Column, brief, count, list, note, time, warn, without};
 use super::receipt::Wait;
+
+/// The length of the list without `--all`.
+const SHOWN_BANS: i32 = 100;
 
 const COLUMNS: &[Column<Ban>] = &[
     ("KIND", |ban| {
@@ -44,46 +47,52 @@ Examples:
   portcullis ban add --username ada --reason stolen --wait
   portcullis ban add --address 203.0.113.0/24 --for 1h")]
     #[command(override_usage = "portcullis ban add [OPTIONS] <--username|--client-id|--address>")]
-    Add {
-        #[command(flatten)]
-        clients: Clients,
-        /// How long the ban lasts, such as 1h or 30d [default: for good]
-        #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
-        lifetime: Option<Duration>,
-        /// A note for other operators
-        #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
-        reason: String,
-        #[command(flatten)]
-        namespace: NamespaceOption,
-        #[command(flatten)]
-        wait: Wait,
-        #[command(flatten)]
-        confirmation: Confirmation,
-    },
+    Add(NewBanOptions),
     /// List the bans that have not expired
-    List {
-        /// Show only values that contain this text
-        #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
-        contains: String,
-        /// Show all bans, not only the first 100
-        #[arg(long)]
-        all: bool,
-        #[command(flatten)]
-        namespace: NamespaceOption,
-    },
+    List(BanListOptions),
     /// Lift bans
     #[command(override_usage = "portcullis ban remove [OPTIONS] <--username|--client-id|--address>")]
     Remove {
         #[command(flatten)]
-        clients: Clients,
+        clients: BannedClients,
         #[command(flatten)]
         namespace: NamespaceOption,
     },
 }
 
 #[derive(Args, Debug)]
+pub(super) struct NewBanOptions {
+    #[command(flatten)]
+    clients: BannedClients,
+    /// How long the ban lasts, such as 1h or 30d [default: for good]
+    #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
+    lifetime: Option<Duration>,
+    /// A note for other operators
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+    reason: String,
+    #[command(flatten)]
+    namespace: NamespaceOption,
+    #[command(flatten)]
+    wait: Wait,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+#[derive(Args, Debug)]
+pub(super) struct BanListOptions {
+    /// Show only values that contain this text
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+    contains: String,
+    /// Show all bans, not only the first 100
+    #[arg(long)]
+    all: bool,
+    #[command(flatten)]
+    namespace: NamespaceOption,
+}
+
+#[derive(Args, Debug)]
 #[group(required = true, multiple = true)]
-pub(super) struct Clients {
+pub(super) struct BannedClients {
     /// User name; repeat for more
     #[arg(long, value_name = "NAME")]
     username: Vec<String>,
@@ -95,140 +104,137 @@ pub(super) struct Clients {
     address: Vec<String>,
 }
 
-impl Clients {
+impl BannedClients {
     fn bans(self, template: &Ban) -> Vec<Ban> {
         let kinds = [
             (Kind::Username, self.username),
             (Kind::ClientId, self.client_id),
             (Kind::Address, self.address),
         ];
-        kinds
-            .into_iter()
-            .flat_map(|(kind, values)| {
-                values.into_iter().map(move |value| Ban {
+        let mut bans = Vec::new();
+        for (kind, values) in kinds {
+            for value in values {
+                bans.push(Ban {
                     kind: kind.into(),
                     value,
                     ..template.clone()
-                })
-            })
-            .collect()
+                });
+            }
+        }
+        bans
     }
 }
 
 pub(super) async fn run(command: BanCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
-    let connection = global.connect().await?;
-    let mut client = connection.bans();
+    let client = global.connect().await?;
     match command {
-        BanCommand::Add {
-            clients,
-            lifetime,
-            reason,
-            namespace,
-            wait,
-            confirmation,
-        } => {
-            let until = lifetime.map(|lifetime| timestamp(SystemClock.now().plus(lifetime)));
-            let request = AddBansRequest {
-                bans: clients.bans(&Ban {
-                    until,
-                    reason,
-                    ..Ban::default()
-                }),
-                namespace: namespace.name,
-                only_new: false,
-                request_id: global.request_id(),
-            };
-            let doubts = doubts(&connection, &request, confirmation).await?;
-            confirmation.accept(&doubts)?;
-            let added = client.add(request).await?.into_inner();
-            warn(added.warnings.iter().filter(|warning| !doubts.contains(warning)));
-            for longer in added.bans.iter().filter(|ban| ban.until != until) {
-                note(&format!(
-                    "The ban of {} lasts longer, and stays. To shorten it, remove it first.",
-                    described(longer)
-                ));
-            }
-            let until = until.filter(|_| added.bans.iter().any(|ban| ban.until == until));
-            let values: Vec<_> = added.bans.iter().map(described).collect();
-            let values = values.join(", ");
-            let end = until
-                .map(|end| format!(" until {}", time(Some(&end))))
-                .unwrap_or_default();
-            let text = format!("Banned {values}{end} (revision {})", added.revision);
-            return wait
-                .show(global, &added, text, added.revision, &format!("refuse {values}"))
-                .await;
-        }
-        BanCommand::List {
-            contains,
-            all,
-            namespace,
-        } => {
-            let mut request = ListBansRequest {
-                namespace: namespace.name,
-                contains,
-                page_size: if all { 1000 } else { 100 },
-                ..ListBansRequest::default()
-            };
-            let mut found = client.list(request.clone()).await?.into_inner();
-            while all && !found.next_page_token.is_empty() {
-                request.page_token = found.next_page_token;
-                let next = client.list(request.clone()).await?.into_inner();
-                found.bans.extend(next.bans);
-                found.next_page_token = next.next_page_token;
-            }
-            let unused: &[_] = if found.bans.iter().all(|ban| ban.namespace.is_empty()) {
-                &["NAMESPACE"]
-            } else {
-                &[]
-            };
-            global.show(&found, |found| {
-                list(
-                    &without(&brief(COLUMNS, &["CREATED", "CREATED BY"]), unused),
-                    &found.bans,
-                )
-            })?;
-            if !found.next_page_token.is_empty() {
-                note("There are more bans. Use --all or --contains.");
-            }
-        }
-        BanCommand::Remove { clients, namespace } => {
-            let removed = client
-                .remove(RemoveBansRequest {
-                    bans: clients.bans(&Ban::default()),
-                    namespace: namespace.name,
-                    request_id: global.request_id(),
-                })
-                .await?;
-            global.show(removed.get_ref(), |removed| {
-                format!(
-                    "Removed {} (revision {})",
-                    count(removed.removed, "ban"),
-                    removed.revision
-                )
-            })?;
-        }
+        BanCommand::Add(options) => return add(&client, options, global).await,
+        BanCommand::List(options) => list_bans(&client, options, global).await?,
+        BanCommand::Remove { clients, namespace } => remove(&client, clients, namespace, global).await?,
     }
     Ok(ExitCode::SUCCESS)
 }
 
+async fn add(client: &Client, options: NewBanOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+    let until = options
+        .lifetime
+        .map(|lifetime| timestamp(SystemClock.now().plus(lifetime)));
+    let template = Ban {
+        until,
+        reason: options.reason,
+        ..Ban::default()
+    };
+    let request = AddBansRequest {
+        bans: options.clients.bans(&template),
+        namespace: options.namespace.name,
+        only_new: false,
+        request_id: global.request_id(),
+    };
+    let doubts = doubts(client, &request, options.confirmation).await?;
+    options.confirmation.accept(&doubts)?;
+
+    let added = client.bans().add(request).await?.into_inner();
+    warn(added.warnings.iter().filter(|warning| !doubts.contains(warning)));
+    for longer in added.bans.iter().filter(|ban| ban.until != until) {
+        note(&format!(
+            "The ban of {} lasts longer, and stays. To shorten it, remove it first.",
+            described(longer)
+        ));
+    }
+
+    let values: Vec<_> = added.bans.iter().map(described).collect();
+    let values = values.join(", ");
+    let end = if until.is_some() && added.bans.iter().any(|ban| ban.until == until) {
+        format!(" until {}", time(until.as_ref()))
+    } else {
+        String::new()
+    };
+    let text = format!("Banned {values}{end} (revision {})", added.revision);
+    let effect = format!("refuse {values}");
+    options.wait.show(global, &added, text, added.revision, &effect).await
+}
+
+async fn list_bans(client: &Client, options: BanListOptions, global: &GlobalOptions) -> anyhow::Result<()> {
+    let mut request = ListBansRequest {
+        namespace: options.namespace.name,
+        contains: options.contains,
+        page_size: if options.all { MAX_PAGE_SIZE } else { SHOWN_BANS },
+        ..ListBansRequest::default()
+    };
+    let mut found = client.bans().list(request.clone()).await?.into_inner();
+    while options.all && !found.next_page_token.is_empty() {
+        request.page_token = found.next_page_token;
+        let next = client.bans().list(request.clone()).await?.into_inner();
+        found.bans.extend(next.bans);
+        found.next_page_token = next.next_page_token;
+    }
+
+    let mut columns = brief(COLUMNS, &["CREATED", "CREATED BY"]);
+    if found.bans.iter().all(|ban| ban.namespace.is_empty()) {
+        columns = without(&columns, &["NAMESPACE"]);
+    }
+    global.show(&found, |found| list(&columns, &found.bans))?;
+    if !found.next_page_token.is_empty() {
+        note("There are more bans. Use --all or --contains.");
+    }
+    Ok(())
+}
+
+async fn remove(
+    client: &Client,
+    clients: BannedClients,
+    namespace: NamespaceOption,
+    global: &GlobalOptions,
+) -> anyhow::Result<()> {
+    let request = RemoveBansRequest {
+        bans: clients.bans(&Ban::default()),
+        namespace: namespace.name,
+        request_id: global.request_id(),
+    };
+    let removed = client.bans().remove(request).await?;
+    global.show(removed.get_ref(), |removed| {
+        let bans = count(removed.removed, "ban");
+        format!("Removed {bans} (revision {})", removed.revision)
+    })
+}
+
 /// Returns a warning for each ban that may match no client. The node reports invalid bans.
 async fn doubts(client: &Client, request: &AddBansRequest, confirmation: Confirmation) -> anyhow::Result<Vec<String>> {
-    let mut of_namespace = None;
+    let mut namespace_doubt = None;
     if confirmation.will_ask()
         && !request.namespace.is_empty()
         && count_users(client, &request.namespace).await?.is_none()
     {
-        of_namespace = Some(BanDoubt::UnknownNamespace);
+        namespace_doubt = Some(BanDoubt::UnknownNamespace);
     }
     let warning = |ban: &Ban| {
         let subject = ban_subject(ban.kind(), &ban.value).ok()?;
-        Some(subject.doubt().or(of_namespace)?.warning(&subject))
+        Some(subject.doubt().or(namespace_doubt)?.warning(&subject))
     };
     Ok(request.bans.iter().filter_map(warning).collect())
 }
 
-/// Such as "the user name `ada` in `acme`".
+/// Names the subject of a ban, such as "the user name `ada` in `acme`".
 fn described(ban: &Ban) -> String {
     let Ok(subject) = ban_subject(ban.kind(), &ban.value) else {
         return format!("`{}`", ban.value);

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, bail};
 use clap::Args;
 use portcullis_client::pb::v1::{Denial, ListDenialsRequest, Reason};
 use portcullis_client::pb::{millis, timestamp};
@@ -21,12 +21,7 @@ use super::output::{Column, brief, details, join, list, note, span, time};
 const COLUMNS: &[Column<Denial>] = &[
     ("ID", |denial| denial.id.clone()),
     ("TIME", |denial| time(denial.time.as_ref())),
-    ("AGO", |denial| {
-        let at = Duration::from_millis(denial.time.map(millis).unwrap_or_default().0);
-        span(Some(
-            &Duration::from_secs(SystemClock.since_epoch().saturating_sub(at).as_secs().max(1)).into(),
-        ))
-    }),
+    ("AGO", age),
     ("USER", |denial| match denial.username.as_str() {
         "" => denial.client_id.clone(),
         name => name.to_owned(),
@@ -111,14 +106,8 @@ pub(super) async fn run(options: DenialOptions, global: &GlobalOptions) -> anyho
         ..ListDenialsRequest::default()
     };
     let found = match client.denials().list(request).await {
-        Err(status)
-            if status
-                .get_details_error_info()
-                .is_some_and(|info| info.reason == "UNKNOWN_METHOD") =>
-        {
-            return Err(anyhow!(
-                "this node is too old to list denials. Upgrade it, or use its dashboard."
-            ));
+        Err(status) if is_unknown_method(&status) => {
+            bail!("this node is too old to list denials. Upgrade it, or use its dashboard.")
         }
         found => found?.into_inner(),
     };
@@ -144,6 +133,22 @@ pub(super) async fn run(options: DenialOptions, global: &GlobalOptions) -> anyho
         note("`portcullis denials ID` shows the client and the steps of a denial.");
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// The time since the denial in whole seconds, and at least one.
+fn age(denial: &Denial) -> String {
+    let Timestamp(denied_at) = denial.time.map(millis).unwrap_or_default();
+    let age = SystemClock
+        .since_epoch()
+        .saturating_sub(Duration::from_millis(denied_at));
+    let rounded = Duration::from_secs(age.as_secs().max(1));
+    span(Some(&rounded.into()))
+}
+
+fn is_unknown_method(status: &tonic::Status) -> bool {
+    status
+        .get_details_error_info()
+        .is_some_and(|info| info.reason == "UNKNOWN_METHOD")
 }
 
 fn reason(text: &str) -> Result<Reason, String> {

@@ -14,6 +14,8 @@ use super::confirmation::{Confirmation, RiskyChange};
 use super::options::{GlobalOptions, IfRevision};
 use super::output::{Column, list, time, warn};
 
+const MAX_NAMED_FIELDS: usize = 4;
+
 const VERSIONS: &[Column<ObjectVersion>] = &[
     ("REVISION", |version| version.revision.to_string()),
     ("TIME", |version| time(version.time.as_ref())),
@@ -35,8 +37,18 @@ const DIFFERENCES: &[Column<Difference>] = &[
 
 /// The arguments that name an object with versions.
 pub(super) trait HistoryTarget: Args {
-    /// Its chain, id and type; `None` for the cluster settings.
-    fn chain_part(self) -> Option<(String, String, ChainPart)>;
+    fn object(self) -> HistoryObject;
+}
+
+#[derive(Clone)]
+pub(super) enum HistoryObject {
+    ClusterSettings,
+    InChain {
+        chain: String,
+        /// The ID of the authenticator. The other parts of a chain have an empty one.
+        id: String,
+        part: ChainPart,
+    },
 }
 
 #[derive(Debug, Subcommand)]
@@ -66,8 +78,6 @@ pub(super) enum HistoryCommand<T: HistoryTarget> {
     },
 }
 
-type Object = Option<(String, String, ChainPart)>;
-
 impl<T: HistoryTarget> HistoryCommand<T> {
     pub(super) const fn target(&mut self) -> &mut T {
         let (Self::History(target) | Self::Diff { target, .. } | Self::Restore { target, .. }) = self;
@@ -77,11 +87,12 @@ impl<T: HistoryTarget> HistoryCommand<T> {
     pub(super) async fn run(self, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
         let client = global.connect().await?;
         match self {
-            Self::History(target) => global.show(&versions(&client, target.chain_part(), 0).await?, |found| {
-                list(VERSIONS, &found.versions)
-            })?,
+            Self::History(target) => {
+                let found = versions(&client, target.object(), None).await?;
+                global.show(&found, |found| list(VERSIONS, &found.versions))?;
+            }
             Self::Diff { target, from, to } => {
-                let found = versions(&client, target.chain_part(), from).await?;
+                let found = versions(&client, target.object(), Some(from)).await?;
                 let version = found
                     .versions
                     .iter()
@@ -98,90 +109,106 @@ impl<T: HistoryTarget> HistoryCommand<T> {
                 condition: IfRevision { if_revision },
                 confirmation,
             } => {
-                let object = target.chain_part();
-                let request_id = global.request_id();
+                let object = target.object();
                 if confirmation.will_ask() && revision > 0 {
                     confirm_restore(&client, &object, revision, confirmation).await?;
                 }
-                let response = match object {
-                    Some((chain, id, part)) => {
-                        let request = RestoreRequest {
-                            chain,
-                            id,
-                            part: part.into(),
-                            revision,
-                            if_revision,
-                            request_id,
-                        };
-                        client.authenticators().restore(request).await?
-                    }
-                    None => {
-                        client
-                            .nodes()
-                            .restore_settings(RestoreSettingsRequest {
-                                revision,
-                                if_revision,
-                                request_id,
-                            })
-                            .await?
-                    }
-                };
-                warn(&response.get_ref().warnings);
-                global.show(response.get_ref(), |new| {
-                    format!("Restored revision {revision} as revision {}", new.revision)
-                })?;
+                restore(&client, object, revision, if_revision, global).await?;
             }
         }
         Ok(ExitCode::SUCCESS)
     }
 }
 
+async fn restore(
+    client: &Client,
+    object: HistoryObject,
+    revision: u64,
+    if_revision: u64,
+    global: &GlobalOptions,
+) -> anyhow::Result<()> {
+    let request_id = global.request_id();
+    let response = match object {
+        HistoryObject::InChain { chain, id, part } => {
+            let request = RestoreRequest {
+                chain,
+                id,
+                part: part.into(),
+                revision,
+                if_revision,
+                request_id,
+            };
+            client.authenticators().restore(request).await?
+        }
+        HistoryObject::ClusterSettings => {
+            let request = RestoreSettingsRequest {
+                revision,
+                if_revision,
+                request_id,
+            };
+            client.nodes().restore_settings(request).await?
+        }
+    };
+    warn(&response.get_ref().warnings);
+    global.show(response.get_ref(), |new| {
+        format!("Restored revision {revision} as revision {}", new.revision)
+    })
+}
+
 /// Asks if the old version opens a chain.
 async fn confirm_restore(
     client: &Client,
-    object: &Object,
+    object: &HistoryObject,
     revision: u64,
     confirmation: Confirmation,
 ) -> anyhow::Result<()> {
-    let found = versions(client, object.clone(), revision).await?;
+    let found = versions(client, object.clone(), Some(revision)).await?;
     let brings_back = |field: &str, value: &str| {
         let mut differences = found.versions.iter().take(1).flat_map(|newest| &newest.differences);
         differences.any(|difference| difference.field == field && difference.before == value)
     };
     match object {
-        Some((chain, id, ChainPart::Authenticator)) if brings_back("enabled", "false") => {
+        HistoryObject::InChain {
+            chain,
+            id,
+            part: ChainPart::Authenticator,
+        } if brings_back("enabled", "false") => {
             confirmation
                 .accept_change(client, RiskyChange::Disable { chain, id })
                 .await
         }
-        Some((chain, _, ChainPart::Rules)) if brings_back("no_match", "allow") => {
-            confirmation.accept_open_topics(chain)
-        }
-        None if brings_back("no_authenticator", "allow") => {
+        HistoryObject::InChain {
+            chain,
+            part: ChainPart::Rules,
+            ..
+        } if brings_back("no_match", "allow") => confirmation.accept_open_topics(chain),
+        HistoryObject::ClusterSettings if brings_back("no_authenticator", "allow") => {
             confirmation.accept_change(client, RiskyChange::AllowEmptyChains).await
         }
         _ => Ok(()),
     }
 }
 
-async fn versions(client: &Client, object: Object, compare_to: u64) -> anyhow::Result<ListVersionsResponse> {
+/// The differences refer to the revision `compare_to`, or else to the version before each one.
+async fn versions(
+    client: &Client,
+    object: HistoryObject,
+    compare_to: Option<u64>,
+) -> anyhow::Result<ListVersionsResponse> {
+    let compare_to = compare_to.unwrap_or_default();
     let response = match object {
-        Some((chain, id, part)) => {
-            client
-                .authenticators()
-                .list_versions(ListVersionsRequest {
-                    chain,
-                    id,
-                    part: part.into(),
-                    compare_to,
-                })
-                .await?
+        HistoryObject::InChain { chain, id, part } => {
+            let request = ListVersionsRequest {
+                chain,
+                id,
+                part: part.into(),
+                compare_to,
+            };
+            client.authenticators().list_versions(request).await?
         }
-        None => {
-            client
-                .nodes()
-                .list_settings_versions(ListSettingsVersionsRequest { compare_to })
-                .await?
+        HistoryObject::ClusterSettings => {
+            let request = ListSettingsVersionsRequest { compare_to };
+            client.nodes().list_settings_versions(request).await?
         }
     };
     Ok(response.into_inner())
@@ -189,12 +216,9 @@ async fn versions(client: &Client, object: Object, compare_to: u64) -> anyhow::R
 
 /// The names of a few fields, or the number of many.
 pub(super) fn changed_fields(differences: &[Difference]) -> String {
-    match differences.len() {
-        count @ 5.. => format!("{count} fields"),
-        _ => differences
-            .iter()
-            .map(|difference| difference.field.as_str())
-            .collect::<Vec<_>>()
-            .join(", "),
+    if differences.len() > MAX_NAMED_FIELDS {
+        return format!("{} fields", differences.len());
     }
+    let names: Vec<_> = differences.iter().map(|difference| difference.field.as_str()).collect();
+    names.join(", ")
 }

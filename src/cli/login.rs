@@ -84,32 +84,27 @@ pub(super) async fn run(mut options: LoginOptions, global: &GlobalOptions) -> an
         .as_deref()
         .map(input::read_certificate_chain)
         .transpose()?;
-    options.no_password |= certificate.is_some() && !options.password_stdin && !options.token_stdin;
+    let reads_stdin = options.password_stdin || options.token_stdin;
+    if certificate.is_some() && !reads_stdin {
+        options.no_password = true;
+    }
     let password = if options.no_password {
         Zeroizing::default()
     } else {
-        input::password(options.password_stdin || options.token_stdin)?
+        input::password(reads_stdin)?
     };
     let client = global.connect().await?;
     // SCRAM proves the password without sending it.
     let sends_password = !options.no_password && options.scram.is_none();
-    let consistency = match options.linearizable {
-        true => Consistency::Linearizable,
-        false => Consistency::Local,
+    let consistency = if options.linearizable {
+        Consistency::Linearizable
+    } else {
+        Consistency::Local
     };
-    let mut accesses = Vec::new();
-    for (action, topics) in [
-        (Action::Publish, options.publish),
-        (Action::Subscribe, options.subscribe),
-    ] {
-        accesses.extend(topics.into_iter().map(|topic| Access {
-            action: action.into(),
-            topic,
-            ..Access::default()
-        }));
-    }
+    let mut accesses = accesses_to(Action::Publish, options.publish);
+    accesses.extend(accesses_to(Action::Subscribe, options.subscribe));
     let request = AuthenticateRequest {
-        accesses: accesses.clone(),
+        accesses,
         namespace: options.namespace.checked(&client).await?,
         cert_pem: certificate.unwrap_or_default().into(),
         listener: options.listener,
@@ -121,20 +116,9 @@ pub(super) async fn run(mut options: LoginOptions, global: &GlobalOptions) -> an
         min_revision: options.min_revision,
         ..AuthenticateRequest::default()
     };
+
     if options.explain {
-        let explained = client.login().explain(request).await?.into_inner();
-        global.show(&explained, |explained| match explained.permissions.as_slice() {
-            [] => explanation(explained),
-            permissions => format!(
-                "{}\n\n{}",
-                explanation(explained),
-                permission_table(&accesses, permissions)
-            ),
-        })?;
-        if !all_allowed(&explained.permissions) {
-            return Ok(ExitCode::from(DENIED));
-        }
-        return Ok(exit_code(&explained.decision.unwrap_or_default()));
+        return explain(&client, request, global).await;
     }
     let response = match options.scram {
         Some(hash) => log_in_with_scram(&client, &hash, request, password).await?,
@@ -142,6 +126,32 @@ pub(super) async fn run(mut options: LoginOptions, global: &GlobalOptions) -> an
     };
     global.show(&response, result)?;
     Ok(exit_code(&response))
+}
+
+fn accesses_to(action: Action, topics: Vec<String>) -> Vec<Access> {
+    let access = |topic| Access {
+        action: action.into(),
+        topic,
+        ..Access::default()
+    };
+    topics.into_iter().map(access).collect()
+}
+
+async fn explain(client: &Client, request: AuthenticateRequest, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+    let accesses = request.accesses.clone();
+    let explained = client.login().explain(request).await?.into_inner();
+    global.show(&explained, |explained| match explained.permissions.as_slice() {
+        [] => explanation(explained),
+        permissions => format!(
+            "{}\n\n{}",
+            explanation(explained),
+            permission_table(&accesses, permissions)
+        ),
+    })?;
+    if !all_allowed(&explained.permissions) {
+        return Ok(ExitCode::from(DENIED));
+    }
+    Ok(exit_code(&explained.decision.unwrap_or_default()))
 }
 
 async fn log_in_with_scram(
@@ -197,23 +207,27 @@ pub(super) fn permission_table(accesses: &[Access], permissions: &[Permission]) 
             access.action().as_str_name().to_ascii_lowercase(),
             access.topic.clone(),
             permission.decision().as_str_name().to_owned(),
-            // On a terminal, the column would be empty or say the same as the next one.
-            match permission.source() {
-                Source::UserStatus => reason_name(permission.reason()),
-                _ if screen().stdout.is_some() && permission.reason() != Reason::ClientUncertain => String::new(),
-                _ => reason_name(permission.reason()),
-            },
-            join(
-                " of ",
-                &[
-                    &permission.source().as_str_name().to_ascii_lowercase().replace('_', " "),
-                    &permission.source_name,
-                ],
-            ),
+            shown_reason(permission),
+            decided_by(permission),
             permission.rule.clone(),
         ]
     });
     table(["ACTION", "TOPIC", "DECISION", "REASON", "DECIDED BY", "RULE"], rows)
+}
+
+/// A terminal shows only the reasons that say more than the next column.
+fn shown_reason(permission: &Permission) -> String {
+    let says_more = permission.source() == Source::UserStatus || permission.reason() == Reason::ClientUncertain;
+    if says_more || screen().stdout.is_none() {
+        reason_name(permission.reason())
+    } else {
+        String::new()
+    }
+}
+
+fn decided_by(permission: &Permission) -> String {
+    let source = permission.source().as_str_name().to_ascii_lowercase().replace('_', " ");
+    join(" of ", &[&source, &permission.source_name])
 }
 
 #[cfg(test)]

@@ -72,10 +72,12 @@ fn headline(response: &AuthenticateResponse, steps: &[Step]) -> String {
     let cause = steps
         .iter()
         .rfind(|step| matches!(step.verdict(), Verdict::Denied | Verdict::Failed));
-    let why = match (cause, &response.error) {
-        (Some(step), _) => reason_at(step.reason(), &step.authenticator, Some(step)),
-        (None, Some(error)) => words::cause(&error.message),
-        (None, None) => reason_at(response.reason(), &response.authenticator, None),
+    let why = if let Some(step) = cause {
+        reason_at(step.reason(), &step.authenticator, Some(step))
+    } else if let Some(error) = &response.error {
+        words::cause(&error.message)
+    } else {
+        reason_at(response.reason(), &response.authenticator, None)
     };
     let line = match response.decision() {
         Decision::Allow if response.authenticator.is_empty() => "Allowed: No authenticator is on.".to_owned(),
@@ -93,33 +95,31 @@ fn headline(response: &AuthenticateResponse, steps: &[Step]) -> String {
 
 /// What a broker learns about the client, in parentheses.
 fn identity(response: &AuthenticateResponse) -> String {
-    let labelled = |label: &str, value: String| {
-        if value.is_empty() {
-            value
-        } else {
-            format!("{label} {value}")
-        }
-    };
-    let counted = |number: usize, noun| {
-        if number == 0 {
-            String::new()
-        } else {
-            count(number as u64, noun)
-        }
-    };
-    let parts = [
-        if response.is_superuser { "superuser" } else { "" }.to_owned(),
-        labelled("until", time(response.expire_at.as_ref())),
-        labelled("client ID", response.client_id_override.clone()),
-        labelled("namespace", response.namespace.clone()),
-        labelled("in", response.groups.join(", ")),
-        counted(response.client_attrs.len(), "attribute"),
-        counted(response.acl.len(), "rule"),
-    ];
-    match join(", ", &parts) {
-        parts if parts.is_empty() => parts,
-        parts => format!(" ({parts})"),
+    let mut parts = Vec::new();
+    if response.is_superuser {
+        parts.push("superuser".to_owned());
     }
+    for (label, value) in [
+        ("until", time(response.expire_at.as_ref())),
+        ("client ID", response.client_id_override.clone()),
+        ("namespace", response.namespace.clone()),
+        ("in", response.groups.join(", ")),
+    ] {
+        if !value.is_empty() {
+            parts.push(format!("{label} {value}"));
+        }
+    }
+    if !response.client_attrs.is_empty() {
+        parts.push(count(response.client_attrs.len() as u64, "attribute"));
+    }
+    if !response.acl.is_empty() {
+        parts.push(count(response.acl.len() as u64, "rule"));
+    }
+
+    if parts.is_empty() {
+        return String::new();
+    }
+    format!(" ({})", parts.join(", "))
 }
 
 /// A terminal gets the advice. Scripts look for the names of the API.
@@ -175,10 +175,15 @@ pub(super) fn step_list(steps: &[Step]) -> String {
         );
     }
     let row = |step: &Step| {
+        let took = if step.verdict() == Verdict::NotReached {
+            String::new()
+        } else {
+            span(step.took.as_ref())
+        };
         [
             words::authenticator(&step.authenticator).to_owned(),
             verdict(step.verdict()).to_owned(),
-            span(step.took.as_ref().filter(|_| step.verdict() != Verdict::NotReached)),
+            took,
             why(step),
         ]
     };
@@ -198,13 +203,9 @@ fn verdict(verdict: Verdict) -> &'static str {
 }
 
 fn why(step: &Step) -> String {
-    match join(
-        ". ",
-        &[reason_at(step.reason(), "", Some(step)), words::cause(&step.detail)],
-    ) {
-        why if why.is_empty() => why,
-        why => why + ".",
-    }
+    let reason = reason_at(step.reason(), "", Some(step));
+    let why = join(". ", &[reason, words::cause(&step.detail)]);
+    if why.is_empty() { why } else { why + "." }
 }
 
 #[cfg(test)]

@@ -27,42 +27,38 @@ pub(super) enum NamespaceCommand {
 pub(super) async fn run(command: NamespaceCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     let client = global.connect().await?;
     match command {
-        NamespaceCommand::List => {
-            let all = list_all(&client).await?;
-            global.show(&all, |all| {
-                table(
-                    ["NAMESPACE", "USERS"],
-                    all.namespaces
-                        .iter()
-                        .map(|one| [one.name.clone(), one.users.to_string()]),
-                )
-            })?;
-        }
-        NamespaceCommand::Delete { name, confirmation } => {
-            if confirmation.will_ask() {
-                let users = count(count_users(&client, &name).await?.unwrap_or_default(), "user");
-                let warning = format!(
-                    "This deletes {users}, and all rules, bans, API keys and accounts of `{name}`. This cannot be undone."
-                );
-                confirmation.accept(&[warning])?;
-            }
-            let deleted = client
-                .users()
-                .delete_namespace(DeleteNamespaceRequest {
-                    name: name.clone(),
-                    request_id: global.request_id(),
-                })
-                .await?;
-            global.show(deleted.get_ref(), |deleted| {
-                format!(
-                    "Deleted `{name}` with {} (revision {})",
-                    count(deleted.users_deleted, "user"),
-                    deleted.revision
-                )
-            })?;
-        }
+        NamespaceCommand::List => global.show(&list_all(&client).await?, namespace_list)?,
+        NamespaceCommand::Delete { name, confirmation } => delete(&client, &name, confirmation, global).await?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn namespace_list(all: &ListNamespacesResponse) -> String {
+    let rows = all
+        .namespaces
+        .iter()
+        .map(|one| [one.name.clone(), one.users.to_string()]);
+    table(["NAMESPACE", "USERS"], rows)
+}
+
+async fn delete(client: &Client, name: &str, confirmation: Confirmation, global: &GlobalOptions) -> anyhow::Result<()> {
+    if confirmation.will_ask() {
+        let users = count(count_users(client, name).await?.unwrap_or_default(), "user");
+        let warning = format!(
+            "This deletes {users}, and all rules, bans, API keys and accounts of `{name}`. This cannot be undone."
+        );
+        confirmation.accept(&[warning])?;
+    }
+
+    let request = DeleteNamespaceRequest {
+        name: name.to_owned(),
+        request_id: global.request_id(),
+    };
+    let deleted = client.users().delete_namespace(request).await?;
+    global.show(deleted.get_ref(), |deleted| {
+        let users = count(deleted.users_deleted, "user");
+        format!("Deleted `{name}` with {users} (revision {})", deleted.revision)
+    })
 }
 
 async fn list_all(client: &Client) -> anyhow::Result<ListNamespacesResponse> {

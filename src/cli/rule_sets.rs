@@ -8,10 +8,18 @@ use portcullis_client::pb::v1::{
 };
 
 use super::options::{GlobalOptions, MAX_PAGE_SIZE, NamespaceOption};
-use super::output::{fields, table, time, warn};
+use super::output;
+use super::output::{Column, fields, time, warn};
 use super::rules::rule_table;
 
 pub(super) const KINDS: [Kind; 4] = [Kind::ClientId, Kind::Username, Kind::Group, Kind::Namespace];
+
+const COLUMNS: &[Column<RuleSet>] = &[
+    ("KIND", |set| noun(set.kind())),
+    ("NAME", |set| set.name.clone()),
+    ("RULES", |set| set.acl.len().to_string()),
+    ("UPDATED", |set| time(set.updated_at.as_ref())),
+];
 
 /// Selects rules for some clients instead of those of the chain.
 #[derive(Args, Debug)]
@@ -33,13 +41,17 @@ pub(super) struct RuleOwner {
 impl RuleOwner {
     /// `None` if the rules of the chain are meant.
     pub(super) fn key(&self, chain: &str) -> Option<GetRuleSetRequest> {
-        let named = [
-            (Kind::Group, &self.group),
-            (Kind::Username, &self.username),
-            (Kind::ClientId, &self.client_id),
-        ];
-        let named = named.into_iter().find_map(|(kind, name)| Some((kind, name.clone()?)));
-        let (kind, name) = named.or(self.namespace.as_ref().map(|_| (Kind::Namespace, String::new())))?;
+        let (kind, name) = if let Some(group) = &self.group {
+            (Kind::Group, group.clone())
+        } else if let Some(username) = &self.username {
+            (Kind::Username, username.clone())
+        } else if let Some(client_id) = &self.client_id {
+            (Kind::ClientId, client_id.clone())
+        } else if self.namespace.is_some() {
+            (Kind::Namespace, String::new())
+        } else {
+            return None;
+        };
         Some(GetRuleSetRequest {
             chain: chain.to_owned(),
             namespace: self.namespace.clone().unwrap_or_default(),
@@ -77,15 +89,13 @@ pub(super) async fn set(
     if_revision: u64,
     global: &GlobalOptions,
 ) -> anyhow::Result<()> {
-    let owner = format!(
-        "the {} `{}`",
-        noun(key.kind()),
-        if key.kind() == Kind::Namespace {
-            &key.namespace
-        } else {
-            &key.name
-        }
-    );
+    let name = if key.kind() == Kind::Namespace {
+        &key.namespace
+    } else {
+        &key.name
+    };
+    let owner = format!("the {} `{name}`", noun(key.kind()));
+
     let sets = vec![RuleSet {
         kind: key.kind,
         name: key.name,
@@ -137,24 +147,10 @@ pub(super) async fn list_all(client: &Client, chain: &str, namespace: &str) -> a
 
 pub(super) async fn list(chain: &str, namespace: NamespaceOption, global: &GlobalOptions) -> anyhow::Result<()> {
     let sets = list_all(&global.connect().await?, chain, &namespace.name).await?;
-    global.show(
-        &ListRuleSetsResponse {
-            total_size: sets.len() as u64,
-            sets,
-            next_page_token: String::new(),
-        },
-        |all| {
-            table(
-                ["KIND", "NAME", "RULES", "UPDATED"],
-                all.sets.iter().map(|set| {
-                    [
-                        noun(set.kind()),
-                        set.name.clone(),
-                        set.acl.len().to_string(),
-                        time(set.updated_at.as_ref()),
-                    ]
-                }),
-            )
-        },
-    )
+    let all = ListRuleSetsResponse {
+        total_size: sets.len() as u64,
+        sets,
+        next_page_token: String::new(),
+    };
+    global.show(&all, |all| output::list(COLUMNS, &all.sets))
 }

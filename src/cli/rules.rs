@@ -6,12 +6,13 @@ use std::process::ExitCode;
 use anyhow::anyhow;
 use clap::{Args, Subcommand};
 use pbjson_types::FieldMask;
+use portcullis_client::Client;
 use portcullis_client::pb::v1::{AclRule, ChainPart, ChainRules, Decision, GetRulesRequest, UpdateRulesRequest};
 use portcullis_model::auth;
 use portcullis_model::auth::GLOBAL_CHAIN;
 
 use super::confirmation::Confirmation;
-use super::history::{HistoryCommand, HistoryTarget};
+use super::history::{HistoryCommand, HistoryObject, HistoryTarget};
 use super::input::read_text;
 use super::options::{GlobalOptions, IfRevision, NamespaceOption, one_of};
 use super::output::{fields, note, table, time};
@@ -48,8 +49,12 @@ pub(super) struct ChainName {
 }
 
 impl HistoryTarget for ChainName {
-    fn chain_part(self) -> Option<(String, String, ChainPart)> {
-        Some((self.chain, String::new(), ChainPart::Rules))
+    fn object(self) -> HistoryObject {
+        HistoryObject::InChain {
+            chain: self.chain,
+            id: String::new(),
+            part: ChainPart::Rules,
+        }
     }
 }
 
@@ -105,75 +110,87 @@ pub(super) async fn run(mut command: RulesCommand, global: &GlobalOptions) -> an
         let rules = rule_list(&read_text(file)?);
         changes.rules = vec![rules.map_err(|why| anyhow!("`{}`: {why}", file.display()))?];
     }
-    let mut client = global.connect().await?.authenticators();
-    let response = match command {
+
+    let client = global.connect().await?;
+    match command {
         RulesCommand::Versions(command) => return command.run(global).await,
-        RulesCommand::List { chain, namespace } => {
-            return rule_sets::list(&chain.chain, namespace, global)
-                .await
-                .map(|()| ExitCode::SUCCESS);
-        }
-        RulesCommand::Get {
-            chain: ChainName { chain },
-            owner,
-        } => match owner.key(&chain) {
-            Some(key) => return rule_sets::get(key, global).await.map(|()| ExitCode::SUCCESS),
-            None => client.get_rules(GetRulesRequest { chain }).await?,
-        },
-        RulesCommand::Set(changes) => {
-            if let Some(key) = changes.owner.key(&changes.chain) {
-                let acl = changes.rules.into_iter().flat_map(|list| list.0).collect();
-                return rule_sets::set(key, acl, changes.condition.if_revision, global)
-                    .await
-                    .map(|()| ExitCode::SUCCESS);
-            }
-            if changes.no_match == Some(Decision::Allow) {
-                changes.confirmation.accept_open_topics(&changes.chain)?;
-            }
-            client.update_rules(changes.request(global)).await?
-        }
-    };
-    if response.get_ref().no_match() == Decision::Allow {
+        RulesCommand::List { chain, namespace } => rule_sets::list(&chain.chain, namespace, global).await?,
+        RulesCommand::Get { chain, owner } => get(&client, chain.chain, &owner, global).await?,
+        RulesCommand::Set(changes) => set(&client, changes, global).await?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn get(client: &Client, chain: String, owner: &RuleOwner, global: &GlobalOptions) -> anyhow::Result<()> {
+    if let Some(key) = owner.key(&chain) {
+        return rule_sets::get(key, global).await;
+    }
+    let rules = client.authenticators().get_rules(GetRulesRequest { chain }).await?;
+    show(rules.get_ref(), global)
+}
+
+async fn set(client: &Client, changes: RuleChanges, global: &GlobalOptions) -> anyhow::Result<()> {
+    if let Some(key) = changes.owner.key(&changes.chain) {
+        let acl = changes.rules.into_iter().flat_map(|RuleList(rules)| rules).collect();
+        return rule_sets::set(key, acl, changes.condition.if_revision, global).await;
+    }
+    if changes.no_match == Some(Decision::Allow) {
+        changes.confirmation.accept_open_topics(&changes.chain)?;
+    }
+    let rules = client.authenticators().update_rules(changes.request(global)).await?;
+    show(rules.get_ref(), global)
+}
+
+fn show(rules: &ChainRules, global: &GlobalOptions) -> anyhow::Result<()> {
+    if rules.no_match() == Decision::Allow {
         note("warning: every client may use every topic that no rule denies");
     }
-    global.show(response.get_ref(), |rules| {
-        let head = [
-            Some(("chain", rules.chain.clone())),
-            Some(("no match", rules.no_match().as_str_name().to_ascii_lowercase())),
-            rules.deny_forgotten().then(|| ("forgotten", "deny".to_owned())),
-            rules
-                .client_id_prefix
-                .clone()
-                .map(|prefix| ("client ID prefix", prefix)),
-            Some(("revision", rules.revision.to_string())),
-            Some(("updated", time(rules.updated_at.as_ref()))),
-            Some(("updated by", rules.updated_by.clone())),
-        ];
-        fields(head.into_iter().flatten()) + &rule_table(&rules.acl)
-    })?;
-    Ok(ExitCode::SUCCESS)
+    global.show(rules, details)
+}
+
+fn details(rules: &ChainRules) -> String {
+    let mut lines = vec![
+        ("chain", rules.chain.clone()),
+        ("no match", rules.no_match().as_str_name().to_ascii_lowercase()),
+    ];
+    if rules.deny_forgotten() {
+        lines.push(("forgotten", "deny".to_owned()));
+    }
+    if let Some(prefix) = &rules.client_id_prefix {
+        lines.push(("client ID prefix", prefix.clone()));
+    }
+    lines.push(("revision", rules.revision.to_string()));
+    lines.push(("updated", time(rules.updated_at.as_ref())));
+    lines.push(("updated by", rules.updated_by.clone()));
+    fields(lines) + &rule_table(&rules.acl)
 }
 
 impl RuleChanges {
     fn request(self, global: &GlobalOptions) -> UpdateRulesRequest {
-        let paths = [
-            (self.no_rules || !self.rules.is_empty()).then_some("acl"),
-            self.no_match.map(|_| "no_match"),
-            self.forgotten.as_ref().map(|_| "deny_forgotten"),
-            self.client_id_prefix.as_ref().map(|_| "client_id_prefix"),
-        ];
+        let mut paths = Vec::new();
+        if self.no_rules || !self.rules.is_empty() {
+            paths.push("acl".to_owned());
+        }
+        if self.no_match.is_some() {
+            paths.push("no_match".to_owned());
+        }
+        if self.forgotten.is_some() {
+            paths.push("deny_forgotten".to_owned());
+        }
+        if self.client_id_prefix.is_some() {
+            paths.push("client_id_prefix".to_owned());
+        }
+
         UpdateRulesRequest {
             rules: Some(ChainRules {
                 chain: self.chain,
-                acl: self.rules.into_iter().flat_map(|list| list.0).collect(),
+                acl: self.rules.into_iter().flat_map(|RuleList(rules)| rules).collect(),
                 no_match: self.no_match.unwrap_or_default().into(),
                 deny_forgotten: self.forgotten.map(|rights| rights == "deny"),
                 client_id_prefix: self.client_id_prefix,
                 ..ChainRules::default()
             }),
-            update_mask: Some(FieldMask {
-                paths: paths.into_iter().flatten().map(str::to_owned).collect(),
-            }),
+            update_mask: Some(FieldMask { paths }),
             if_revision: self.condition.if_revision,
             request_id: global.request_id(),
         }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use anyhow::ensure;
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches, Subcommand, value_parser};
 use portcullis_client::pb::v1::cluster_settings::NoAuthenticator;
-use portcullis_client::pb::v1::{ChainPart, ClusterSettings, GetSettingsRequest, Networks, UpdateSettingsRequest};
+use portcullis_client::pb::v1::{ClusterSettings, GetSettingsRequest, Networks, UpdateSettingsRequest};
 use portcullis_server::cluster_settings::{SETTINGS, Setting, SettingKind};
 
 use super::confirmation::{Confirmation, RiskyChange};
-use super::history::{HistoryCommand, HistoryTarget};
+use super::history::{HistoryCommand, HistoryObject, HistoryTarget};
 use super::options::{GlobalOptions, IfRevision, duration, one_of};
 use super::output::{fields, span, time, warn, yes_no};
 
@@ -29,8 +29,8 @@ pub(super) enum SettingsCommand {
 pub(super) struct WholeCluster {}
 
 impl HistoryTarget for WholeCluster {
-    fn chain_part(self) -> Option<(String, String, ChainPart)> {
-        None
+    fn object(self) -> HistoryObject {
+        HistoryObject::ClusterSettings
     }
 }
 

@@ -21,7 +21,7 @@ use super::update;
 use super::update::UpdateOptions;
 use crate::cli::confirmation::{Confirmation, RiskyChange};
 use crate::cli::hints::near_miss;
-use crate::cli::history::{HistoryCommand, HistoryTarget};
+use crate::cli::history::{HistoryCommand, HistoryObject, HistoryTarget};
 use crate::cli::input::can_ask;
 use crate::cli::names::{resolve_authenticator, resolve_with_versions};
 use crate::cli::options::{GlobalOptions, MAX_PAGE_SIZE};
@@ -175,8 +175,12 @@ impl AuthenticatorCommand {
 }
 
 impl HistoryTarget for AuthenticatorId {
-    fn chain_part(self) -> Option<(String, String, ChainPart)> {
-        Some((self.chain, self.id, ChainPart::Authenticator))
+    fn object(self) -> HistoryObject {
+        HistoryObject::InChain {
+            chain: self.chain,
+            id: self.id,
+            part: ChainPart::Authenticator,
+        }
     }
 }
 
