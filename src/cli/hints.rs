@@ -5,11 +5,12 @@ use portcullis_client::{Client, ClientError};
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
+use super::accounts::list_accounts;
 use super::authenticators::list_all;
 use super::contexts::{Origin, Target};
 use super::error::Hint;
 use super::names::{NamedObject, suggestion};
-use super::operators::{list_accounts, list_operators};
+use super::operators::list_operators;
 use super::options::{DatabaseOptions, GlobalOptions};
 use super::users::found_elsewhere;
 

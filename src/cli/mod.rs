@@ -1,5 +1,6 @@
 //! The command line.
 
+mod accounts;
 mod addresses;
 mod audit;
 mod authenticators;

@@ -1,4 +1,4 @@
-//! `portcullis operator`: API keys, and the accounts of the dashboard.
+//! `portcullis operator`: API keys.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -6,54 +6,35 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use portcullis_client::Client;
 use portcullis_client::pb::v1::{
-    Account, CreateAccountRequest, CreateOperatorRequest, CreateOperatorResponse, CreateSetupTokenRequest,
-    DeleteAccountRequest, DeleteOperatorRequest, KeyScope, ListAccountsRequest, ListAccountsResponse,
-    ListOperatorsRequest, ListOperatorsResponse, Operator, Role, RotateOperatorRequest, UpdateAccountRequest,
+    CreateOperatorRequest, CreateOperatorResponse, CreateSetupTokenRequest, DeleteOperatorRequest, KeyScope,
+    ListOperatorsRequest, ListOperatorsResponse, Operator, Role, RotateOperatorRequest,
 };
 use portcullis_model::auth::{Adapter, Clock as _, SystemClock};
 use portcullis_model::fields::parse_duration;
 use portcullis_model::text::{TimeError, parse_time};
 use portcullis_server::admin::chain_or_global;
 
+use super::accounts::AccountCommand;
 use super::confirmation::Confirmation;
 use super::layout::screen;
 use super::local::ConfigFile;
 use super::names::{resolve_authenticator, resolve_operator};
-use super::options::{GlobalOptions, IfRevision, NamespaceOption, NewPasswordOptions, duration, one_of};
-use super::output::{Column, brief, details, join, list, note, time};
-use super::{input, local, setup_token};
+use super::options::{GlobalOptions, IfRevision, MAX_PAGE_SIZE, NamespaceOption, duration, one_of};
+use super::output::{Column, brief, date, details, list, note, time};
+use super::{accounts, local, setup_token};
 
-const PAGE_SIZE: i32 = 1000;
+const SHOWN_FINGERPRINT_DIGITS: usize = 16;
 
 const OPERATOR_COLUMNS: &[Column<Operator>] = &[
     ("ID", |operator| operator.id.clone()),
     ("NAME", |operator| operator.name.clone()),
     ("ROLE", |operator| operator.role().as_str_name().to_ascii_lowercase()),
     ("LIMITS", limits),
-    ("LAST USED", |operator| {
-        time(operator.last_used_at.as_ref())
-            .chars()
-            .take_while(|c| *c != 'T')
-            .collect()
-    }),
+    ("LAST USED", |operator| date(operator.last_used_at.as_ref())),
     ("EXPIRES", |operator| time(operator.expires_at.as_ref())),
     ("CREATED", |operator| time(operator.created_at.as_ref())),
     ("CREATED BY", |operator| operator.created_by.clone()),
     ("REVISION", |operator| operator.revision.to_string()),
-];
-const ACCOUNT_COLUMNS: &[Column<Account>] = &[
-    ("NAME", |account| account.name.clone()),
-    ("ROLE", |account| {
-        join(
-            " in ",
-            &[&account.role().as_str_name().to_ascii_lowercase(), &account.namespace],
-        )
-    }),
-    ("SESSIONS", |account| account.sessions.to_string()),
-    ("PASSWORD SET", |account| time(account.password_changed_at.as_ref())),
-    ("CREATED", |account| time(account.created_at.as_ref())),
-    ("CREATED BY", |account| account.created_by.clone()),
-    ("REVISION", |account| account.revision.to_string()),
 ];
 
 #[derive(Debug, Subcommand)]
@@ -70,39 +51,7 @@ Roles:
 
 Example:
   portcullis operator create broker-1 --role client")]
-    Create {
-        /// Name of the program or person that uses the key
-        name: String,
-        /// What the operator may do
-        #[arg(long, value_parser = one_of(["client", "viewer", "editor", "admin"], Role::from_str_name))]
-        role: Role,
-        /// How long the key works, such as 90d, or until a date such as 2027-01-31; or `never` [default: 365d]
-        #[arg(long, value_name = "DURATION", value_parser = expiry_or_never)]
-        expires: Option<Expiry>,
-        /// Accept the key only from this address or network, such as 10.0.0.0/8; repeat for more
-        #[arg(long, value_name = "NETWORK")]
-        from: Vec<String>,
-        /// Limit a viewer or editor to this authenticator and its users
-        #[arg(long, value_name = "ID")]
-        authenticator: Option<String>,
-        /// Limit the key to this chain
-        #[arg(long)]
-        chain: Option<String>,
-        /// Limit the key to the users, rules, bans and logins of this namespace
-        #[arg(long, value_name = "NAME")]
-        namespace: Option<String>,
-        /// Let it allow topics that do not begin with its namespace
-        #[arg(long, requires = "namespace")]
-        any_topic: bool,
-        /// Limit a client to this adapter
-        #[arg(long, value_parser = Adapter::ALL.map(Adapter::name))]
-        adapter: Option<String>,
-        /// Identify a client of the adapters by the fingerprint of its TLS certificate instead of a key
-        #[arg(long, value_name = "HEX")]
-        certificate_sha256: Option<String>,
-        #[command(flatten)]
-        confirmation: Confirmation,
-    },
+    Create(NewKeyOptions),
     /// Give an API key a new secret and a new expiry, and print it
     #[command(after_help = "Example:\n  portcullis operator rotate broker-1 --overlap 1h")]
     Rotate {
@@ -134,59 +83,44 @@ Example:
     Recover(ConfigFile),
 }
 
-#[derive(Debug, Subcommand)]
-pub(super) enum AccountCommand {
-    /// List accounts
-    List,
-    /// Create an account; asks for its password
-    #[command(after_help = "Example:\n  portcullis operator account create ann@example.com --role editor")]
-    Create {
-        /// Account name: letters, digits and `._@-`
-        name: String,
-        /// `viewer` can read, `editor` also change users and authenticators, `admin` do everything
-        #[arg(long, value_parser = one_of(["viewer", "editor", "admin"], Role::from_str_name))]
-        role: Role,
-        /// Limit the account to the users, rules and bans of this namespace
-        #[arg(long, value_name = "NAME")]
-        namespace: Option<String>,
-        /// Read the password (at least 12 characters) from standard input
-        #[arg(long)]
-        password_stdin: bool,
-    },
-    /// Change the role or the password of an account
-    Update(AccountChanges),
-    /// Delete an account and end its sessions
-    Delete {
-        /// Account name
-        name: String,
-        #[command(flatten)]
-        condition: IfRevision,
-    },
-}
-
 #[derive(Args, Debug)]
-#[group(id = "change", required = true, multiple = true, args = ["role", "ask_password", "password_stdin"])]
-#[command(override_usage = "portcullis operator account update [OPTIONS] <NAME>")]
-#[command(after_help = "\
-A new password ends all sessions of the account.
-
-Example:
-  portcullis operator account update ann@example.com --ask-password")]
-pub(super) struct AccountChanges {
-    /// Account name
+pub(super) struct NewKeyOptions {
+    /// Name of the program or person that uses the key
     name: String,
-    /// New role
-    #[arg(long, value_parser = one_of(["viewer", "editor", "admin"], Role::from_str_name))]
-    role: Option<Role>,
+    /// What the operator may do
+    #[arg(long, value_parser = one_of(["client", "viewer", "editor", "admin"], Role::from_str_name))]
+    role: Role,
+    /// How long the key works, such as 90d, or until a date such as 2027-01-31; or `never` [default: 365d]
+    #[arg(long, value_name = "DURATION", value_parser = expiry_or_never)]
+    expires: Option<Expiry>,
+    /// Accept the key only from this address or network, such as 10.0.0.0/8; repeat for more
+    #[arg(long, value_name = "NETWORK")]
+    from: Vec<String>,
+    /// Limit a viewer or editor to this authenticator and its users
+    #[arg(long, value_name = "ID")]
+    authenticator: Option<String>,
+    /// Limit the key to this chain
+    #[arg(long)]
+    chain: Option<String>,
+    /// Limit the key to the users, rules, bans and logins of this namespace
+    #[arg(long, value_name = "NAME")]
+    namespace: Option<String>,
+    /// Let it allow topics that do not begin with its namespace
+    #[arg(long, requires = "namespace")]
+    any_topic: bool,
+    /// Limit a client to this adapter
+    #[arg(long, value_parser = Adapter::ALL.map(Adapter::name))]
+    adapter: Option<String>,
+    /// Identify a client of the adapters by the fingerprint of its TLS certificate instead of a key
+    #[arg(long, value_name = "HEX")]
+    certificate_sha256: Option<String>,
     #[command(flatten)]
-    password: NewPasswordOptions,
-    #[command(flatten)]
-    condition: IfRevision,
+    confirmation: Confirmation,
 }
 
 pub(super) async fn run(command: OperatorCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     match command {
-        OperatorCommand::Account(command) => run_account(command, global).await?,
+        OperatorCommand::Account(command) => accounts::run(command, global).await?,
         OperatorCommand::FirstKey(config) => local::first_key(&config)?,
         OperatorCommand::Recover(config) => local::recover(config).await?,
         OperatorCommand::List => global.show(&list_operators(&global.connect().await?).await?, |all| {
@@ -195,80 +129,9 @@ pub(super) async fn run(command: OperatorCommand, global: &GlobalOptions) -> any
                 &all.operators,
             )
         })?,
-        OperatorCommand::Create {
-            name,
-            role,
-            expires,
-            from,
-            mut authenticator,
-            chain,
-            namespace,
-            any_topic,
-            adapter,
-            certificate_sha256,
-            confirmation,
-        } => {
-            if let Some(id) = &mut authenticator {
-                resolve_authenticator(global, &chain_or_global(chain.as_deref().unwrap_or_default()), id).await?;
-            }
-            let client = global.connect().await?;
-            confirmation.accept(&same_names(&client, &name).await?)?;
-            let request = CreateOperatorRequest {
-                name,
-                role: role.into(),
-                expires_at: expires.and_then(Expiry::time),
-                never_expires: expires == Some(Expiry::Never),
-                scope: Some(KeyScope {
-                    from,
-                    authenticator: authenticator.unwrap_or_default(),
-                    chain: chain.unwrap_or_default(),
-                    adapter: adapter.unwrap_or_default(),
-                    namespace: NamespaceOption {
-                        name: namespace.unwrap_or_default(),
-                    }
-                    .checked(&client)
-                    .await?,
-                    any_topic,
-                }),
-                certificate_sha256: certificate_sha256.unwrap_or_default(),
-                request_id: global.request_id(),
-            };
-            global.show(client.operators().create(request).await?.get_ref(), operator_with_key)?;
-        }
-        OperatorCommand::Rotate {
-            mut id,
-            overlap,
-            expires,
-        } => {
-            let client = global.connect().await?;
-            resolve_operator(&client, &mut id).await?;
-            let request = RotateOperatorRequest {
-                id,
-                overlap: Some(overlap.into()),
-                expires_at: expires.and_then(Expiry::time),
-                request_id: global.request_id(),
-            };
-            global.show(client.operators().rotate(request).await?.get_ref(), operator_with_key)?;
-            if screen().stderr.is_some() && !overlap.is_zero() {
-                note(&format!(
-                    "\nThe old key works until {}.",
-                    time(from_now(overlap).as_ref())
-                ));
-            }
-        }
-        OperatorCommand::Delete { id: name, condition } => {
-            let client = global.connect().await?;
-            let mut id = name.clone();
-            resolve_operator(&client, &mut id).await?;
-            let request = DeleteOperatorRequest {
-                id,
-                if_revision: condition.if_revision,
-                request_id: global.request_id(),
-            };
-            global.show(client.operators().delete(request).await?.get_ref(), |deleted| {
-                format!("Deleted `{name}` (revision {})", deleted.revision)
-            })?;
-        }
+        OperatorCommand::Create(options) => create(options, global).await?,
+        OperatorCommand::Rotate { id, overlap, expires } => rotate(id, overlap, expires, global).await?,
+        OperatorCommand::Delete { id, condition } => delete(id, condition, global).await?,
         OperatorCommand::SetupToken => {
             let client = global.connect().await?;
             let request = CreateSetupTokenRequest {};
@@ -281,11 +144,82 @@ pub(super) async fn run(command: OperatorCommand, global: &GlobalOptions) -> any
     Ok(ExitCode::SUCCESS)
 }
 
+async fn create(mut options: NewKeyOptions, global: &GlobalOptions) -> anyhow::Result<()> {
+    let chain = options.chain.unwrap_or_default();
+    if let Some(id) = &mut options.authenticator {
+        resolve_authenticator(global, &chain_or_global(&chain), id).await?;
+    }
+    let client = global.connect().await?;
+    options
+        .confirmation
+        .accept(&same_names(&client, &options.name).await?)?;
+
+    let namespace = NamespaceOption {
+        name: options.namespace.unwrap_or_default(),
+    };
+    let scope = KeyScope {
+        from: options.from,
+        authenticator: options.authenticator.unwrap_or_default(),
+        chain,
+        adapter: options.adapter.unwrap_or_default(),
+        namespace: namespace.checked(&client).await?,
+        any_topic: options.any_topic,
+    };
+    let request = CreateOperatorRequest {
+        name: options.name,
+        role: options.role.into(),
+        expires_at: options.expires.and_then(Expiry::time),
+        never_expires: options.expires == Some(Expiry::Never),
+        scope: Some(scope),
+        certificate_sha256: options.certificate_sha256.unwrap_or_default(),
+        request_id: global.request_id(),
+    };
+    global.show(client.operators().create(request).await?.get_ref(), operator_with_key)
+}
+
+async fn rotate(
+    mut id: String,
+    overlap: Duration,
+    expires: Option<Expiry>,
+    global: &GlobalOptions,
+) -> anyhow::Result<()> {
+    let client = global.connect().await?;
+    resolve_operator(&client, &mut id).await?;
+    let request = RotateOperatorRequest {
+        id,
+        overlap: Some(overlap.into()),
+        expires_at: expires.and_then(Expiry::time),
+        request_id: global.request_id(),
+    };
+    global.show(client.operators().rotate(request).await?.get_ref(), operator_with_key)?;
+    if screen().stderr.is_some() && !overlap.is_zero() {
+        note(&format!(
+            "\nThe old key works until {}.",
+            time(from_now(overlap).as_ref())
+        ));
+    }
+    Ok(())
+}
+
+async fn delete(name: String, condition: IfRevision, global: &GlobalOptions) -> anyhow::Result<()> {
+    let client = global.connect().await?;
+    let mut id = name.clone();
+    resolve_operator(&client, &mut id).await?;
+    let request = DeleteOperatorRequest {
+        id,
+        if_revision: condition.if_revision,
+        request_id: global.request_id(),
+    };
+    global.show(client.operators().delete(request).await?.get_ref(), |deleted| {
+        format!("Deleted `{name}` (revision {})", deleted.revision)
+    })
+}
+
 pub(super) async fn list_operators(client: &Client) -> anyhow::Result<ListOperatorsResponse> {
     let mut all = ListOperatorsResponse::default();
     loop {
         let request = ListOperatorsRequest {
-            page_size: PAGE_SIZE,
+            page_size: MAX_PAGE_SIZE,
             page_token: all.next_page_token,
         };
         let page = client.operators().list(request).await?.into_inner();
@@ -297,86 +231,16 @@ pub(super) async fn list_operators(client: &Client) -> anyhow::Result<ListOperat
     }
 }
 
-pub(super) async fn list_accounts(client: &Client) -> anyhow::Result<ListAccountsResponse> {
-    let request = ListAccountsRequest {
-        // A cluster has at most as many accounts.
-        page_size: PAGE_SIZE,
-        ..ListAccountsRequest::default()
-    };
-    Ok(client.operators().list_accounts(request).await?.into_inner())
-}
-
 /// A warning if a key has this name already.
 async fn same_names(client: &Client, name: &str) -> anyhow::Result<Vec<String>> {
     let all = list_operators(client).await?.operators;
-    let warning = all
-        .iter()
-        .find(|operator| operator.name == name)
-        .map(|Operator { id, .. }| {
-            format!(
-                "The key `{id}` already has the name `{name}`. With a second one, commands need the ID. \
-             To renew the key instead, run `portcullis operator rotate {id}`."
-            )
-        });
-    Ok(warning.into_iter().collect())
-}
-
-async fn run_account(command: AccountCommand, global: &GlobalOptions) -> anyhow::Result<()> {
-    match command {
-        AccountCommand::List => global.show(&list_accounts(&global.connect().await?).await?, |all| {
-            list(
-                &brief(ACCOUNT_COLUMNS, &["CREATED", "CREATED BY", "REVISION"]),
-                &all.accounts,
-            )
-        }),
-        AccountCommand::Create {
-            name,
-            role,
-            namespace,
-            password_stdin,
-        } => {
-            let password = input::new_password(password_stdin)?.to_string();
-            let client = global.connect().await?;
-            let namespace = NamespaceOption {
-                name: namespace.unwrap_or_default(),
-            }
-            .checked(&client)
-            .await?;
-            let request = CreateAccountRequest {
-                account: Some(Account {
-                    namespace,
-                    ..account(name, role)
-                }),
-                password,
-                request_id: global.request_id(),
-            };
-            let created = client.operators().create_account(request).await?;
-            global.show(created.get_ref(), |account| details(ACCOUNT_COLUMNS, account))
-        }
-        AccountCommand::Update(changes) => {
-            let request = UpdateAccountRequest {
-                account: Some(account(changes.name, changes.role.unwrap_or_default())),
-                password: changes.password.read()?,
-                if_revision: changes.condition.if_revision,
-                request_id: global.request_id(),
-                ..UpdateAccountRequest::default()
-            };
-            let client = global.connect().await?;
-            let updated = client.operators().update_account(request).await?;
-            global.show(updated.get_ref(), |account| details(ACCOUNT_COLUMNS, account))
-        }
-        AccountCommand::Delete { name, condition } => {
-            let request = DeleteAccountRequest {
-                name: name.clone(),
-                if_revision: condition.if_revision,
-                request_id: global.request_id(),
-            };
-            let client = global.connect().await?;
-            global.show(client.operators().delete_account(request).await?.get_ref(), |deleted| {
-                format!("Deleted `{name}` (revision {})", deleted.revision)
-            })
-        }
-    }
+    let Some(Operator { id, .. }) = all.iter().find(|operator| operator.name == name) else {
+        return Ok(Vec::new());
+    };
+    Ok(vec![format!(
+        "The key `{id}` already has the name `{name}`. With a second one, commands need the ID. \
+         To renew the key instead, run `portcullis operator rotate {id}`."
+    )])
 }
 
 /// When an API key stops working.
@@ -431,16 +295,18 @@ fn limits(operator: &Operator) -> String {
         namespace,
         any_topic,
     } = operator.scope.clone().unwrap_or_default();
-    let certificate = operator.certificate_sha256.chars().take(16).collect();
+    let certificate = operator
+        .certificate_sha256
+        .chars()
+        .take(SHOWN_FINGERPRINT_DIGITS)
+        .collect();
+    let namespace = if any_topic {
+        namespace + " (any topic)"
+    } else {
+        namespace
+    };
     let limits = [
-        (
-            "namespace",
-            if any_topic {
-                namespace + " (any topic)"
-            } else {
-                namespace
-            },
-        ),
+        ("namespace", namespace),
         ("chain", chain),
         ("authenticator", authenticator),
         ("adapter", adapter),
@@ -451,14 +317,6 @@ fn limits(operator: &Operator) -> String {
     set.map(|(name, value)| format!("{name} {value}"))
         .collect::<Vec<_>>()
         .join(", ")
-}
-
-fn account(name: String, role: Role) -> Account {
-    Account {
-        name,
-        role: role.into(),
-        ..Account::default()
-    }
 }
 
 fn operator_with_key(response: &CreateOperatorResponse) -> String {

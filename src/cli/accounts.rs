@@ -1,0 +1,149 @@
+//! `portcullis operator account`: the accounts of the dashboard.
+
+use clap::{Args, Subcommand};
+use portcullis_client::Client;
+use portcullis_client::pb::v1::{
+    Account, CreateAccountRequest, DeleteAccountRequest, ListAccountsRequest, ListAccountsResponse, Role,
+    UpdateAccountRequest,
+};
+
+use super::input;
+use super::options::{GlobalOptions, IfRevision, MAX_PAGE_SIZE, NamespaceOption, NewPasswordOptions, one_of};
+use super::output::{Column, brief, details, join, list, time};
+
+const COLUMNS: &[Column<Account>] = &[
+    ("NAME", |account| account.name.clone()),
+    ("ROLE", |account| {
+        join(
+            " in ",
+            &[&account.role().as_str_name().to_ascii_lowercase(), &account.namespace],
+        )
+    }),
+    ("SESSIONS", |account| account.sessions.to_string()),
+    ("PASSWORD SET", |account| time(account.password_changed_at.as_ref())),
+    ("CREATED", |account| time(account.created_at.as_ref())),
+    ("CREATED BY", |account| account.created_by.clone()),
+    ("REVISION", |account| account.revision.to_string()),
+];
+
+#[derive(Debug, Subcommand)]
+pub(super) enum AccountCommand {
+    /// List accounts
+    List,
+    /// Create an account; asks for its password
+    #[command(after_help = "Example:\n  portcullis operator account create ann@example.com --role editor")]
+    Create {
+        /// Account name: letters, digits and `._@-`
+        name: String,
+        /// `viewer` can read, `editor` also change users and authenticators, `admin` do everything
+        #[arg(long, value_parser = one_of(["viewer", "editor", "admin"], Role::from_str_name))]
+        role: Role,
+        /// Limit the account to the users, rules and bans of this namespace
+        #[arg(long, value_name = "NAME")]
+        namespace: Option<String>,
+        /// Read the password (at least 12 characters) from standard input
+        #[arg(long)]
+        password_stdin: bool,
+    },
+    /// Change the role or the password of an account
+    Update(AccountChanges),
+    /// Delete an account and end its sessions
+    Delete {
+        /// Account name
+        name: String,
+        #[command(flatten)]
+        condition: IfRevision,
+    },
+}
+
+#[derive(Args, Debug)]
+#[group(id = "change", required = true, multiple = true, args = ["role", "ask_password", "password_stdin"])]
+#[command(override_usage = "portcullis operator account update [OPTIONS] <NAME>")]
+#[command(after_help = "\
+A new password ends all sessions of the account.
+
+Example:
+  portcullis operator account update ann@example.com --ask-password")]
+pub(super) struct AccountChanges {
+    /// Account name
+    name: String,
+    /// New role
+    #[arg(long, value_parser = one_of(["viewer", "editor", "admin"], Role::from_str_name))]
+    role: Option<Role>,
+    #[command(flatten)]
+    password: NewPasswordOptions,
+    #[command(flatten)]
+    condition: IfRevision,
+}
+
+pub(super) async fn run(command: AccountCommand, global: &GlobalOptions) -> anyhow::Result<()> {
+    match command {
+        AccountCommand::List => global.show(&list_accounts(&global.connect().await?).await?, |all| {
+            list(&brief(COLUMNS, &["CREATED", "CREATED BY", "REVISION"]), &all.accounts)
+        }),
+        AccountCommand::Create {
+            name,
+            role,
+            namespace,
+            password_stdin,
+        } => {
+            let password = input::new_password(password_stdin)?.to_string();
+            let client = global.connect().await?;
+            let namespace = NamespaceOption {
+                name: namespace.unwrap_or_default(),
+            }
+            .checked(&client)
+            .await?;
+            let request = CreateAccountRequest {
+                account: Some(Account {
+                    namespace,
+                    ..account(name, role)
+                }),
+                password,
+                request_id: global.request_id(),
+            };
+            let created = client.operators().create_account(request).await?;
+            global.show(created.get_ref(), |account| details(COLUMNS, account))
+        }
+        AccountCommand::Update(changes) => {
+            let request = UpdateAccountRequest {
+                account: Some(account(changes.name, changes.role.unwrap_or_default())),
+                password: changes.password.read()?,
+                if_revision: changes.condition.if_revision,
+                request_id: global.request_id(),
+                ..UpdateAccountRequest::default()
+            };
+            let client = global.connect().await?;
+            let updated = client.operators().update_account(request).await?;
+            global.show(updated.get_ref(), |account| details(COLUMNS, account))
+        }
+        AccountCommand::Delete { name, condition } => {
+            let request = DeleteAccountRequest {
+                name: name.clone(),
+                if_revision: condition.if_revision,
+                request_id: global.request_id(),
+            };
+            let client = global.connect().await?;
+            global.show(client.operators().delete_account(request).await?.get_ref(), |deleted| {
+                format!("Deleted `{name}` (revision {})", deleted.revision)
+            })
+        }
+    }
+}
+
+pub(super) async fn list_accounts(client: &Client) -> anyhow::Result<ListAccountsResponse> {
+    let request = ListAccountsRequest {
+        // All accounts of a cluster fit into one page.
+        page_size: MAX_PAGE_SIZE,
+        ..ListAccountsRequest::default()
+    };
+    Ok(client.operators().list_accounts(request).await?.into_inner())
+}
+
+fn account(name: String, role: Role) -> Account {
+    Account {
+        name,
+        role: role.into(),
+        ..Account::default()
+    }
+}
