@@ -42,9 +42,10 @@ pub(super) async fn run(global: &GlobalOptions) -> anyhow::Result<ExitCode> {
         let advice = "Solve the problems above and try again.";
         findings.push(Finding::new(Severity::Failure, "nodes", "the cluster", found, advice));
     }
-    let with = |severity| findings.iter().filter(|finding| finding.severity() == severity).count();
-    let failures = with(Severity::Failure);
-    let warnings = with(Severity::Warning);
+
+    let count_of = |severity| findings.iter().filter(|finding| finding.severity() == severity).count();
+    let failures = count_of(Severity::Failure);
+    let warnings = count_of(Severity::Warning);
     match global.output {
         OutputFormat::Json => {
             let findings = findings.iter().map(|finding| {
@@ -64,9 +65,10 @@ pub(super) async fn run(global: &GlobalOptions) -> anyhow::Result<ExitCode> {
                 0 => "all is well".to_owned(),
                 _ => format!("failures: {failures}, warnings: {warnings}"),
             };
-            let found = screen()
-                .stdout
-                .map_or_else(|| list(COLUMNS, &findings), |width| problems(&findings, width));
+            let found = match screen().stdout {
+                Some(width) => problems(&findings, width),
+                None => list(COLUMNS, &findings),
+            };
             print(&format!("{found}\n\n{summary}"))?;
         }
     }
@@ -103,14 +105,19 @@ fn state(finding: &Finding) -> &'static str {
     }
 }
 
+struct ReachedNode {
+    client: Client,
+    id: u64,
+}
+
 /// Why a node did not return its status.
 enum ProbeError {
     Refused(Status),
     Unreachable(String),
 }
 
-/// Asks one endpoint for the ID of its node. It does not retry, because the check is about the present state.
-async fn probe(global: &GlobalOptions, endpoint: &str) -> Result<(Client, u64), ProbeError> {
+/// Asks one endpoint for the ID of its node. There is no retry, because the check is about the present state.
+async fn probe(global: &GlobalOptions, endpoint: &str) -> Result<ReachedNode, ProbeError> {
     let unreachable = |error: anyhow::Error| ProbeError::Unreachable(describe(&error));
     let connection = Connection {
         endpoints: vec![endpoint.to_owned()],
@@ -120,8 +127,11 @@ async fn probe(global: &GlobalOptions, endpoint: &str) -> Result<(Client, u64), 
     let client = Client::connect(&connection).await;
     let client = client.map_err(|error| unreachable(error.into()))?;
     match client.nodes().get_node_status(GetNodeStatusRequest { id: 0 }).await {
-        Ok(node) => Ok((client, node.into_inner().id)),
-        // These come from the client, not from the node.
+        Ok(node) => Ok(ReachedNode {
+            client,
+            id: node.into_inner().id,
+        }),
+        // These codes come from the client, not from the node.
         Err(status) if matches!(status.code(), Code::Cancelled | Code::DeadlineExceeded) => {
             Err(ProbeError::Unreachable(format!("no response within {TIMEOUT:?}")))
         }
@@ -139,9 +149,9 @@ async fn check_endpoints<'a>(
     let mut rejected = None;
     for endpoint in &target.context.endpoints {
         let found = match probe(global, endpoint).await {
-            Ok((client, node)) => {
+            Ok(ReachedNode { client, id }) => {
                 accepted.get_or_insert((client, endpoint.as_str()));
-                format!("node {node} answers")
+                format!("node {id} answers")
             }
             Err(ProbeError::Refused(status))
                 if matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied) =>
@@ -150,33 +160,38 @@ async fn check_endpoints<'a>(
                 "a node answers".to_owned()
             }
             Err(error) => {
-                let (found, advice) = match &error {
-                    ProbeError::Refused(status) if status.get_details_error_info().is_none() => (
-                        status.message(),
-                        "Use the port of `api.listen` (7600 by default), not that of the dashboard, and check whether it uses http or https.",
-                    ),
-                    ProbeError::Refused(status) => (
-                        status.message(),
-                        "Wait if the node is starting. Otherwise check its log.",
-                    ),
-                    ProbeError::Unreachable(error) => (
-                        error.as_str(),
-                        "Check that the node runs, that this is its `api.listen` address, and whether it uses http or https.",
-                    ),
-                };
-                findings.push(Finding::new(Severity::Failure, "endpoint", endpoint, found, advice));
+                findings.push(failed_endpoint(endpoint, &error));
                 continue;
             }
         };
         findings.push(Finding::ok("endpoint", endpoint, found));
         findings.push(check_encryption(endpoint));
     }
-    match (&accepted, rejected) {
-        (Some((client, _)), _) => findings.push(accepted_key(client).await),
-        (None, Some(status)) => findings.push(rejected_key(target, &status)),
-        (None, None) => {}
+
+    if let Some((client, _)) = &accepted {
+        findings.push(accepted_key(client).await);
+    } else if let Some(status) = rejected {
+        findings.push(rejected_key(target, &status));
     }
     accepted
+}
+
+fn failed_endpoint(endpoint: &str, error: &ProbeError) -> Finding {
+    let (found, advice) = match error {
+        ProbeError::Refused(status) if status.get_details_error_info().is_none() => (
+            status.message(),
+            "Use the port of `api.listen` (7600 by default), not that of the dashboard, and check whether it uses http or https.",
+        ),
+        ProbeError::Refused(status) => (
+            status.message(),
+            "Wait if the node is starting. Otherwise check its log.",
+        ),
+        ProbeError::Unreachable(error) => (
+            error.as_str(),
+            "Check that the node runs, that this is its `api.listen` address, and whether it uses http or https.",
+        ),
+    };
+    Finding::new(Severity::Failure, "endpoint", endpoint, found, advice)
 }
 
 fn check_encryption(endpoint: &str) -> Finding {
@@ -260,7 +275,7 @@ async fn check_address(global: &GlobalOptions, scheme: &str, node: &Node) -> Fin
     let Node { id, api_address, .. } = node;
     let about = format!("node {id} at {api_address}");
     let (found, advice) = match probe(global, &format!("{scheme}://{api_address}")).await {
-        Ok((_, other)) if other != *id => (
+        Ok(ReachedNode { id: other, .. }) if other != *id => (
             format!("node {other} answers there"),
             "Set `api.advertise` of both nodes to their own addresses.",
         ),

@@ -10,7 +10,7 @@ use portcullis_client::Client;
 use portcullis_client::pb::v1::{
     CreateJoinTokenRequest, ExportRootKeyRequest, FinaliseRequest, InitClusterRequest, InitClusterResponse,
     ListNodesRequest, ListNodesResponse, MembershipResponse, Node, NodeRole, PromoteNodeRequest, RemoveNodeRequest,
-    RotateIdentityRequest, RotateRootKeyRequest, TakeSnapshotRequest, TransferLeadershipRequest,
+    RotateIdentityRequest, RotateRootKeyRequest, RotateRootKeyResponse, TakeSnapshotRequest, TransferLeadershipRequest,
 };
 
 use super::confirmation::Confirmation;
@@ -22,8 +22,9 @@ use super::setup_token;
 
 /// Timeout of requests that copy or write the whole state.
 const STATE_TIMEOUT: Duration = Duration::from_secs(600);
-/// Longer than the leader takes for a change of the members, so that its answer arrives.
+/// This timeout is longer than the leader takes for a change of the members, so that its answer arrives.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(45);
+const ROOT_KEY_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
@@ -129,19 +130,7 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
         Status => global.show(&list_nodes(&client).await?, |nodes| {
             node_list(nodes, screen().stdout.is_none())
         })?,
-        JoinToken { ttl } => {
-            let created = nodes
-                .create_join_token(CreateJoinTokenRequest { ttl: Some(ttl.into()) })
-                .await?
-                .into_inner();
-            global.show(&created, |created| created.token.clone())?;
-            note(&format!(
-                "Valid for {}. Put the token into a file on the new node, and start it:\n  \
-                 portcullis serve --config FILE --join {} --join-token-file FILE",
-                span(created.ttl.as_ref()),
-                created.peer_address
-            ));
-        }
+        JoinToken { ttl } => create_join_token(&client, ttl, global).await?,
         RotateIdentity { id } => {
             let response = nodes.rotate_identity(RotateIdentityRequest { id }).await?;
             global.show(response.get_ref(), |response| {
@@ -162,7 +151,7 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
                 confirmation.yes || confirm(question)?,
                 "nothing was changed: run `portcullis cluster export-root-key` first"
             );
-            rotate_root_key(global, false).await?;
+            rotate_root_key(global, RotateRootKeyRequest { compromised: false }).await?;
         }
         ExportRootKey => global.show(
             nodes.export_root_key(ExportRootKeyRequest {}).await?.get_ref(),
@@ -172,7 +161,7 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
             let request = RemoveNodeRequest { id, compromised };
             global.show(nodes.remove_node(request).await?.get_ref(), membership)?;
             if compromised {
-                rotate_root_key(global, true)
+                rotate_root_key(global, RotateRootKeyRequest { compromised })
                     .await
                     .context("the node is removed, but the keys are not replaced yet; repeat this command")?;
             }
@@ -194,6 +183,22 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
     Ok(ExitCode::SUCCESS)
 }
 
+async fn create_join_token(client: &Client, ttl: Duration, global: &GlobalOptions) -> anyhow::Result<()> {
+    let created = client
+        .nodes()
+        .create_join_token(CreateJoinTokenRequest { ttl: Some(ttl.into()) })
+        .await?
+        .into_inner();
+    global.show(&created, |created| created.token.clone())?;
+    note(&format!(
+        "Valid for {}. Put the token into a file on the new node, and start it:\n  \
+                 portcullis serve --config FILE --join {} --join-token-file FILE",
+        span(created.ttl.as_ref()),
+        created.peer_address
+    ));
+    Ok(())
+}
+
 /// The dashboard calls node 2 `n2`.
 fn node_id(text: &str) -> Result<u64, &'static str> {
     let number = text.strip_prefix('n').unwrap_or(text);
@@ -212,28 +217,24 @@ fn needs_join_token(id: u64, peer_address: &str) -> anyhow::Error {
     )
 }
 
-async fn rotate_root_key(global: &GlobalOptions, compromised: bool) -> anyhow::Result<()> {
-    let mut nodes = global.connect_with_timeout(Duration::from_secs(60)).await?.nodes();
-    global.show(
-        nodes
-            .rotate_root_key(RotateRootKeyRequest { compromised })
-            .await?
-            .get_ref(),
-        |response| {
-            let id = &response.id;
-            let previous = &response.previous_id;
-            let root = match id == previous {
-                true => format!("The root key is still {id}, because `secrets.root_key` has not changed."),
-                false => format!("The root key is now {id}. Older snapshots need the key {previous}."),
-            };
-            let tasks: String = response
-                .secrets_to_change
-                .iter()
-                .map(|secret| format!("\nChange {secret}."))
-                .collect();
-            format!("{root}\nThe leader encrypts all records with a new data key.{tasks}")
-        },
-    )
+async fn rotate_root_key(global: &GlobalOptions, request: RotateRootKeyRequest) -> anyhow::Result<()> {
+    let mut nodes = global.connect_with_timeout(ROOT_KEY_TIMEOUT).await?.nodes();
+    global.show(nodes.rotate_root_key(request).await?.get_ref(), rotated_root_key)
+}
+
+fn rotated_root_key(response: &RotateRootKeyResponse) -> String {
+    let id = &response.id;
+    let previous = &response.previous_id;
+    let mut text = if id == previous {
+        format!("The root key is still {id}, because `secrets.root_key` has not changed.")
+    } else {
+        format!("The root key is now {id}. Older snapshots need the key {previous}.")
+    };
+    text += "\nThe leader encrypts all records with a new data key.";
+    for secret in &response.secrets_to_change {
+        text += &format!("\nChange {secret}.");
+    }
+    text
 }
 
 pub(super) async fn list_nodes(client: &Client) -> anyhow::Result<ListNodesResponse> {

@@ -18,13 +18,34 @@ use super::nodes::{list_nodes, node_list};
 use super::options::GlobalOptions;
 use super::output::{OutputFormat, exit_code, join, note, print, table, warn};
 
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+struct ClusterOverview {
+    client: Client,
+    members: ListNodesResponse,
+    /// Without `--wait`, the details are read later, so that the members are shown even without a quorum.
+    details: Option<StatusDetails>,
+}
+
+impl ClusterOverview {
+    async fn read(global: &GlobalOptions) -> anyhow::Result<Self> {
+        let client = global.connect().await?;
+        let members = list_nodes(&client).await?;
+        Ok(Self {
+            client,
+            members,
+            details: None,
+        })
+    }
+}
+
 /// The parts of the status that need a quorum.
-struct Details {
+struct StatusDetails {
     authenticators: Vec<(Authenticator, AuthenticatorStatus)>,
     warnings: Vec<String>,
 }
 
-impl Details {
+impl StatusDetails {
     async fn read(client: &Client) -> anyhow::Result<Self> {
         let mut authenticators = Vec::new();
         for authenticator in list_all(client, "").await?.authenticators {
@@ -42,25 +63,13 @@ impl Details {
         })
     }
 
-    /// One status for each authenticator. It names nodes only if they differ.
+    /// Formats one status for each authenticator.
     fn summary(&self, members: &ListNodesResponse) -> String {
         let rows = self.authenticators.iter().map(|(authenticator, status)| {
-            let mut nodes_with = BTreeMap::<_, Vec<_>>::new();
-            for node in &members.nodes {
-                nodes_with
-                    .entry(status_on(node.id, status))
-                    .or_default()
-                    .push(node.id.to_string());
-            }
-            let describe = |(status, nodes): (&String, &Vec<String>)| match nodes_with.len() {
-                2.. if !status.is_empty() => format!("{status} on node {}", nodes.join(", ")),
-                _ => status.clone(),
-            };
-            let statuses: Vec<_> = nodes_with.iter().map(describe).collect();
             [
                 authenticator.chain.clone(),
                 authenticator.id.clone(),
-                join("; ", &statuses),
+                combined_status(status, members),
             ]
         });
         table(["CHAIN", "AUTHENTICATOR", "STATUS"], rows)
@@ -80,34 +89,33 @@ impl Details {
 
 /// Shows the cluster and names each problem. Succeeds if every node is ready and every backend answers.
 pub(super) async fn run(global: &GlobalOptions, wait: Option<Duration>) -> anyhow::Result<ExitCode> {
-    let (client, members, details) = match wait {
-        Some(limit) => {
-            let (client, members, details) = wait_until_ready(global, limit).await?;
-            (client, members, Some(details))
-        }
-        None => {
-            let client = global.connect().await?;
-            let members = list_nodes(&client).await?;
-            (client, members, None)
-        }
+    let ClusterOverview {
+        client,
+        members,
+        details,
+    } = match wait {
+        Some(limit) => wait_until_ready(global, limit).await?,
+        None => ClusterOverview::read(global).await?,
     };
     global.show(&members, |members| node_list(members, global.wide))?;
+
     let diagnosis = client.nodes().diagnose(DiagnoseRequest {}).await?;
     let findings = diagnosis.into_inner().findings.into_iter();
     let expiring_keys: Vec<_> = findings.clone().filter(|finding| finding.check == "keys").collect();
     let root_key = findings.clone().find(|finding| finding.about == "root key");
     let outages: Vec<_> = findings.filter(|finding| is_outage(finding, &members)).collect();
+
     if global.output == OutputFormat::Table {
         let details = match details {
             Some(details) => details,
-            None => Details::read(&client).await?,
+            None => StatusDetails::read(&client).await?,
         };
-        let authenticators = match global.wide {
-            _ if details.authenticators.is_empty() => {
-                "There is no authenticator. See `portcullis authenticator create --help`.".to_owned()
-            }
-            true => details.table(&members),
-            false => details.summary(&members),
+        let authenticators = if details.authenticators.is_empty() {
+            "There is no authenticator. See `portcullis authenticator create --help`.".to_owned()
+        } else if global.wide {
+            details.table(&members)
+        } else {
+            details.summary(&members)
         };
         print(&format!("\n{authenticators}"))?;
         if let Some(Finding { found, .. }) = root_key {
@@ -130,20 +138,21 @@ pub(super) async fn run(global: &GlobalOptions, wait: Option<Duration>) -> anyho
 }
 
 /// Returns when the next node can be stopped safely. Repeats every request that needs a quorum, because a quorum can be lost for a moment.
-async fn wait_until_ready(
-    global: &GlobalOptions,
-    limit: Duration,
-) -> anyhow::Result<(Client, ListNodesResponse, Details)> {
+async fn wait_until_ready(global: &GlobalOptions, limit: Duration) -> anyhow::Result<ClusterOverview> {
     let started = Instant::now();
-    let mut ticks = interval(Duration::from_millis(200));
+    let mut ticks = interval(POLL_INTERVAL);
     let check = async || {
         let client = global.connect().await?;
         ready_members(&client, started).await?;
-        let details = Details::read(&client).await?;
+        let details = StatusDetails::read(&client).await?;
         // The first list can lack a new node itself. Only a member returns the details, so this list is complete.
         let members = ready_members(&client, started).await?;
         require_one_cluster(&client).await?;
-        anyhow::Ok((client, members, details))
+        anyhow::Ok(ClusterOverview {
+            client,
+            members,
+            details: Some(details),
+        })
     };
     let mut why = "the node does not answer".to_owned();
     let ready = timeout(limit, async {
@@ -202,6 +211,25 @@ fn is_outage(finding: &Finding, members: &ListNodesResponse) -> bool {
             "disk" => refuses_writes(),
             _ => false,
         }
+}
+
+/// The status of an authenticator on all nodes. The text names nodes only if they differ.
+fn combined_status(status: &AuthenticatorStatus, members: &ListNodesResponse) -> String {
+    let mut nodes_by_status = BTreeMap::<String, Vec<String>>::new();
+    for node in &members.nodes {
+        let nodes = nodes_by_status.entry(status_on(node.id, status)).or_default();
+        nodes.push(node.id.to_string());
+    }
+
+    let mut parts = Vec::new();
+    for (status, nodes) in &nodes_by_status {
+        if nodes_by_status.len() > 1 && !status.is_empty() {
+            parts.push(format!("{status} on node {}", nodes.join(", ")));
+        } else {
+            parts.push(status.clone());
+        }
+    }
+    join("; ", &parts)
 }
 
 /// The status of an authenticator on a node.
