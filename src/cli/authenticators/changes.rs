@@ -43,7 +43,7 @@ pub(super) async fn test(file: &Path, chain: Option<String>, global: &GlobalOpti
     let mut authenticator = AuthenticatorFile::read(file)?.authenticator;
     authenticator.chain = chain.unwrap_or(authenticator.chain);
     let client = global.connect_with_timeout(TEST_TIMEOUT).await?;
-    let response = request_test(&client, authenticator, false).await?;
+    let response = request_test(&client, authenticator, TestDepth::Connection).await?;
     warn(&response.warnings);
     global.show(&response, test_results)?;
     Ok(exit_code(response.nodes.iter().all(is_connected)))
@@ -58,7 +58,7 @@ pub(super) async fn create(
 ) -> anyhow::Result<()> {
     let mut authenticator = AuthenticatorFile::read(file)?.authenticator;
     if let Some(chain) = chain {
-        require_match(&[("chain", &authenticator.chain, &chain)])?;
+        require_match(&authenticator, None, &chain)?;
         authenticator.chain = chain;
     }
     let client = global.connect_with_timeout(TEST_TIMEOUT).await?;
@@ -86,7 +86,7 @@ pub(super) async fn create(
 
 /// Returns a line for each node on which the authenticator does not work. Nodes that did not run the test are ignored.
 pub(super) async fn test_errors(client: &Client, authenticator: &Authenticator) -> anyhow::Result<String> {
-    let response = request_test(client, authenticator.clone(), false).await?;
+    let response = request_test(client, authenticator.clone(), TestDepth::Connection).await?;
     let failed = response.nodes.iter();
     let failed = failed.filter(|node| node.answered && !is_connected(node));
     let errors = failed.map(|node| match node.error.as_str() {
@@ -94,21 +94,28 @@ pub(super) async fn test_errors(client: &Client, authenticator: &Authenticator) 
         error => format!("\n  node {}: {error}", node.node),
     });
     let errors: String = errors.collect();
-    // Otherwise they are shown with the new authenticator.
+    // After a successful test, the warnings are shown with the new authenticator.
     if !errors.is_empty() {
         warn(&response.warnings);
     }
     Ok(errors)
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum TestDepth {
+    SettingsOnly,
+    /// Each node also connects to the backend.
+    Connection,
+}
+
 pub(super) async fn request_test(
     client: &Client,
     authenticator: Authenticator,
-    warnings_only: bool,
+    depth: TestDepth,
 ) -> anyhow::Result<TestAuthenticatorResponse> {
     let request = TestAuthenticatorRequest {
         authenticator: Some(authenticator),
-        warnings_only,
+        warnings_only: depth == TestDepth::SettingsOnly,
     };
     Ok(client.authenticators().test(request).await?.into_inner())
 }

@@ -204,16 +204,7 @@ pub(in crate::cli) async fn run(mut command: AuthenticatorCommand, global: &Glob
         Versions(command) => return command.run(global).await,
         Delete(target) => delete(target, global).await?,
         Enable(target) => set_enabled(&global.connect().await?, target, true, global).await?,
-        Disable(RiskyTarget { target, confirmation }) => {
-            let (client, AuthenticatorId { id, chain }) = (global.connect().await?, &target.authenticator);
-            if confirmation.will_ask() {
-                get(&client, chain, id).await?;
-                confirmation
-                    .accept_change(&client, RiskyChange::Disable { chain, id })
-                    .await?;
-            }
-            set_enabled(&client, target, false, global).await?;
-        }
+        Disable(target) => disable(target, global).await?,
         Move { target, position } => {
             let request = MoveAuthenticatorRequest {
                 chain: target.chain,
@@ -297,14 +288,16 @@ async fn delete(RiskyTarget { target, confirmation }: RiskyTarget, global: &Glob
     };
     let deleted = client.authenticators().delete(request).await?.into_inner();
     warn(&deleted.warnings);
-    global.show(&deleted, |deleted| match (deleted.existed, deleted.users_deleted) {
-        (true, 0) => format!("Deleted `{id}` (revision {})", deleted.revision),
-        (true, users) => format!(
-            "Deleted `{id}` and {} (revision {})",
-            count(users, "user"),
-            deleted.revision
-        ),
-        (false, _) => format!("`{id}` does not exist"),
+    global.show(&deleted, |deleted| {
+        let revision = deleted.revision;
+        if !deleted.existed {
+            format!("`{id}` does not exist")
+        } else if deleted.users_deleted == 0 {
+            format!("Deleted `{id}` (revision {revision})")
+        } else {
+            let users = count(deleted.users_deleted, "user");
+            format!("Deleted `{id}` and {users} (revision {revision})")
+        }
     })?;
     if !deleted.existed
         && let Some(hint) = near_miss("authenticator", id, global, None).await
@@ -335,6 +328,19 @@ async fn lost_users(client: &Client, chain: &str, id: &str) -> anyhow::Result<Ve
     Ok(vec![format!(
         "This deletes `{id}` and its {users}. A restore brings back only its settings; `portcullis user export` saves users."
     )])
+}
+
+async fn disable(RiskyTarget { target, confirmation }: RiskyTarget, global: &GlobalOptions) -> anyhow::Result<()> {
+    let client = global.connect().await?;
+    if confirmation.will_ask() {
+        let AuthenticatorId { id, chain } = &target.authenticator;
+        // An unknown ID fails before the question.
+        get(&client, chain, id).await?;
+        confirmation
+            .accept_change(&client, RiskyChange::Disable { chain, id })
+            .await?;
+    }
+    set_enabled(&client, target, false, global).await
 }
 
 async fn set_enabled(

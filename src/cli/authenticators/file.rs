@@ -55,18 +55,18 @@ impl AuthenticatorFile {
 
     fn set(&mut self, name: &str, value: Value, settings: &mut Option<Map<String, Value>>) -> Result<(), String> {
         let authenticator = &mut self.authenticator;
-        let changed = match name {
-            "chain" => return as_string(value).map(|chain| authenticator.chain = chain),
-            "id" => return as_string(value).map(|id| authenticator.id = id),
-            "mechanism" => return as_string(value).map(|mechanism| authenticator.mechanism = mechanism),
-            "backend" => return as_string(value).map(|backend| authenticator.backend = backend),
+        match name {
+            "chain" => authenticator.chain = as_string(value)?,
+            "id" => authenticator.id = as_string(value)?,
+            "mechanism" => authenticator.mechanism = as_string(value)?,
+            "backend" => authenticator.backend = as_string(value)?,
             "enabled" | "enable" => {
                 authenticator.enabled = Some(value.as_bool().ok_or("must be true or false")?);
-                "enabled"
+                self.changes.push("enabled".to_owned());
             }
             "precondition" => {
                 authenticator.precondition = as_string(value)?;
-                "precondition"
+                self.changes.push("precondition".to_owned());
             }
             "on_failure" | "onFailure" => {
                 let on_failure = match as_string(value)?.to_ascii_lowercase().as_str() {
@@ -75,34 +75,31 @@ impl AuthenticatorFile {
                     _ => return Err("must be `next` or `deny`".to_owned()),
                 };
                 authenticator.on_failure = on_failure.into();
-                "on_failure"
+                self.changes.push("on_failure".to_owned());
             }
             "timeout" => {
                 authenticator.timeout = Some(duration(&as_string(value)?)?.into());
-                "timeout"
+                self.changes.push("timeout".to_owned());
             }
-            // `authenticator get --output json` prints them, but they cannot be changed.
-            "revision" | "updated_at" | "updatedAt" | "updated_by" | "updatedBy" | "warnings" | "authorities" => {
-                return Ok(());
-            }
+            // `authenticator get --output json` prints these fields, but they cannot be changed.
+            "revision" | "updated_at" | "updatedAt" | "updated_by" | "updatedBy" | "warnings" | "authorities" => {}
             "settings" => {
                 let Value::Object(fields) = value else {
                     return Err("must be an object".to_owned());
                 };
                 let settings = settings.get_or_insert_default();
-                return fields
-                    .into_iter()
-                    .try_for_each(|(name, value)| add_setting(settings, name, value));
+                for (name, value) in fields {
+                    add_setting(settings, name, value)?;
+                }
             }
             // EMQX has the settings of the backend beside the other fields.
-            _ => return add_setting(settings.get_or_insert_default(), name.to_owned(), value),
-        };
-        self.changes.push(changed.to_owned());
+            _ => add_setting(settings.get_or_insert_default(), name.to_owned(), value)?,
+        }
         Ok(())
     }
 }
 
-/// The one authenticator of a file. EMQX's API puts it into a list.
+/// Returns the only authenticator of a file. EMQX's API puts it into a list.
 fn object(text: &str) -> anyhow::Result<Map<String, Value>> {
     let mut value = match parse_json(text) {
         Ok(value) => value,
@@ -129,14 +126,18 @@ fn object(text: &str) -> anyhow::Result<Map<String, Value>> {
     }
 }
 
-/// Fails if the file and the command line name different authenticators. Fields are `(name, in the file, on the command line)`.
-pub(super) fn require_match(fields: &[(&str, &str, &str)]) -> anyhow::Result<()> {
-    let different = fields
-        .iter()
-        .filter(|(_, file, command)| !file.is_empty() && file != command);
-    let differences: String = different
-        .map(|(name, file, command)| format!("\n  `{name}`: the file says `{file}`, the command `{command}`"))
-        .collect();
+/// Fails if the file and the command line name different authenticators.
+pub(super) fn require_match(file: &Authenticator, id: Option<&str>, chain: &str) -> anyhow::Result<()> {
+    let mut differences = String::new();
+    let mut compare = |field: &str, in_file: &str, in_command: &str| {
+        if !in_file.is_empty() && in_file != in_command {
+            differences += &format!("\n  `{field}`: the file says `{in_file}`, the command `{in_command}`");
+        }
+    };
+    if let Some(id) = id {
+        compare("id", &file.id, id);
+    }
+    compare("chain", &file.chain, chain);
     ensure!(
         differences.is_empty(),
         "the file describes another authenticator{differences}"
@@ -283,14 +284,14 @@ mod tests {
 
     #[test]
     fn the_file_and_the_command_must_name_the_same_authenticator() {
-        let error = require_match(&[("id", "a", "b"), ("chain", "tcp:own", "global")])
-            .unwrap_err()
-            .to_string();
+        let mut file = parse(r#"{"id": "a", "chain": "tcp:own"}"#).unwrap().authenticator;
+        let error = require_match(&file, Some("b"), "global").unwrap_err().to_string();
         assert!(error.contains("`id`: the file says `a`, the command `b`"), "{error}");
         assert!(
             error.contains("`chain`: the file says `tcp:own`, the command `global`"),
             "{error}"
         );
-        assert!(require_match(&[("id", "a", "a"), ("chain", "", "global")]).is_ok());
+        file.chain.clear();
+        assert!(require_match(&file, Some("a"), "global").is_ok());
     }
 }

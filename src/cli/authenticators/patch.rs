@@ -14,12 +14,14 @@ pub(super) struct Assignment {
     value: Value,
 }
 
-/// Reads `--set KEY=VALUE` and `--unset KEY`. Returns the common fields and the settings. Errors repeat no value.
-pub(super) fn parse(
-    set: &[String],
-    unset: &[String],
-    schema: &Value,
-) -> anyhow::Result<(Map<String, Value>, Vec<Assignment>)> {
+pub(super) struct FlagChanges {
+    /// The new values of the [`COMMON_FIELDS`].
+    pub(super) common: Map<String, Value>,
+    pub(super) assignments: Vec<Assignment>,
+}
+
+/// Reads `--set KEY=VALUE` and `--unset KEY`. Errors repeat no value.
+pub(super) fn parse(set: &[String], unset: &[String], schema: &Value) -> anyhow::Result<FlagChanges> {
     let mut common = Map::new();
     let mut assignments = Vec::new();
     for text in set {
@@ -54,7 +56,7 @@ pub(super) fn parse(
         let value = Value::Null;
         assignments.push(Assignment { path, value });
     }
-    Ok((common, assignments))
+    Ok(FlagChanges { common, assignments })
 }
 
 /// The path and the schema of a key. The name of a header or claim can contain dots.
@@ -63,15 +65,13 @@ fn locate<'a>(key: &str, mut schema: &'a Value) -> (Vec<String>, &'a Value) {
     let mut rest = key.strip_prefix("settings.").unwrap_or(key);
     loop {
         let is_map = schema.get("additionalProperties").is_some_and(Value::is_object);
-        let (name, tail) = match rest.split_once('.').filter(|_| !is_map) {
-            Some((name, tail)) => (name, Some(tail)),
-            None => (rest, None),
-        };
-        path.push(name.to_owned());
-        schema = child(schema, name);
-        match tail {
-            Some(tail) => rest = tail,
-            None => return (path, schema),
+        if !is_map && let Some((name, tail)) = rest.split_once('.') {
+            path.push(name.to_owned());
+            schema = child(schema, name);
+            rest = tail;
+        } else {
+            path.push(rest.to_owned());
+            return (path, child(schema, rest));
         }
     }
 }
@@ -112,10 +112,14 @@ pub(super) fn child<'a>(schema: &'a Value, name: &str) -> &'a Value {
 /// The settings of a partial file. Groups such as `ssl` are merged; other values, such as a body or a filter, are replaced.
 pub(super) fn assignments(settings: &Value, schema: &Value) -> Vec<Assignment> {
     let is_group = forms(schema).any(|form| form.get("properties").is_some());
-    let Some(fields) = settings.as_object().filter(|_| is_group) else {
-        let path = Vec::new();
-        let value = settings.clone();
-        return vec![Assignment { path, value }];
+    let fields = match settings {
+        Value::Object(fields) if is_group => fields,
+        _ => {
+            return vec![Assignment {
+                path: Vec::new(),
+                value: settings.clone(),
+            }];
+        }
     };
     let mut all = Vec::new();
     for (name, value) in fields {
@@ -146,7 +150,9 @@ fn assign(target: &mut Value, schema: &Value, path: &[String], value: Value) -> 
     }
     let is_removal = rest.is_empty() && value.is_null();
     match target {
-        Value::Object(fields) if is_removal => drop(fields.shift_remove(name)),
+        Value::Object(fields) if is_removal => {
+            fields.shift_remove(name);
+        }
         Value::Object(fields) => {
             if name == TAG {
                 keep_shared_fields(fields, schema, &value);
@@ -163,9 +169,10 @@ fn assign(target: &mut Value, schema: &Value, path: &[String], value: Value) -> 
             let index = name.parse::<usize>().ok().filter(|index| *index < count);
             let index = index
                 .with_context(|| format!("the list has {count} items, counted from 0. Set it as a whole, in JSON."))?;
-            match items.get_mut(index).filter(|_| !is_removal) {
-                Some(item) => assign(item, child(schema, name), rest, value)?,
-                None => drop(items.remove(index)),
+            if is_removal {
+                items.remove(index);
+            } else if let Some(item) = items.get_mut(index) {
+                assign(item, child(schema, name), rest, value)?;
             }
         }
         _ => bail!("the setting has no parts"),
@@ -173,7 +180,8 @@ fn assign(target: &mut Value, schema: &Value, path: &[String], value: Value) -> 
     Ok(())
 }
 
-/// With a new tag, only fields stay that mean the same: the salt position of two digests, but not the iterations of Argon2 for PBKDF2.
+/// Keeps only the fields that mean the same under a new tag. Two digests share the salt position, but PBKDF2 does
+/// not take over the iterations of Argon2.
 fn keep_shared_fields(fields: &mut Map<String, Value>, schema: &Value, tag: &Value) {
     let form =
         |tag: &Value| forms(schema).find(|form| property(form, TAG).and_then(|own| own.get("const")) == Some(tag));
@@ -201,7 +209,7 @@ mod tests {
 
     fn changed(backend: &str, mut settings: Value, set: &str, unset: &str) -> anyhow::Result<Value> {
         let words = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
-        let (_, assignments) = parse(&words(set), &words(unset), schema(backend))?;
+        let assignments = parse(&words(set), &words(unset), schema(backend))?.assignments;
         apply(&mut settings, schema(backend), assignments).map(|()| settings)
     }
 

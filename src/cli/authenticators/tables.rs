@@ -68,6 +68,7 @@ pub(super) fn shown_value(value: &Value, schema: &Value) -> String {
     }
 }
 
+/// Returns the dotted path and the text of each single value.
 fn flatten(path: &str, value: &Value, schema: &Value) -> Vec<(String, String)> {
     let inner = |name: &str, value| {
         flatten(
@@ -78,9 +79,10 @@ fn flatten(path: &str, value: &Value, schema: &Value) -> Vec<(String, String)> {
     };
     match value {
         Value::Object(fields) => fields.iter().flat_map(|(name, value)| inner(name, value)).collect(),
-        Value::Array(items) => (0..)
-            .zip(items)
-            .flat_map(|(at, item): (usize, _)| inner(&at.to_string(), item))
+        Value::Array(items) => items
+            .iter()
+            .enumerate()
+            .flat_map(|(at, item)| inner(&at.to_string(), item))
             .collect(),
         Value::String(text) if text.starts_with("-----BEGIN ") => {
             vec![(path.to_owned(), "PEM text; `--output json` shows it".to_owned())]
@@ -138,9 +140,12 @@ fn latency(node: &NodeAuthenticatorStatus) -> Latency {
 pub(super) fn test_results(response: &TestAuthenticatorResponse) -> String {
     let columns: &[Column<NodeTest>] = &[
         ("NODE", |node| node.node.clone()),
-        ("STATUS", |node| match node.answered {
-            true => node.status().as_str_name().to_owned(),
-            false => "NOT TESTED".to_owned(),
+        ("STATUS", |node| {
+            if node.answered {
+                node.status().as_str_name().to_owned()
+            } else {
+                "NOT TESTED".to_owned()
+            }
         }),
         ("TOOK", |node| span(node.took.as_ref())),
         ("REMARK", |node| node.error.clone()),
@@ -151,9 +156,12 @@ pub(super) fn test_results(response: &TestAuthenticatorResponse) -> String {
 pub(super) fn node_outcomes(response: &EveryNodeResponse) -> String {
     let columns: &[Column<NodeOutcome>] = &[
         ("NODE", |node| node.node.clone()),
-        ("OUTCOME", |node| match node.done {
-            true => "done".to_owned(),
-            false => node.error.clone(),
+        ("OUTCOME", |node| {
+            if node.done {
+                "done".to_owned()
+            } else {
+                node.error.clone()
+            }
         }),
     ];
     list(columns, &response.nodes)
@@ -181,12 +189,14 @@ fn settings(backend: &Backend) -> String {
     let Some(properties) = schema.get("properties").and_then(Value::as_object) else {
         return String::new();
     };
-    let is_secret = |setting: &Value| setting.get("x-secret") == Some(&Value::Bool(true));
-    let name = |(name, setting): (&String, &Value)| match is_secret(setting) {
-        true => format!("{name} (secret)"),
-        false => name.clone(),
-    };
-    let mut names: Vec<_> = properties.iter().map(name).collect();
+    let mut names = Vec::new();
+    for (name, setting) in properties {
+        if setting.get("x-secret") == Some(&Value::Bool(true)) {
+            names.push(format!("{name} (secret)"));
+        } else {
+            names.push(name.clone());
+        }
+    }
     names.sort();
     names.join(", ")
 }

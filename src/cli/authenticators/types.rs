@@ -64,9 +64,11 @@ pub(super) async fn show_schema(name: &str, global: &GlobalOptions) -> anyhow::R
     let backend = backends.iter().find(|backend| backend_name(backend) == id);
     let mut schema = serde_json::to_value(backend.and_then(|backend| backend.settings_schema.as_ref()))?;
     normalize(&mut schema);
-    let Some(width) = screen().stdout.filter(|_| global.output == OutputFormat::Table) else {
-        return print_json(&schema);
+    let width = match screen().stdout {
+        Some(width) if global.output == OutputFormat::Table => width,
+        _ => return print_json(&schema),
     };
+
     let mut lines = Vec::new();
     explain_settings("", &schema, width, &mut lines);
     lines.push(format!(
@@ -76,14 +78,10 @@ pub(super) async fn show_schema(name: &str, global: &GlobalOptions) -> anyhow::R
 }
 
 fn explain_settings(prefix: &str, schema: &Value, width: usize, lines: &mut Vec<String>) {
-    let list = |schema: &Value, name: &str| schema.get(name).and_then(Value::as_array).cloned().unwrap_or_default();
-    let word = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    for (name, setting) in schema
-        .get("properties")
-        .and_then(Value::as_object)
-        .into_iter()
-        .flatten()
-    {
+    let Some(Value::Object(settings)) = schema.get("properties") else {
+        return;
+    };
+    for (name, setting) in settings {
         if setting.get("deprecated").is_some() {
             continue;
         }
@@ -91,30 +89,39 @@ fn explain_settings(prefix: &str, schema: &Value, width: usize, lines: &mut Vec<
             explain_settings(&format!("{prefix}{name}."), setting, width, lines);
             continue;
         }
-        let variants = [list(setting, "oneOf"), list(setting, "anyOf")].concat();
-        let variants = variants
-            .iter()
-            .filter_map(|one| one.pointer("/properties/name/const").cloned());
-        let values: Vec<_> = list(setting, "enum")
-            .into_iter()
-            .chain(variants)
-            .map(|value| word(&value))
-            .collect();
-        let facts = [
-            if list(schema, "required").contains(&json!(name)) {
-                "required"
-            } else {
-                ""
-            }
-            .to_owned(),
-            values.join(" | "),
-            setting
-                .get("default")
-                .map_or_else(String::new, |value| format!("default {}", shown_value(value, setting))),
-        ];
+
+        let mut facts = Vec::new();
+        if list(schema, "required").contains(&json!(name)) {
+            facts.push("required".to_owned());
+        }
+        facts.push(possible_values(setting).join(" | "));
+        if let Some(default) = setting.get("default") {
+            facts.push(format!("default {}", shown_value(default, setting)));
+        }
         lines.push(hanging(&format!("{prefix}{name}  "), &join(", ", &facts), width));
         let help = setting.get("description").or_else(|| setting.get("title"));
-        lines.extend(help.map(|help| hanging("    ", &word(help).replace('\n', " "), width)));
+        lines.extend(help.map(|help| hanging("    ", &unquoted(help).replace('\n', " "), width)));
+    }
+}
+
+/// The values of an enum, and the names of the forms that an object can have.
+fn possible_values(setting: &Value) -> Vec<String> {
+    let forms = list(setting, "oneOf").iter().chain(list(setting, "anyOf"));
+    let names = forms.filter_map(|form| form.pointer("/properties/name/const"));
+    list(setting, "enum").iter().chain(names).map(unquoted).collect()
+}
+
+fn list<'a>(schema: &'a Value, keyword: &str) -> &'a [Value] {
+    match schema.get(keyword) {
+        Some(Value::Array(items)) => items,
+        _ => &[],
+    }
+}
+
+fn unquoted(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
     }
 }
 
@@ -159,14 +166,10 @@ fn example(kind: &BackendInfo) -> Value {
         _ => json!({}),
     };
     let mut settings = placeholders.as_object().cloned().unwrap_or_default();
-    for (name, value) in kind
-        .schema
-        .get("x-initial")
-        .and_then(Value::as_object)
-        .into_iter()
-        .flatten()
-    {
-        settings.entry(name).or_insert_with(|| value.clone());
+    if let Some(Value::Object(initial)) = kind.schema.get("x-initial") {
+        for (name, value) in initial {
+            settings.entry(name).or_insert_with(|| value.clone());
+        }
     }
     if ["postgresql", "mysql", "mongodb", "redis"].contains(&kind.backend) {
         let hash = json!({"name": "sha256", "salt_position": "prefix"});

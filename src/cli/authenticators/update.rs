@@ -11,11 +11,11 @@ use portcullis_client::pb::v1::{Authenticator, UpdateAuthenticatorRequest};
 use serde_json::Value;
 use tonic::{Code, Status};
 
-use super::changes::{ChangeTarget, TEST_TIMEOUT, request_test, test_errors};
+use super::changes::{ChangeTarget, TEST_TIMEOUT, TestDepth, request_test, test_errors};
 use super::command::get;
 use super::file::{AuthenticatorFile, require_match};
 use super::patch;
-use super::patch::Assignment;
+use super::patch::{Assignment, FlagChanges};
 use super::tables::{authenticator_details, settings_of};
 use crate::cli::confirmation::{Confirmation, RiskyChange};
 use crate::cli::input::can_ask;
@@ -73,13 +73,11 @@ pub(super) async fn run(options: UpdateOptions, global: &GlobalOptions) -> anyho
             "`{}` contains nothing that can be changed",
             path.display()
         );
-        require_match(&[
-            ("id", &file.authenticator.id, id),
-            ("chain", &file.authenticator.chain, chain),
-        ])?;
+        require_match(&file.authenticator, Some(id.as_str()), chain)?;
     }
+
     let client = global.connect().await?;
-    let mut plan = Plan {
+    let mut plan = PendingUpdate {
         file,
         if_revision: options.target.condition.if_revision,
         warnings: Vec::new(),
@@ -92,6 +90,7 @@ pub(super) async fn run(options: UpdateOptions, global: &GlobalOptions) -> anyho
     if options.test || (can_ask() && !options.no_test) {
         plan.test(&get(&client, chain, id).await?, global).await?;
     }
+
     let AuthenticatorFile { authenticator, changes } = plan.file;
     if authenticator.enabled == Some(false) {
         let change = RiskyChange::Disable { chain, id };
@@ -99,6 +98,7 @@ pub(super) async fn run(options: UpdateOptions, global: &GlobalOptions) -> anyho
             .extend(options.confirmation.opened_chains(&client, change).await?);
     }
     options.confirmation.accept(&plan.warnings)?;
+
     let in_file = settings_of(&authenticator);
     let request = UpdateAuthenticatorRequest {
         authenticator: Some(Authenticator {
@@ -118,30 +118,37 @@ pub(super) async fn run(options: UpdateOptions, global: &GlobalOptions) -> anyho
             .filter(|warning| !plan.warnings.contains(warning)),
     );
     if let Some(before) = plan.replaced {
-        let reset = patch::reset_settings(&settings_of(&before), &settings_of(&updated), &in_file);
-        if !reset.is_empty() {
-            note(&format!(
-                "warning: the file has replaced all settings, and reset {}. --merge keeps such settings. \
-                 To go back: `portcullis authenticator restore {id} {} --chain {chain}`",
-                reset.join(", "),
-                before.revision
-            ));
-        }
+        warn_of_reset_settings(&before, &updated, &in_file);
     }
     global.show(&updated, authenticator_details)
 }
 
+fn warn_of_reset_settings(before: &Authenticator, after: &Authenticator, in_file: &Value) {
+    let reset = patch::reset_settings(&settings_of(before), &settings_of(after), in_file);
+    if reset.is_empty() {
+        return;
+    }
+    let Authenticator {
+        id, chain, revision, ..
+    } = before;
+    note(&format!(
+        "warning: the file has replaced all settings, and reset {}. --merge keeps such settings. \
+         To go back: `portcullis authenticator restore {id} {revision} --chain {chain}`",
+        reset.join(", ")
+    ));
+}
+
 /// What an update sends.
-struct Plan {
+struct PendingUpdate {
     file: AuthenticatorFile,
     if_revision: u64,
-    /// Those that the stored authenticator does not have.
+    /// The warnings that the stored authenticator does not have.
     warnings: Vec<String>,
     /// The stored authenticator, if the file replaces all its settings.
     replaced: Option<Authenticator>,
 }
 
-impl Plan {
+impl PendingUpdate {
     async fn change_settings(
         &mut self,
         client: &Client,
@@ -150,7 +157,7 @@ impl Plan {
     ) -> anyhow::Result<()> {
         let schema = kind(&stored.mechanism, &stored.backend).map_or(&Value::Null, |kind| &kind.schema);
         let assignments = if options.file.is_none() {
-            let (common, assignments) = patch::parse(&options.set, &options.unset, schema)?;
+            let FlagChanges { common, assignments } = patch::parse(&options.set, &options.unset, schema)?;
             self.file = AuthenticatorFile::from_fields(common)?;
             if assignments.is_empty() {
                 return Ok(());
@@ -160,9 +167,13 @@ impl Plan {
         } else {
             if !options.merge {
                 match self.check(client, &stored).await {
-                    // They may only be incomplete.
+                    // The settings may be merely incomplete, so they are merged below.
                     Err(error) if is_invalid(&error) => {}
-                    checked => return checked.map(|()| self.replaced = Some(stored)),
+                    Err(error) => return Err(error),
+                    Ok(()) => {
+                        self.replaced = Some(stored);
+                        return Ok(());
+                    }
                 }
             }
             patch::assignments(&settings_of(&self.file.authenticator), schema)
@@ -185,7 +196,9 @@ impl Plan {
 
     /// Lets the node check the settings, and keeps its new warnings.
     async fn check(&mut self, client: &Client, stored: &Authenticator) -> anyhow::Result<()> {
-        self.warnings = request_test(client, self.applied_to(stored), true).await?.warnings;
+        self.warnings = request_test(client, self.applied_to(stored), TestDepth::SettingsOnly)
+            .await?
+            .warnings;
         self.warnings.retain(|warning| !stored.warnings.contains(warning));
         Ok(())
     }
