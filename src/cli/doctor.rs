@@ -12,7 +12,7 @@ use serde_json::json;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-use super::contexts::Target;
+use super::contexts::TargetCluster;
 use super::error::describe;
 use super::hosts::{host, is_loopback};
 use super::layout::{hanging, screen};
@@ -142,7 +142,7 @@ async fn probe(global: &GlobalOptions, endpoint: &str) -> Result<ReachedNode, Pr
 /// Checks each `--endpoint` and the API key. Returns the first endpoint that accepts the key.
 async fn check_endpoints<'a>(
     global: &GlobalOptions,
-    target: &'a Target,
+    target: &'a TargetCluster,
     findings: &mut Vec<Finding>,
 ) -> Option<(Client, &'a str)> {
     let mut accepted = None;
@@ -225,7 +225,7 @@ async fn accepted_key(client: &Client) -> Finding {
     Finding::ok("key", "the API key", found)
 }
 
-fn rejected_key(target: &Target, status: &Status) -> Finding {
+fn rejected_key(target: &TargetCluster, status: &Status) -> Finding {
     let (found, advice) = if target.context.api_key.is_none() {
         (
             "none is given",

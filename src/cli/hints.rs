@@ -7,7 +7,7 @@ use tonic_types::StatusExt as _;
 
 use super::accounts::list_accounts;
 use super::authenticators::list_all;
-use super::contexts::{Origin, Target};
+use super::contexts::{EndpointOrigin, TargetCluster};
 use super::error::Hint;
 use super::names::{NamedObject, suggestion};
 use super::operators::list_operators;
@@ -135,14 +135,14 @@ async fn similar_users(client: &Client, name: &str, database: &DatabaseOptions) 
     Some(users)
 }
 
-fn connection_hint(error: &anyhow::Error, target: &Target) -> Option<String> {
+fn connection_hint(error: &anyhow::Error, target: &TargetCluster) -> Option<String> {
     let Some(status) = error.downcast_ref::<Status>() else {
         return match (error.downcast_ref::<ClientError>()?, &target.origin) {
-            (ClientError::Unreachable { .. }, Origin::Default) => {
+            (ClientError::Unreachable { .. }, EndpointOrigin::Default) => {
                 Some("Start `portcullis dev`, or name your cluster with --endpoint or `portcullis context add`.".into())
             }
-            (_, Origin::Context(name)) => Some(format!("The endpoint comes from the context `{name}`.")),
-            (_, Origin::Dev(folder)) => Some(format!("`portcullis dev` runs in `{}`.", folder.display())),
+            (_, EndpointOrigin::Context(name)) => Some(format!("The endpoint comes from the context `{name}`.")),
+            (_, EndpointOrigin::Dev(folder)) => Some(format!("`portcullis dev` runs in `{}`.", folder.display())),
             _ => None,
         };
     };
@@ -151,7 +151,7 @@ fn connection_hint(error: &anyhow::Error, target: &Target) -> Option<String> {
         (Code::Unauthenticated, _) if target.is_key_given => {
             "The key comes from --api-key, PORTCULLIS_API_KEY or a key file. These take precedence over contexts and `dev`.".into()
         }
-        (Code::Unauthenticated, Origin::Context(name)) => format!(
+        (Code::Unauthenticated, EndpointOrigin::Context(name)) => format!(
             "Set PORTCULLIS_API_KEY, or save the context with a valid key: `portcullis context add {name} --replace …`"
         ),
         (Code::Unauthenticated, _) => {

@@ -16,7 +16,7 @@ use portcullis_model::text;
 use portcullis_model::text::PemKind;
 use serde::Serialize;
 
-use super::contexts::{ClusterContext, DEFAULT_ENDPOINT, Target};
+use super::contexts::{ClusterContext, DEFAULT_ENDPOINT, TargetCluster};
 use super::input::{new_password, read_key, read_pem};
 use super::output::{OutputFormat, note, print, print_json};
 
@@ -101,7 +101,7 @@ pub(super) struct GlobalOptions {
     #[arg(skip)]
     pub(super) ignores_dev: bool,
     #[arg(skip)]
-    target: OnceLock<Target>,
+    target: OnceLock<TargetCluster>,
 }
 
 impl GlobalOptions {
@@ -144,11 +144,11 @@ impl GlobalOptions {
     }
 
     /// The cluster of this command. It is chosen once, so that all requests go to the same one.
-    pub(super) fn target(&self) -> anyhow::Result<&Target> {
+    pub(super) fn target(&self) -> anyhow::Result<&TargetCluster> {
         if let Some(target) = self.target.get() {
             return Ok(target);
         }
-        let target = Target::find(self.given()?, self.context.as_deref(), self.ignores_dev)?;
+        let target = TargetCluster::find(self.given()?, self.context.as_deref(), self.ignores_dev)?;
         Ok(self.target.get_or_init(|| target))
     }
 

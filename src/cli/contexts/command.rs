@@ -101,7 +101,7 @@ pub(in crate::cli) fn run(command: ContextCommand, global: &GlobalOptions) -> an
             api_key_stdin,
             replace,
         } => {
-            // Also before the question for the key.
+            // A wrong name fails before the user types the key. `add` checks it again under the lock.
             check_name(&name, &Contexts::load()?, replace)?;
             let context = new_context(global, api_key_stdin)?;
             Some(Contexts::change(&folder()?, |saved| {
@@ -159,11 +159,14 @@ fn new_context(global: &GlobalOptions, api_key_stdin: bool) -> anyhow::Result<Cl
         String::new()
     };
     let key = text::key(key.as_bytes()).context("cannot read the API key")?;
+    if key.is_empty() && !api_key_stdin {
+        return Ok(context);
+    }
     ensure!(
-        key.is_empty() && !api_key_stdin || key.starts_with("pck_") && key.bytes().all(|byte| byte.is_ascii_graphic()),
+        key.starts_with("pck_") && key.bytes().all(|byte| byte.is_ascii_graphic()),
         "this is no API key. A key is one word that begins with `pck_`."
     );
-    context.api_key = (!key.is_empty()).then(|| key.to_string());
+    context.api_key = Some(key.to_string());
     Ok(context)
 }
 
@@ -208,9 +211,11 @@ fn remove(saved: &mut Contexts, name: &str) -> anyhow::Result<String> {
 }
 
 fn summaries(saved: &Contexts) -> Vec<ContextSummary> {
-    let is_current = |name: &String| saved.current.as_ref() == Some(name);
-    let summary = |(name, context): (&String, &ClusterContext)| ContextSummary::new(name, context, is_current(name));
-    let mut all: Vec<_> = saved.contexts.iter().map(summary).collect();
+    let mut all = Vec::new();
+    for (name, context) in &saved.contexts {
+        let is_current = saved.current.as_ref() == Some(name);
+        all.push(ContextSummary::new(name, context, is_current));
+    }
     let devs = running_devs();
     if let Some(dev) = devs.first().filter(|dev| dev.is_here || devs.len() == 1)
         && !saved.contexts.contains_key(DEV)

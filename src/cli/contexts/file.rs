@@ -22,7 +22,7 @@ const MAX_BYTES: usize = 16 << 20;
 pub(in crate::cli) struct ClusterContext {
     pub(in crate::cli) endpoints: Vec<String>,
     pub(in crate::cli) api_key: Option<String>,
-    /// PEM, like the client's certificate and key.
+    /// The CA, the client's certificate and its key are PEM.
     pub(in crate::cli) ca: Option<String>,
     pub(in crate::cli) cert: Option<String>,
     pub(in crate::cli) key: Option<String>,
@@ -48,7 +48,10 @@ pub(in crate::cli) fn create_private_folder(folder: &Path) -> anyhow::Result<()>
 impl Contexts {
     /// Reads the contexts of the user. There are none if the file does not exist.
     pub(in crate::cli) fn load() -> anyhow::Result<Self> {
-        config_folder().map_or_else(|| Ok(Self::default()), |folder| Self::read(&folder.join(FILE)))
+        match config_folder() {
+            Some(folder) => Self::read(&folder.join(FILE)),
+            None => Ok(Self::default()),
+        }
     }
 
     fn read(file: &Path) -> anyhow::Result<Self> {

@@ -6,4 +6,4 @@ mod target;
 
 pub(super) use self::command::{ContextCommand, run};
 pub(super) use self::file::{ClusterContext, Contexts, config_folder, create_private_folder};
-pub(super) use self::target::{DEFAULT_ENDPOINT, Origin, Target, overriding_variables};
+pub(super) use self::target::{DEFAULT_ENDPOINT, EndpointOrigin, TargetCluster, overriding_variables};

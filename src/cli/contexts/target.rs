@@ -22,7 +22,7 @@ pub(in crate::cli) fn overriding_variables() -> impl Iterator<Item = String> {
 
 /// Where the endpoints come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cli) enum Origin {
+pub(in crate::cli) enum EndpointOrigin {
     /// A flag or a variable.
     Given,
     Context(String),
@@ -32,14 +32,14 @@ pub(in crate::cli) enum Origin {
 }
 
 /// The cluster of a command.
-pub(in crate::cli) struct Target {
+pub(in crate::cli) struct TargetCluster {
     pub(in crate::cli) context: ClusterContext,
-    pub(in crate::cli) origin: Origin,
+    pub(in crate::cli) origin: EndpointOrigin,
     /// Whether the API key comes from a flag or a variable.
     pub(in crate::cli) is_key_given: bool,
 }
 
-impl Target {
+impl TargetCluster {
     /// `given` is what flags and variables say, and `name` the context that they name.
     pub(in crate::cli) fn find(given: ClusterContext, name: Option<&str>, ignores_dev: bool) -> anyhow::Result<Self> {
         let is_complete = name.is_none() && !given.endpoints.is_empty() && given.api_key.is_some();
@@ -57,28 +57,18 @@ impl Target {
         saved: &Contexts,
         devs: &[RunningDev],
     ) -> anyhow::Result<Self> {
-        let (base, origin) = match (name, saved.current.as_deref()) {
-            (name, current) if !given.endpoints.is_empty() => {
-                let candidates: Vec<_> = match name {
-                    Some(name) => vec![named(name, saved, devs)?.0],
-                    None => {
-                        let current = current.and_then(|name| saved.contexts.get(name));
-                        let devs = devs.iter().map(|dev| &dev.context);
-                        current.into_iter().chain(devs).cloned().collect()
-                    }
-                };
-                // A context's key and CA belong to its own endpoints.
-                let own = candidates
-                    .into_iter()
-                    .find(|context| has_endpoints(context, &given.endpoints));
-                (own.unwrap_or_default(), Origin::Given)
-            }
-            (Some(name), _) | (None, Some(name)) => named(name, saved, devs)?,
-            (None, None) => without_context(given.api_key.as_deref(), devs)?,
+        let (base, origin) = if !given.endpoints.is_empty() {
+            let owner = context_with_endpoints(&given.endpoints, name, saved, devs)?;
+            (owner.unwrap_or_default(), EndpointOrigin::Given)
+        } else if let Some(name) = name.or(saved.current.as_deref()) {
+            named(name, saved, devs)?
+        } else {
+            without_context(given.api_key.as_deref(), devs)?
         };
+
         let is_key_given = given.api_key.is_some();
         let context = ClusterContext {
-            endpoints: if origin == Origin::Given {
+            endpoints: if origin == EndpointOrigin::Given {
                 given.endpoints
             } else {
                 base.endpoints
@@ -96,6 +86,24 @@ impl Target {
     }
 }
 
+/// Finds the context whose key and CA apply to these endpoints. A context's key goes only to its own endpoints.
+fn context_with_endpoints(
+    endpoints: &[String],
+    name: Option<&str>,
+    saved: &Contexts,
+    devs: &[RunningDev],
+) -> anyhow::Result<Option<ClusterContext>> {
+    let candidates = if let Some(name) = name {
+        let (context, _) = named(name, saved, devs)?;
+        vec![context]
+    } else {
+        let current = saved.current.as_ref().and_then(|name| saved.contexts.get(name));
+        let devs = devs.iter().map(|dev| &dev.context);
+        current.into_iter().chain(devs).cloned().collect()
+    };
+    Ok(candidates.into_iter().find(|context| has_endpoints(context, endpoints)))
+}
+
 fn has_endpoints(context: &ClusterContext, endpoints: &[String]) -> bool {
     let is_same = |own: &str, other: &str| {
         own.trim_end_matches('/')
@@ -106,24 +114,24 @@ fn has_endpoints(context: &ClusterContext, endpoints: &[String]) -> bool {
         .all(|endpoint| context.endpoints.iter().any(|own| is_same(own, endpoint)))
 }
 
-fn named(name: &str, saved: &Contexts, devs: &[RunningDev]) -> anyhow::Result<(ClusterContext, Origin)> {
+fn named(name: &str, saved: &Contexts, devs: &[RunningDev]) -> anyhow::Result<(ClusterContext, EndpointOrigin)> {
     match saved.contexts.get(name) {
-        Some(context) => Ok((context.clone(), Origin::Context(name.to_owned()))),
+        Some(context) => Ok((context.clone(), EndpointOrigin::Context(name.to_owned()))),
         None if name == DEV => only_dev(devs)?.ok_or_else(|| anyhow!("`portcullis dev` does not run. Start it first.")),
         None => Err(unknown_context(name, saved)),
     }
 }
 
-fn without_context(api_key: Option<&str>, devs: &[RunningDev]) -> anyhow::Result<(ClusterContext, Origin)> {
+fn without_context(api_key: Option<&str>, devs: &[RunningDev]) -> anyhow::Result<(ClusterContext, EndpointOrigin)> {
     let mut default = ClusterContext {
         endpoints: vec![DEFAULT_ENDPOINT.to_owned()],
         ..ClusterContext::default()
     };
     if api_key.is_none() {
-        return Ok(only_dev(devs)?.unwrap_or((default, Origin::Default)));
+        return Ok(only_dev(devs)?.unwrap_or((default, EndpointOrigin::Default)));
     }
     if let Some(dev) = devs.iter().find(|dev| dev.context.api_key.as_deref() == api_key) {
-        return Ok((dev.context.clone(), Origin::Dev(dev.folder.clone())));
+        return Ok((dev.context.clone(), EndpointOrigin::Dev(dev.folder.clone())));
     }
     // Another key can be meant for a node at the default endpoint, so `dev` comes second.
     if let Ok(Some((dev, _))) = only_dev(devs)
@@ -131,10 +139,10 @@ fn without_context(api_key: Option<&str>, devs: &[RunningDev]) -> anyhow::Result
     {
         default.endpoints.extend(dev.endpoints);
     }
-    Ok((default, Origin::Default))
+    Ok((default, EndpointOrigin::Default))
 }
 
-fn only_dev(devs: &[RunningDev]) -> anyhow::Result<Option<(ClusterContext, Origin)>> {
+fn only_dev(devs: &[RunningDev]) -> anyhow::Result<Option<(ClusterContext, EndpointOrigin)>> {
     let dev = match devs {
         [] => return Ok(None),
         [dev] => dev,
@@ -148,7 +156,7 @@ fn only_dev(devs: &[RunningDev]) -> anyhow::Result<Option<(ClusterContext, Origi
             bail!("`portcullis dev` runs several times. Choose one:{lines}");
         }
     };
-    Ok(Some((dev.context.clone(), Origin::Dev(dev.folder.clone()))))
+    Ok(Some((dev.context.clone(), EndpointOrigin::Dev(dev.folder.clone()))))
 }
 
 pub(super) fn unknown_context(name: &str, saved: &Contexts) -> anyhow::Error {
@@ -189,8 +197,8 @@ mod tests {
             current: current.map(str::to_owned),
             contexts: [("prod".into(), prod), ("test".into(), context("t", "test-key"))].into(),
         };
-        match Target::choose(context(given.0, given.1), name, &saved, devs) {
-            Ok(Target { context, .. }) => {
+        match TargetCluster::choose(context(given.0, given.1), name, &saved, devs) {
+            Ok(TargetCluster { context, .. }) => {
                 let parts = context.endpoints.into_iter().chain(context.api_key).chain(context.ca);
                 parts.collect::<Vec<_>>().join(" ")
             }

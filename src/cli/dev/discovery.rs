@@ -37,12 +37,12 @@ impl Announcement {
         let lock = lock.and_then(|lock| lock.lock().map(|()| lock));
         Ok(Self {
             _lock: lock.with_context(|| format!("cannot lock `{}`", path.display()))?,
-            // Without a home folder, commands find it only from the current directory.
+            // Without a home folder, commands find this `dev` only from the current directory.
             link: add_link(folder),
         })
     }
 
-    /// Whether commands find it from every directory.
+    /// Whether commands find this `dev` from every directory.
     pub(super) const fn is_linked(&self) -> bool {
         self.link.is_some()
     }
@@ -50,7 +50,9 @@ impl Announcement {
 
 impl Drop for Announcement {
     fn drop(&mut self) {
-        drop(self.link.as_ref().map(fs::remove_file));
+        if let Some(link) = &self.link {
+            let _ = fs::remove_file(link);
+        }
     }
 }
 
@@ -63,49 +65,50 @@ pub(super) fn require_stopped(folder: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Has a link to the folder of each running `dev`.
+/// This folder has a link to the folder of each running `dev`.
 fn links_folder() -> Option<PathBuf> {
     Some(config_folder()?.join("dev"))
 }
 
 fn links() -> Vec<PathBuf> {
-    let entries = links_folder().and_then(|folder| fs::read_dir(folder).ok());
-    entries
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path())
-        .collect()
+    let Some(Ok(entries)) = links_folder().map(fs::read_dir) else {
+        return Vec::new();
+    };
+    entries.flatten().map(|entry| entry.path()).collect()
 }
 
 fn add_link(folder: &Path) -> Option<PathBuf> {
     let links_folder = links_folder()?;
     create_private_folder(&links_folder).ok()?;
     for stale in links().iter().filter(|link| link.is_symlink() && !is_running(link)) {
-        drop(fs::remove_file(stale));
+        let _ = fs::remove_file(stale);
     }
     let link = links_folder.join(uuid::Uuid::new_v4().simple().to_string());
-    symlink(folder, &link).ok().map(|()| link)
+    symlink(folder, &link).ok()?;
+    Some(link)
 }
 
 /// The `dev` of another user does not count: it could name any server.
 fn is_running(folder: &Path) -> bool {
-    let is_own = |lock: &File| {
-        let user = rustix::process::geteuid().as_raw();
-        lock.metadata().is_ok_and(|metadata| metadata.uid() == user)
-    };
     let path = folder.join(LOCK);
-    let lock = path.is_file().then(|| File::open(path).ok()).flatten();
-    lock.filter(is_own)
-        .is_some_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    if !path.is_file() {
+        return false;
+    }
+    let Ok(lock) = File::open(path) else {
+        return false;
+    };
+    let user = rustix::process::geteuid().as_raw();
+    let is_own = lock.metadata().is_ok_and(|metadata| metadata.uid() == user);
+    is_own && matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock))
 }
 
-/// Each running `dev` of this user. That of the current directory comes first.
+/// Each running `dev` of this user. The `dev` of the current directory comes first.
 pub(in crate::cli) fn running_devs() -> Vec<RunningDev> {
-    let here = [DEFAULT_FOLDER, "."].map(|folder| (PathBuf::from(folder), true));
+    let here = [DEFAULT_FOLDER, "."].map(PathBuf::from);
     let mut devs: Vec<RunningDev> = Vec::new();
-    for (folder, is_here) in here.into_iter().chain(links().into_iter().map(|link| (link, false))) {
-        if is_running(&folder)
+    for folder in here.iter().chain(&links()) {
+        let is_here = here.contains(folder);
+        if is_running(folder)
             && let Ok(folder) = folder.canonicalize()
             && devs.iter().all(|known| known.folder != folder)
             && let Ok(Some(state)) = DevState::read(&folder)

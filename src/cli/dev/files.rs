@@ -13,7 +13,7 @@ use crate::cli::secrets;
 
 /// Name of the file for scripts while all nodes are ready. Scripts wait for it.
 const READY: &str = "dev.json";
-/// Its name at other times.
+/// Name of that file at other times.
 const NOT_READY: &str = "dev-starting.json";
 /// Distance between the ports of two nodes.
 const PORT_STEP: u16 = 10;
@@ -30,7 +30,7 @@ pub(super) struct DevNode {
     pub(super) adapters: String,
     #[serde(skip)]
     folder: PathBuf,
-    /// They take precedence over its configuration file.
+    /// Environment variables, which take precedence over the configuration file.
     #[serde(skip)]
     pub(super) variables: Vec<(String, String)>,
 }
@@ -47,12 +47,11 @@ impl DevNode {
             if !ip.is_unspecified() {
                 address.clone_from(&listen);
             }
-            let advertise = (section != "ADAPTERS").then(|| ("ADVERTISE", address.clone()));
-            for (key, value) in [("LISTEN", listen), ("ALLOW_PLAIN_TEXT", "true".to_owned())]
-                .into_iter()
-                .chain(advertise)
-            {
-                self.variables.push((format!("PORTCULLIS__{section}__{key}"), value));
+            let variable = |key: &str| format!("PORTCULLIS__{section}__{key}");
+            self.variables.push((variable("LISTEN"), listen));
+            self.variables.push((variable("ALLOW_PLAIN_TEXT"), "true".to_owned()));
+            if section != "ADAPTERS" {
+                self.variables.push((variable("ADVERTISE"), address.clone()));
             }
         }
         Ok(())
@@ -62,7 +61,7 @@ impl DevNode {
         format!("http://{}", self.grpc)
     }
 
-    /// Empty if the configuration file, which the user may have changed, has no dashboard.
+    /// The URL is empty if the configuration file, which the user may have changed, has no dashboard.
     pub(super) fn dashboard_url(&self) -> String {
         match crate::config::load(Some(&self.config_file())) {
             Ok(settings) if settings.http.listen.is_empty() || !settings.dashboard.enabled => String::new(),
@@ -81,12 +80,12 @@ impl DevNode {
 }
 
 #[derive(Debug)]
-pub(super) struct Layout {
+pub(super) struct DevLayout {
     pub(super) folder: PathBuf,
     pub(super) nodes: Vec<DevNode>,
 }
 
-impl Layout {
+impl DevLayout {
     /// The first node listens on `base_port` and the three ports after it, the next one on ports that are 10 higher.
     pub(super) fn new(folder: &Path, nodes: u16, base_port: u16) -> anyhow::Result<Self> {
         let folder = std::path::absolute(folder).with_context(|| format!("cannot use `{}`", folder.display()))?;
@@ -264,18 +263,18 @@ mod tests {
 
     #[test]
     fn the_ports_of_two_nodes_are_ten_apart_and_end_at_65535() {
-        let layout = Layout::new(Path::new("dev"), 3, 7600).unwrap();
+        let layout = DevLayout::new(Path::new("dev"), 3, 7600).unwrap();
         assert_eq!(layout.nodes[2].grpc, "127.0.0.1:7620");
         assert_eq!(layout.nodes[2].peer, "127.0.0.1:7621");
         assert!(layout.folder.is_absolute());
-        assert!(Layout::new(Path::new("dev"), 3, 65520).is_err());
-        assert!(Layout::new(Path::new("dev"), 1, 65532).is_ok());
+        assert!(DevLayout::new(Path::new("dev"), 3, 65520).is_err());
+        assert!(DevLayout::new(Path::new("dev"), 1, 65532).is_ok());
     }
 
     #[test]
     fn a_configuration_file_is_valid_and_changes_in_it_are_kept() {
         let folder = tempfile::tempdir().unwrap();
-        let layout = Layout::new(folder.path(), 3, 7600).unwrap();
+        let layout = DevLayout::new(folder.path(), 3, 7600).unwrap();
         layout.write(false).unwrap();
         let file = layout.nodes[1].config_file();
         let settings: crate::config::Settings = toml::from_str(&fs::read_to_string(&file).unwrap()).unwrap();
@@ -292,7 +291,7 @@ mod tests {
     fn a_port_in_use_is_reported_with_its_node() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
-        let layout = Layout::new(Path::new("dev"), 1, port).unwrap();
+        let layout = DevLayout::new(Path::new("dev"), 1, port).unwrap();
         let error = layout.require_free_ports().unwrap_err().to_string();
         assert!(
             error.contains(&format!("node 1 cannot listen on 127.0.0.1:{port}")),

@@ -19,30 +19,40 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Lines that are shown of the log of a failed node.
 const LOG_LINES: usize = 20;
 
-/// The running nodes. They are killed if it is dropped.
-pub(super) struct Processes(Vec<(DevNode, Child)>);
+/// The running nodes. Dropping this value kills them.
+pub(super) struct Processes {
+    running: Vec<NodeProcess>,
+}
+
+struct NodeProcess {
+    node: DevNode,
+    child: Child,
+}
 
 impl Processes {
     /// Starts the nodes and sets their `pid`.
     pub(super) fn start(nodes: &mut [DevNode], program: &Path) -> anyhow::Result<Self> {
-        let mut processes = Vec::new();
+        let mut running = Vec::new();
         for node in nodes {
             let child = start(node, program)?;
             node.pid = child.id().unwrap_or_default();
-            processes.push((node.clone(), child));
+            running.push(NodeProcess {
+                node: node.clone(),
+                child,
+            });
         }
-        Ok(Self(processes))
+        Ok(Self { running })
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.running.is_empty()
     }
 
     /// Waits until a node stops by itself, and returns a message, after a failure with the end of its log. There must be a running node.
     pub(super) async fn next_exit(&mut self) -> String {
-        let exits = self.0.iter_mut().map(|(_, child)| Box::pin(child.wait()));
+        let exits = self.running.iter_mut().map(|process| Box::pin(process.child.wait()));
         let (status, index, _) = select_all(exits).await;
-        let (node, _) = self.0.remove(index);
+        let node = self.running.remove(index).node;
         if status.as_ref().is_ok_and(std::process::ExitStatus::success) {
             return format!(
                 "node {} was stopped. It runs again with the next start of `dev`.",
@@ -60,13 +70,15 @@ impl Processes {
 
     /// Stops all nodes and waits for them.
     pub(super) async fn stop(self) {
-        for (_, child) in &self.0 {
+        for NodeProcess { child, .. } in &self.running {
             let pid = child.id().and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
-            // An error means that the process has just ended.
-            let _ = pid.map(|pid| kill_process(pid, Signal::TERM));
+            if let Some(pid) = pid {
+                // An error means that the process has just ended.
+                let _ = kill_process(pid, Signal::TERM);
+            }
         }
         let deadline = Instant::now() + STOP_TIMEOUT;
-        for (_, mut child) in self.0 {
+        for NodeProcess { mut child, .. } in self.running {
             if timeout_at(deadline, child.wait()).await.is_err() {
                 let _ = child.kill().await;
             }
@@ -107,11 +119,11 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::cli::dev::files::Layout;
+    use crate::cli::dev::files::DevLayout;
 
     /// Starts a node whose program is a shell script.
     fn start_script(folder: &Path, script: &str) -> (Processes, DevNode) {
-        let mut layout = Layout::new(folder, 1, 7600).unwrap();
+        let mut layout = DevLayout::new(folder, 1, 7600).unwrap();
         layout.write(false).unwrap();
         let program = folder.join("program");
         fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();

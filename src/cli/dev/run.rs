@@ -9,10 +9,10 @@ use clap::Args;
 use tokio::signal::unix::SignalKind;
 
 use super::discovery::{Announcement, DEFAULT_FOLDER, require_stopped};
-use super::files::{DevNode, DevState, Layout};
+use super::files::{DevLayout, DevNode, DevState};
 use super::processes::Processes;
 use super::setup;
-use super::setup::DEMO_USER;
+use super::setup::{DEMO_USER, LoginTests};
 use crate::cli::contexts::{Contexts, overriding_variables};
 use crate::cli::output::{count, exit_code, note, print};
 use crate::cli::setup_token::setup_link;
@@ -45,9 +45,9 @@ pub(in crate::cli) struct DevOptions {
 }
 
 pub(in crate::cli) async fn run(options: DevOptions) -> anyhow::Result<ExitCode> {
-    // Before the nodes start, so that a signal always stops them in order.
+    // The handlers are installed before the nodes start, so that a signal always stops them in order.
     let mut signals = StopSignals::new([SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()])?;
-    let mut layout = Layout::new(&options.data_dir, options.nodes, options.base_port)?;
+    let mut layout = DevLayout::new(&options.data_dir, options.nodes, options.base_port)?;
     if let Some(ip) = options.listen {
         layout.nodes.iter_mut().try_for_each(|node| node.listen_on(ip))?;
     }
@@ -58,6 +58,7 @@ pub(in crate::cli) async fn run(options: DevOptions) -> anyhow::Result<ExitCode>
     // If the ports are in use, nodes may still run in this folder, whose files must not change.
     require_stopped(&layout.folder)?;
     layout.require_free_ports()?;
+
     let announcement = Announcement::new(&layout.folder)?;
     DevState::set_ready(&layout.folder, false)?;
     layout.write(stored.is_some())?;
@@ -65,6 +66,7 @@ pub(in crate::cli) async fn run(options: DevOptions) -> anyhow::Result<ExitCode>
     let folder = layout.folder.display();
     note(&format!("Starting {} in {folder}", count(options.nodes.into(), "node")));
     let mut processes = Processes::start(&mut layout.nodes, &program)?;
+
     let mut passed = false;
     let run = async {
         passed = tokio::select! {
@@ -84,6 +86,7 @@ pub(in crate::cli) async fn run(options: DevOptions) -> anyhow::Result<ExitCode>
         result = run => result,
         () = signals.receive() => Ok(()),
     };
+
     note("Stopping the nodes");
     processes.stop().await;
     // After `--once`, scripts still read the file.
@@ -94,7 +97,11 @@ pub(in crate::cli) async fn run(options: DevOptions) -> anyhow::Result<ExitCode>
 }
 
 /// Brings up the cluster and tests logins. Returns whether the results are as expected.
-async fn start_cluster(layout: &Layout, stored: Option<DevState>, announcement: &Announcement) -> anyhow::Result<bool> {
+async fn start_cluster(
+    layout: &DevLayout,
+    stored: Option<DevState>,
+    announcement: &Announcement,
+) -> anyhow::Result<bool> {
     let mut state = match stored {
         Some(state) => state,
         None => DevState {
@@ -106,7 +113,7 @@ async fn start_cluster(layout: &Layout, stored: Option<DevState>, announcement: 
         },
     };
     state.nodes.clone_from(&layout.nodes);
-    // At once, so that the next start knows the nodes of this cluster.
+    // The state is written at once, so that the next start knows the nodes of this cluster.
     state.write(&layout.folder)?;
     setup::wait_until_ready(layout, &state.admin_api_key).await?;
     let first = layout.nodes.first().context("there is no node")?;
@@ -114,16 +121,18 @@ async fn start_cluster(layout: &Layout, stored: Option<DevState>, announcement: 
     setup::finalise(&client).await;
 
     let created = setup::create_setup_token(&client).await?;
-    (state.setup_token, state.dashboard_url) = (created.setup_token, created.dashboard_url);
+    state.setup_token = created.setup_token;
+    state.dashboard_url = created.dashboard_url;
     if state.setup_token.is_empty() {
         state.dashboard_url = first.dashboard_url();
     }
     state.write(&layout.folder)?;
     let revision = setup::create_demo_user(&client, &state.demo_password).await?;
-    let (results, passed) = setup::test_logins(&state, revision).await;
+    let LoginTests { results, passed } = setup::test_logins(&state, revision).await;
     DevState::set_ready(&layout.folder, true)?;
+
     let program = std::env::args().next().unwrap_or_else(|| "portcullis".to_owned());
-    let (options, remark) = how_to_connect(layout, first, announcement);
+    let ConnectionAdvice { options, remark } = how_to_connect(layout, first, announcement);
     print(&format!(
         "{results}\n\n{}{remark}",
         next_steps(layout, &state, &program, &options)
@@ -134,8 +143,14 @@ async fn start_cluster(layout: &Layout, stored: Option<DevState>, announcement: 
     Ok(passed)
 }
 
-/// The options with which commands reach this cluster, and why they need them.
-fn how_to_connect(layout: &Layout, first: &DevNode, announcement: &Announcement) -> (String, String) {
+struct ConnectionAdvice {
+    /// The options with which commands reach this cluster.
+    options: String,
+    /// The lines that follow the suggested commands.
+    remark: String,
+}
+
+fn how_to_connect(layout: &DevLayout, first: &DevNode, announcement: &Announcement) -> ConnectionAdvice {
     let endpoint = format!(" --endpoint {}", first.endpoint());
     let mut remark: String = overriding_variables()
         .map(|name| format!("\n{name} takes precedence over this cluster. Unset it."))
@@ -144,16 +159,19 @@ fn how_to_connect(layout: &Layout, first: &DevNode, announcement: &Announcement)
         remark += &format!("\nRun them in {}", layout.folder.display());
     }
     match Contexts::load().ok().and_then(|saved| saved.current) {
-        Some(name) => (
-            endpoint,
-            format!("\nWithout --endpoint, they go to your current context `{name}`.{remark}"),
-        ),
-        None => (String::new(), remark),
+        Some(name) => ConnectionAdvice {
+            options: endpoint,
+            remark: format!("\nWithout --endpoint, they go to your current context `{name}`.{remark}"),
+        },
+        None => ConnectionAdvice {
+            options: String::new(),
+            remark,
+        },
     }
 }
 
 /// Lists the demo user, the dashboard, and commands to try. `program` is the name with which this program was started.
-fn next_steps(layout: &Layout, state: &DevState, program: &str, options: &str) -> String {
+fn next_steps(layout: &DevLayout, state: &DevState, program: &str, options: &str) -> String {
     let dashboard = match (state.dashboard_url.as_str(), state.setup_token.as_str()) {
         ("", _) => "The first node has no dashboard.".to_owned(),
         (url, "") => format!("Dashboard: {url}"),
@@ -187,7 +205,7 @@ mod tests {
 
     #[test]
     fn the_next_steps_name_the_dashboard_also_when_it_has_an_account() {
-        let layout = Layout::new(Path::new("dev"), 2, 7600).unwrap();
+        let layout = DevLayout::new(Path::new("dev"), 2, 7600).unwrap();
         let mut state = DevState {
             nodes: vec![],
             admin_api_key: "pck_a_b".into(),

@@ -11,7 +11,7 @@ use portcullis_client::{Client, Connection};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tonic::{Code, Status};
 
-use super::files::{DevNode, DevState, Layout};
+use super::files::{DevLayout, DevNode, DevState};
 use crate::cli::error::describe;
 use crate::cli::login_result::reason_name;
 use crate::cli::output::{note, table};
@@ -33,7 +33,7 @@ pub(super) async fn connect(node: &DevNode, api_key: &str) -> anyhow::Result<Cli
     Ok(Client::connect(&connection).await?)
 }
 
-pub(super) async fn wait_until_ready(layout: &Layout, api_key: &str) -> anyhow::Result<()> {
+pub(super) async fn wait_until_ready(layout: &DevLayout, api_key: &str) -> anyhow::Result<()> {
     for node in &layout.nodes {
         wait_for(&format!("node {} to be ready", node.id), async || {
             let status = node_status(&connect(node, api_key).await?).await?;
@@ -44,7 +44,7 @@ pub(super) async fn wait_until_ready(layout: &Layout, api_key: &str) -> anyhow::
     Ok(())
 }
 
-/// A trial needs no way back to the release that has created its folder. It also starts if that is refused because a member is down.
+/// Ends an upgrade, because a trial needs no way back to an older release. `dev` starts even if the cluster refuses.
 pub(super) async fn finalise(client: &Client) {
     let attempt = async || Ok(client.nodes().finalise(FinaliseRequest {}).await?);
     if timeout(FINALISE_TIMEOUT, wait_for("the end of the upgrade", attempt))
@@ -124,10 +124,14 @@ pub(super) async fn create_demo_user(client: &Client, password: &str) -> anyhow:
     Ok(user.get_ref().revision)
 }
 
+pub(super) struct LoginTests {
+    /// A table with a row for each node.
+    pub(super) results: String,
+    pub(super) passed: bool,
+}
+
 /// Logs in on each node with the right and a wrong password. `revision` is that of the demo user.
-///
-/// Returns a table of the results, and whether all are as expected.
-pub(super) async fn test_logins(state: &DevState, revision: u64) -> (String, bool) {
+pub(super) async fn test_logins(state: &DevState, revision: u64) -> LoginTests {
     let mut rows = Vec::new();
     let mut passed = true;
     for node in &state.nodes {
@@ -145,7 +149,10 @@ pub(super) async fn test_logins(state: &DevState, revision: u64) -> (String, boo
         rows.push(row);
     }
     let headings = ["NODE", "ADDRESS", "RIGHT PASSWORD", "WRONG PASSWORD"];
-    (table(headings, rows), passed)
+    LoginTests {
+        results: table(headings, rows),
+        passed,
+    }
 }
 
 /// Returns the decision and the reason.
