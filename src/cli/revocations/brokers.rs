@@ -20,7 +20,7 @@ use crate::cli::options::duration;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Broker {
+enum BrokerKind {
     Emqx,
     Rabbitmq,
 }
@@ -29,7 +29,7 @@ enum Broker {
 pub(super) struct BrokerOptions {
     /// Also disconnect revoked clients through the API of this broker
     #[arg(long, value_name = "BROKER", requires = "broker_credentials_file")]
-    disconnect: Option<Broker>,
+    disconnect: Option<BrokerKind>,
     /// Address of that API [default: http://127.0.0.1, port 18083 or 15672]
     #[arg(long, value_name = "URL", requires = "disconnect")]
     broker_url: Option<String>,
@@ -58,15 +58,12 @@ impl BrokerOptions {
             .split_once(':')
             .with_context(|| format!("`{}` must contain USER:PASSWORD", file.display()))?;
         let (port, prefix) = match broker {
-            Broker::Emqx => (18083, "/api/v5"),
-            Broker::Rabbitmq => (15672, "/api"),
+            BrokerKind::Emqx => (18083, "/api/v5"),
+            BrokerKind::Rabbitmq => (15672, "/api"),
         };
         let given = self.broker_url.unwrap_or_else(|| format!("http://127.0.0.1:{port}"));
-        let base = Url::parse(&format!(
-            "{}{prefix}",
-            given.trim_end_matches('/').trim_end_matches(prefix)
-        ))
-        .ok();
+        let root = given.trim_end_matches('/').trim_end_matches(prefix);
+        let base = Url::parse(&format!("{root}{prefix}")).ok();
         let base = base.filter(|url| ["http", "https"].contains(&url.scheme()) && url.username().is_empty());
         let mut http = reqwest::Client::builder()
             .no_proxy()
@@ -102,18 +99,18 @@ pub(super) enum Selection {
 }
 
 pub(super) struct BrokerApi {
-    broker: Broker,
+    broker: BrokerKind,
     api: HttpApi,
     listener: Option<String>,
     pub(super) check_interval: Duration,
 }
 
 impl BrokerApi {
-    /// That of its adapter.
+    /// The name of the broker's adapter.
     pub(super) const fn name(&self) -> &'static str {
         match self.broker {
-            Broker::Emqx => "emqx",
-            Broker::Rabbitmq => "rabbitmq",
+            BrokerKind::Emqx => "emqx",
+            BrokerKind::Rabbitmq => "rabbitmq",
         }
     }
 
@@ -140,10 +137,10 @@ impl BrokerApi {
         // A URL cannot have such a segment.
         let is_usable = |name: &str| !["", ".", ".."].contains(&name);
         match self.broker {
-            Broker::Emqx if is_usable(&username) => Selection::Username(username),
-            Broker::Emqx if is_usable(&client_id) => Selection::ClientId(client_id),
+            BrokerKind::Emqx if is_usable(&username) => Selection::Username(username),
+            BrokerKind::Emqx if is_usable(&client_id) => Selection::ClientId(client_id),
             // In a namespace, the same name can belong to a user of another one.
-            Broker::Rabbitmq if is_usable(&username) && namespace.is_empty() => Selection::WholeUser(username),
+            BrokerKind::Rabbitmq if is_usable(&username) && namespace.is_empty() => Selection::WholeUser(username),
             _ => Selection::Everybody,
         }
     }
@@ -151,18 +148,18 @@ impl BrokerApi {
     /// Returns a warning for each restriction of the broker.
     pub(super) async fn restrictions(&self) -> Result<Vec<String>, BrokerError> {
         match self.broker {
-            Broker::Emqx => Ok(Vec::new()),
-            Broker::Rabbitmq => rabbitmq::restrictions(&self.api).await,
+            BrokerKind::Emqx => Ok(Vec::new()),
+            BrokerKind::Rabbitmq => rabbitmq::restrictions(&self.api).await,
         }
     }
 
     /// One page of connected clients. The first page has the number 1.
     pub(super) async fn clients(&self, selection: &Selection, number: u64) -> Result<ClientPage, BrokerError> {
         let mut page = match (self.broker, selection) {
-            (Broker::Emqx, Selection::ClientId(id)) => emqx::client_with_id(&self.api, id).await?,
-            (Broker::Emqx, Selection::Username(name)) => emqx::clients(&self.api, Some(name), number).await?,
-            (Broker::Emqx, _) => emqx::clients(&self.api, None, number).await?,
-            (Broker::Rabbitmq, _) => rabbitmq::clients(&self.api, ConnectionTable::Metrics, number).await?,
+            (BrokerKind::Emqx, Selection::ClientId(id)) => emqx::client_with_id(&self.api, id).await?,
+            (BrokerKind::Emqx, Selection::Username(name)) => emqx::clients(&self.api, Some(name), number).await?,
+            (BrokerKind::Emqx, _) => emqx::clients(&self.api, None, number).await?,
+            (BrokerKind::Rabbitmq, _) => rabbitmq::clients(&self.api, ConnectionTable::Metrics, number).await?,
         };
         let listener = self.listener.as_deref().unwrap_or(self.name());
         for listed in &mut page.clients {
@@ -173,8 +170,8 @@ impl BrokerApi {
 
     pub(super) async fn close(&self, handles: &[String]) -> CloseOutcome {
         match self.broker {
-            Broker::Emqx => emqx::close(&self.api, handles).await,
-            Broker::Rabbitmq => rabbitmq::close(&self.api, ConnectionTable::Metrics, handles).await,
+            BrokerKind::Emqx => emqx::close(&self.api, handles).await,
+            BrokerKind::Rabbitmq => rabbitmq::close(&self.api, ConnectionTable::Metrics, handles).await,
         }
     }
 

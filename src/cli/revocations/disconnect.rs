@@ -18,7 +18,7 @@ use super::http_api::{BrokerError, CONCURRENT_REQUESTS};
 use crate::cli::error::describe;
 use crate::cli::output::{count, note, warn};
 
-/// With more names waiting, all clients are checked instead. So an outage of the broker's API costs bounded memory.
+/// If more names are waiting, all clients are checked instead. So an outage of the broker's API costs bounded memory.
 const MAX_WAITING: usize = 1000;
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -30,6 +30,13 @@ const REPEAT_PRECISION: Duration = Duration::from_millis(100);
 /// A login can be on its way, and RabbitMQ lists a connection only after five seconds. So each check is repeated after these times.
 const REPEATS: [Duration; 3] = [Duration::from_secs(2), Duration::from_secs(6), Duration::from_secs(15)];
 
+/// The node that has sent the newest message.
+#[derive(Clone)]
+struct NewestNode {
+    client: Client,
+    revision: u64,
+}
+
 pub(super) struct Disconnector {
     broker: BrokerApi,
     waiting: RefCell<BTreeSet<Selection>>,
@@ -39,8 +46,7 @@ pub(super) struct Disconnector {
     reported: RefCell<BTreeMap<String, Instant>>,
     /// When each selection is due again.
     repeats: RefCell<BTreeMap<Selection, Vec<Instant>>>,
-    /// The node that has sent the newest message, and its revision.
-    node: RefCell<Option<(Client, u64)>>,
+    node: RefCell<Option<NewestNode>>,
     has_work: Notify,
 }
 
@@ -58,14 +64,23 @@ impl Disconnector {
     }
 
     pub(super) fn add(&self, news: Revocations, node: Client) {
-        let is_first = self.node.replace(Some((node, news.revision))).is_none();
-        let named = news
+        let newest = NewestNode {
+            client: node,
+            revision: news.revision,
+        };
+        let is_first = self.node.replace(Some(newest)).is_none();
+        let mut selections: Vec<_> = news
             .revocations
             .into_iter()
-            .flat_map(|revocation| self.broker.selections(revocation));
+            .flat_map(|revocation| self.broker.selections(revocation))
+            .collect();
+        if is_first || news.check_everybody {
+            selections.push(Selection::Everybody);
+        }
+
         let now = Instant::now();
         let mut repeats = self.repeats.borrow_mut();
-        for selection in named.chain((is_first || news.check_everybody).then_some(Selection::Everybody)) {
+        for selection in selections {
             // Closing all connections of a user again would hit those with its new password.
             if !matches!(selection, Selection::WholeUser(_)) {
                 let repeated = if repeats.len() < MAX_WAITING {
@@ -75,13 +90,13 @@ impl Disconnector {
                 };
                 repeats.insert(repeated, REPEATS.map(|delay| now + delay).into());
             }
-            self.wait([selection]);
+            self.enqueue(selection);
         }
     }
 
-    fn wait(&self, selections: impl IntoIterator<Item = Selection>) {
+    fn enqueue(&self, selection: Selection) {
         let mut waiting = self.waiting.borrow_mut();
-        waiting.extend(selections);
+        waiting.insert(selection);
         if waiting.len() > MAX_WAITING {
             *waiting = [Selection::Everybody].into();
         }
@@ -93,7 +108,7 @@ impl Disconnector {
         self.repeats.borrow_mut().retain(|selection, times| {
             if times.first().is_some_and(|due| *due <= now) {
                 times.retain(|due| *due > now);
-                self.wait([selection.clone()]);
+                self.enqueue(selection.clone());
             }
             !times.is_empty()
         });
@@ -174,7 +189,7 @@ impl Disconnector {
         self.report(error);
         let mut failed = self.failed.borrow_mut();
         if error.downcast_ref().is_some_and(BrokerError::refuses_name) || failed.len() >= MAX_WAITING {
-            self.wait([Selection::Everybody]);
+            self.enqueue(Selection::Everybody);
         } else if !failed.contains(&selection) {
             failed.push_back(selection);
         }
@@ -189,7 +204,7 @@ impl Disconnector {
                 .unwrap_or(Selection::Everybody);
             if let Err(error) = self.disconnect(&selection).await {
                 self.report(&error);
-                self.wait([selection]);
+                self.enqueue(selection);
                 back_off(RETRY_INTERVAL).await;
             }
         }
@@ -230,13 +245,13 @@ impl Disconnector {
     async fn find_revoked(&self, selection: &Selection, revoked: &mut Vec<String>) -> anyhow::Result<()> {
         for number in 1.. {
             let page = self.broker.clients(selection, number).await?;
-            let (node, min_revision) = self.node.borrow().clone().context("no node has answered yet")?;
+            let node = self.node.borrow().clone().context("no node has answered yet")?;
             let request = CheckClientsRequest {
                 clients: page.clients.iter().map(|listed| listed.client.clone()).collect(),
-                min_revision,
+                min_revision: node.revision,
                 adapter: self.broker.name().to_owned(),
             };
-            let checked = timeout(CHECK_TIMEOUT, node.login().check_clients(request))
+            let checked = timeout(CHECK_TIMEOUT, node.client.login().check_clients(request))
                 .await
                 .context("the node does not answer")??;
             for position in checked.into_inner().revoked {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use futures_util::future::try_join_all;
 use portcullis_client::pb::v1::{Revocations, WatchRevocationsRequest};
-use portcullis_client::{Client, Connection};
+use portcullis_client::{Client, ClientError, Connection};
 use serde_json::json;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval, timeout};
@@ -23,6 +23,7 @@ const SILENCE: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// A node ends a stream after an hour.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(2 * 3600);
+const QUEUED_MESSAGES: usize = 16;
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum RevocationsCommand {
@@ -45,8 +46,12 @@ pub(in crate::cli) struct FollowOptions {
     broker: BrokerOptions,
 }
 
-/// A message, the node that has sent it, and the revision after which its stream began.
-type News = (Revocations, Client, Option<u64>);
+struct NodeMessage {
+    news: Revocations,
+    node: Client,
+    /// The revision after which the stream was asked to begin. Only the first message of a stream has it.
+    began_after: Option<u64>,
+}
 
 pub(in crate::cli) async fn run(
     RevocationsCommand::Follow(options): RevocationsCommand,
@@ -58,39 +63,17 @@ pub(in crate::cli) async fn run(
         timeout: STREAM_TIMEOUT,
         ..global.connection(STREAM_TIMEOUT)?
     };
-    let ((sender, mut received), position) = (mpsc::channel::<News>(16), watch::Sender::new(options.after));
+    let (sender, received) = mpsc::channel(QUEUED_MESSAGES);
+    let position = watch::Sender::new(options.after);
+
     let nodes = connection.endpoints.iter().map(|url| {
-        follow_node(
-            Connection {
-                endpoints: vec![url.clone()],
-                ..connection.clone()
-            },
-            position.subscribe(),
-            &sender,
-        )
+        let connection = Connection {
+            endpoints: vec![url.clone()],
+            ..connection.clone()
+        };
+        follow_node(connection, position.subscribe(), &sender)
     });
-    let print = async {
-        while let Some((mut news, client, began)) = received.recv().await {
-            // A node goes back only if the cluster was restored from a backup.
-            let known = (*position.borrow()).filter(|_| !news.check_everybody || began <= Some(news.revision));
-            if known > Some(news.revision) {
-                continue;
-            }
-            news.check_everybody &= known < Some(news.revision);
-            news.revocations.retain(|revocation| known < Some(revocation.revision));
-            for revocation in &news.revocations {
-                print_verbatim(&printable_json(&serde_json::to_string(revocation)?))?;
-            }
-            if news.check_everybody {
-                print_verbatim(&json!({"revision": news.revision.to_string(), "checkEverybody": true}).to_string())?;
-            }
-            position.send_replace(Some(news.revision));
-            if let Some(disconnector) = &disconnector {
-                disconnector.add(news, client);
-            }
-        }
-        anyhow::Ok(())
-    };
+    let print = print_each_once(received, &position, disconnector.as_ref());
     let disconnect = async {
         match &disconnector {
             Some(disconnector) => disconnector.run().await,
@@ -98,19 +81,56 @@ pub(in crate::cli) async fn run(
         }
     };
     tokio::select! {
-    ended = try_join_all(nodes) => drop(ended?),
-    ended = print => ended?,
-    () = disconnect => {}
-    _ = tokio::signal::ctrl_c() => {}
+        ended = try_join_all(nodes) => {
+            ended?;
+        }
+        ended = print => ended?,
+        () = disconnect => {}
+        _ = tokio::signal::ctrl_c() => {}
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Prints the revocations after the revision in `position`, and advances it.
+async fn print_each_once(
+    mut received: mpsc::Receiver<NodeMessage>,
+    position: &watch::Sender<Option<u64>>,
+    disconnector: Option<&Disconnector>,
+) -> anyhow::Result<()> {
+    while let Some(message) = received.recv().await {
+        let mut news = message.news;
+        // A node goes back only if the cluster was restored from a backup.
+        let was_restored = news.check_everybody && message.began_after.is_some_and(|began| began > news.revision);
+        let known = if was_restored { None } else { *position.borrow() };
+        if let Some(known) = known {
+            if news.revision < known {
+                continue;
+            }
+            if news.revision == known {
+                news.check_everybody = false;
+            }
+            news.revocations.retain(|revocation| revocation.revision > known);
+        }
+
+        for revocation in &news.revocations {
+            print_verbatim(&printable_json(&serde_json::to_string(revocation)?))?;
+        }
+        if news.check_everybody {
+            print_verbatim(&json!({"revision": news.revision.to_string(), "checkEverybody": true}).to_string())?;
+        }
+        position.send_replace(Some(news.revision));
+        if let Some(disconnector) = disconnector {
+            disconnector.add(news, message.node);
+        }
+    }
+    Ok(())
 }
 
 /// Opens the stream again after each error, unless the API key or the cluster cannot have one.
 async fn follow_node(
     connection: Connection,
     position: watch::Receiver<Option<u64>>,
-    sender: &mpsc::Sender<News>,
+    sender: &mpsc::Sender<NodeMessage>,
 ) -> anyhow::Result<()> {
     let mut attempts = interval(RETRY_INTERVAL);
     let mut is_reported = false;
@@ -120,36 +140,30 @@ async fn follow_node(
         let after_revision = *position.borrow();
         let read = async {
             let client = Client::connect(&connection).await?;
-            let mut messages = timeout(
-                SILENCE,
-                client
-                    .login()
-                    .watch_revocations(WatchRevocationsRequest { after_revision }),
-            )
-            .await??
-            .into_inner();
+            let mut login = client.login();
+            let call = login.watch_revocations(WatchRevocationsRequest { after_revision });
+            let mut messages = timeout(SILENCE, call).await??.into_inner();
             let mut began = after_revision;
             while let Some(news) = timeout(SILENCE, messages.message()).await?? {
                 is_reported = false;
+                let message = NodeMessage {
+                    news,
+                    node: client.clone(),
+                    began_after: began.take(),
+                };
                 sender
-                    .send((news, client.clone(), began.take()))
+                    .send(message)
                     .await
                     .map_err(|_| anyhow::anyhow!("the command ends"))?;
             }
             anyhow::Ok(())
         };
         let Err(error) = read.await else { continue };
-        let code = error.downcast_ref::<Status>().map(Status::code);
-        if matches!(
-            code,
-            Some(Code::Unauthenticated | Code::PermissionDenied | Code::FailedPrecondition | Code::Unimplemented)
-        ) || matches!(
-            error.downcast_ref(),
-            Some(portcullis_client::ClientError::Invalid { .. })
-        ) {
+        if is_permanent(&error) {
             return Err(error);
         }
-        if !std::mem::replace(&mut is_reported, true) {
+        if !is_reported {
+            is_reported = true;
             note(&format!(
                 "warning: no revocations from {}, retrying: {}",
                 connection.endpoints.concat(),
@@ -157,4 +171,14 @@ async fn follow_node(
             ));
         }
     }
+}
+
+fn is_permanent(error: &anyhow::Error) -> bool {
+    if let Some(status) = error.downcast_ref::<Status>() {
+        return matches!(
+            status.code(),
+            Code::Unauthenticated | Code::PermissionDenied | Code::FailedPrecondition | Code::Unimplemented
+        );
+    }
+    matches!(error.downcast_ref(), Some(ClientError::Invalid { .. }))
 }
