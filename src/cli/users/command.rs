@@ -13,7 +13,7 @@ use super::export::{ExportOptions, TemplateOptions};
 use super::import::ImportArgs;
 use super::rotate::RotateOptions;
 use super::shown::{user_details, user_list};
-use super::{delete, edit, export, import, lock, rotate};
+use super::{delete, edit, export, import, lock, namesakes, rotate};
 use crate::cli::hints::with_hint;
 use crate::cli::names::resolve_authenticator;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision, NamespaceOption, duration, require_new_node};
@@ -138,7 +138,8 @@ pub(in crate::cli) async fn run(mut command: UserCommand, global: &GlobalOptions
     }) = command.database()
     {
         resolve_authenticator(global, chain, authenticator).await?;
-        // In this form, a node of release 0.1.0 finds nothing. It would ignore the field `namespace`.
+        // A node of release 0.1.0 would ignore the field `namespace`, and change the wrong user. It finds no
+        // authenticator with the ID `ID/NAMESPACE`, and so refuses the request.
         if !namespace.name.is_empty() {
             *authenticator = format!("{authenticator}/{}", namespace.name);
         }
@@ -168,15 +169,9 @@ async fn run_resolved(command: UserCommand, global: &GlobalOptions) -> anyhow::R
         UserCommand::Rotate(options) => return rotate::run(options, global).await,
         UserCommand::Disable { options, wait } => {
             let user = set_disabled(options, true, global).await?;
-            return wait
-                .show(
-                    global,
-                    &user,
-                    done("Disabled", &user),
-                    user.revision,
-                    &super::namesakes::refusal(&global.connect().await?, &user).await,
-                )
-                .await;
+            let effect = namesakes::refusal(&global.connect().await?, &user).await;
+            let text = done("Disabled", &user);
+            return wait.show(global, &user, text, user.revision, &effect).await;
         }
         UserCommand::Enable(options) => global.show(&set_disabled(options, false, global).await?, |user| {
             done("Enabled", user)

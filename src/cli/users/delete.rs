@@ -15,7 +15,7 @@ use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision};
 use crate::cli::output::note;
 use crate::cli::receipt::Wait;
 
-/// The maximum of a request.
+/// The most names that one request can have.
 const BATCH_SIZE: usize = 1000;
 /// Limits standard input, so that a wrong file does not fill the memory.
 const MAX_NAMES: usize = 1_000_000;
@@ -48,41 +48,53 @@ pub(in crate::cli) struct DeleteOptions {
 }
 
 pub(super) async fn run(options: DeleteOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
-    let database = options.database;
-    let if_revision = options.condition.if_revision;
     if let [name] = options.names.as_slice() {
-        let (authenticator, namespace) = database
-            .authenticator
-            .split_once('/')
-            .unwrap_or((&database.authenticator, ""));
-        let user = User {
-            chain: database.chain.clone(),
-            authenticator: authenticator.to_owned(),
-            namespace: namespace.to_owned(),
-            user_id: name.clone(),
-            ..User::default()
-        };
-        let request = DeleteUserRequest {
-            chain: database.chain,
-            authenticator: database.authenticator,
-            user_id: name.clone(),
-            if_revision,
-            request_id: global.request_id(),
-            ..Default::default()
-        };
-        let client = global.connect().await?;
-        let deleted = client.users().delete(request).await?.into_inner();
-        let text = format!("Deleted `{name}` (revision {})", deleted.revision);
-        let mut effect = refusal(&client, &user).await;
-        if warn_if_user_is_optional(&client, &user.chain, &user.authenticator).await {
-            effect = format!("know of the deletion, but {name} can still log in");
-        }
-        return options
-            .wait
-            .show(global, &deleted, text, deleted.revision, &effect)
-            .await;
+        return delete_one(name.clone(), options, global).await;
     }
-    ensure!(if_revision == 0, "--if-revision works with a single user name only");
+    delete_several(options, global).await
+}
+
+async fn delete_one(name: String, options: DeleteOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+    let database = options.database;
+    let (authenticator, namespace) = database
+        .authenticator
+        .split_once('/')
+        .unwrap_or((&database.authenticator, ""));
+    let user = User {
+        chain: database.chain.clone(),
+        authenticator: authenticator.to_owned(),
+        namespace: namespace.to_owned(),
+        user_id: name.clone(),
+        ..User::default()
+    };
+    let request = DeleteUserRequest {
+        chain: database.chain,
+        authenticator: database.authenticator,
+        user_id: name.clone(),
+        if_revision: options.condition.if_revision,
+        request_id: global.request_id(),
+        ..Default::default()
+    };
+    let client = global.connect().await?;
+    let deleted = client.users().delete(request).await?.into_inner();
+
+    let text = format!("Deleted `{name}` (revision {})", deleted.revision);
+    let mut effect = refusal(&client, &user).await;
+    if warn_if_user_is_optional(&client, &user.chain, &user.authenticator).await {
+        effect = format!("know of the deletion, but {name} can still log in");
+    }
+    options
+        .wait
+        .show(global, &deleted, text, deleted.revision, &effect)
+        .await
+}
+
+async fn delete_several(options: DeleteOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+    let database = options.database;
+    ensure!(
+        options.condition.if_revision == 0,
+        "--if-revision works with a single user name only"
+    );
     let names = if options.stdin {
         read_names(io::stdin())?
     } else {
@@ -90,6 +102,7 @@ pub(super) async fn run(options: DeleteOptions, global: &GlobalOptions) -> anyho
     };
     let is_confirmed = options.yes || names.len() == 1 || confirm(&format!("Delete {} users?", names.len()))?;
     ensure!(is_confirmed, "cancelled; no user was deleted");
+
     let deleted = delete_batches(&names, &database, global).await?;
     let text = format!(
         "Deleted {} users; {} did not exist (revision {})",
@@ -97,7 +110,7 @@ pub(super) async fn run(options: DeleteOptions, global: &GlobalOptions) -> anyho
     );
     // Other authenticators can have users of these names.
     let mut effect = format!("refuse them in `{}`", database.authenticator);
-    if warn_if_user_is_optional(&global.connect().await?, &database.chain, &database.authenticator).await {
+    if warn_if_user_is_optional(&global.connect().await?, &database.chain, database.authenticator_id()).await {
         effect = "know of the deletion, but they can still log in".to_owned();
     }
     options

@@ -6,6 +6,7 @@ use anyhow::{Context as _, anyhow, ensure};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgAction, Args};
 use pbjson_types::{FieldMask, Timestamp};
+use portcullis_client::Client;
 use portcullis_client::pb::v1::{
     AclRule, CreateUserRequest, GetAuthenticatorRequest, NewPassword, UpdateUserRequest, User,
 };
@@ -151,28 +152,13 @@ pub(super) async fn create(mut options: NewUserOptions, global: &GlobalOptions) 
     if !options.groups.is_empty() || options.generate {
         require_new_node(&client, "groups and generated passwords").await?;
     }
-    let request = GetAuthenticatorRequest {
-        chain: options.database.chain.clone(),
-        id: options
-            .database
-            .authenticator
-            .split('/')
-            .next()
-            .unwrap_or_default()
-            .to_owned(),
-    };
-    let is_for_certificates = request.id == "certificate"
-        || !options.names_password()
-            && client
-                .authenticators()
-                .get(request)
-                .await
-                .is_ok_and(|found| found.get_ref().mechanism == "certificate");
+    let needs_no_password = !options.names_password() && is_for_certificates(&client, &options.database).await;
+
     let request = CreateUserRequest {
         also_in: options.other_authenticators(),
         password: Some(NewPassword {
             algorithm: options.algorithm.clone(),
-            ..options.password(&options.name, is_for_certificates)?
+            ..options.password(needs_no_password)?
         }),
         user: Some(User {
             chain: options.database.chain,
@@ -192,6 +178,18 @@ pub(super) async fn create(mut options: NewUserOptions, global: &GlobalOptions) 
     let user = client.users().create(request).await?.into_inner();
     warn_of_groups_without_rules(&client, &user, &user.groups).await;
     Ok(user)
+}
+
+async fn is_for_certificates(client: &Client, database: &DatabaseOptions) -> bool {
+    if database.authenticator_id() == "certificate" {
+        return true;
+    }
+    let request = GetAuthenticatorRequest {
+        chain: database.chain.clone(),
+        id: database.authenticator_id().to_owned(),
+    };
+    let found = client.authenticators().get(request).await;
+    found.is_ok_and(|found| found.get_ref().mechanism == "certificate")
 }
 
 pub(super) async fn update(options: UserChanges, global: &GlobalOptions) -> anyhow::Result<User> {
@@ -225,21 +223,25 @@ pub(super) async fn update(options: UserChanges, global: &GlobalOptions) -> anyh
     };
     let client = global.connect().await?;
     let user = options.lists.update(&client, request).await?;
-    let differs = |other: &User| {
-        changed.iter().any(|path| match path.as_str() {
-            "client_id" => other.client_id != user.client_id,
-            "groups" => other.groups != user.groups,
-            "acl" => other.acl != user.acl,
-            "attributes" => other.attributes != user.attributes,
-            "is_superuser" => other.is_superuser != user.is_superuser,
-            "disabled" => other.disabled != user.disabled,
-            "expires_at" => other.expires_at != user.expires_at,
-            "old_password_until" => other.old_password_until.is_some(),
-            _ => other.certificate_sha256.is_empty(),
-        })
-    };
+    let differs = |other: &User| changed.iter().any(|path| lacks_change(other, &user, path));
     namesakes::warn_about(&client, &user, differs).await;
     Ok(user)
+}
+
+/// Whether `other`, a user of the same name, lacks the change of the field at `path` that `user` has got.
+fn lacks_change(other: &User, user: &User, path: &str) -> bool {
+    match path {
+        "client_id" => other.client_id != user.client_id,
+        "groups" => other.groups != user.groups,
+        "acl" => other.acl != user.acl,
+        "attributes" => other.attributes != user.attributes,
+        "is_superuser" => other.is_superuser != user.is_superuser,
+        "disabled" => other.disabled != user.disabled,
+        "expires_at" => other.expires_at != user.expires_at,
+        "old_password_until" => other.old_password_until.is_some(),
+        // A new password concerns every user without a pinned certificate.
+        _ => other.certificate_sha256.is_empty(),
+    }
 }
 
 impl NewUserOptions {
@@ -256,11 +258,11 @@ impl NewUserOptions {
         self.generate || self.password_stdin || self.hash_stdin || self.keys_stdin
     }
 
-    fn password(&self, name: &str, is_for_certificates: bool) -> anyhow::Result<NewPassword> {
-        if self.generate || self.certificate.is_some() || is_for_certificates && !self.names_password() {
+    fn password(&self, needs_no_password: bool) -> anyhow::Result<NewPassword> {
+        if self.generate || self.certificate.is_some() || needs_no_password {
             Ok(NewPassword {
                 generate: self.generate,
-                certificate_sha256: fingerprint(self.certificate.as_deref(), name)?,
+                certificate_sha256: fingerprint(self.certificate.as_deref(), &self.name)?,
                 ..NewPassword::default()
             })
         } else if self.keys_stdin {
@@ -304,18 +306,18 @@ impl UserChanges {
     }
 }
 
-/// Empty without a file.
+/// Returns the SHA-256 hash of a certificate in hexadecimal, or an empty text if there is no file.
 pub(super) fn fingerprint(certificate: Option<&Path>, name: &str) -> anyhow::Result<String> {
-    let der = certificate.map(input::read_certificate).transpose()?;
-    if der
-        .as_ref()
-        .is_some_and(|der| !portcullis_backends::certificate_names_user(der, name))
-    {
+    let Some(file) = certificate else {
+        return Ok(String::new());
+    };
+    let der = input::read_certificate(file)?;
+    if !portcullis_backends::certificate_names_user(&der, name) {
         warn(&[format!(
             "the first certificate in the file does not name `{name}`, so it cannot log in as this user"
         )]);
     }
-    Ok(der.map(|der| hex::encode(Sha256::digest(der))).unwrap_or_default())
+    Ok(hex::encode(Sha256::digest(der)))
 }
 
 pub(super) fn new_password(from_stdin: bool) -> anyhow::Result<NewPassword> {

@@ -3,7 +3,7 @@
 use portcullis_client::pb::v1::{UnlockUserRequest, User, UserLock};
 
 use crate::cli::options::{GlobalOptions, NamespaceOption};
-use crate::cli::output::{Column, count, join, note, time, warn};
+use crate::cli::output::{Column, count, note, time, warn};
 
 pub(super) const COLUMNS: &[Column<User>] = &[
     ("GUESSES", |user| {
@@ -17,19 +17,18 @@ fn wrong_passwords(lock: UserLock) -> String {
 }
 
 fn locked_for(lock: UserLock) -> String {
-    let unknown = lock
-        .until
-        .map(|end| format!("for unknown clients until {}", time(Some(&end))));
-    let known = (lock.known_clients > 0).then(|| {
-        format!(
-            "for {} with too many wrong passwords",
-            count(lock.known_clients.into(), "client")
-        )
-    });
-    match [unknown, known] {
-        [None, None] => "no".to_owned(),
-        parts => join(", and ", &parts.map(Option::unwrap_or_default)),
+    let mut parts = Vec::new();
+    if let Some(end) = &lock.until {
+        parts.push(format!("for unknown clients until {}", time(Some(end))));
     }
+    if lock.known_clients > 0 {
+        let clients = count(lock.known_clients.into(), "client");
+        parts.push(format!("for {clients} with too many wrong passwords"));
+    }
+    if parts.is_empty() {
+        return "no".to_owned();
+    }
+    parts.join(", and ")
 }
 
 pub(super) async fn unlock(name: String, namespace: NamespaceOption, global: &GlobalOptions) -> anyhow::Result<()> {

@@ -2,12 +2,11 @@
 
 use portcullis_client::Client;
 use portcullis_client::pb::v1::{GetAuthenticatorRequest, GetUserRequest, ListAuthenticatorsRequest, User};
-use tonic::Response;
 
 use crate::cli::options::DatabaseOptions;
 use crate::cli::output::warn;
 
-/// For a key that may not list the authenticators.
+/// These databases are searched if the key may not list the authenticators.
 const USUAL_DATABASES: [&str; 3] = [
     "password_based:built_in_database",
     "scram:built_in_database",
@@ -37,12 +36,14 @@ async fn namesakes(client: &Client, user: &User) -> Vec<User> {
             namespace: user.namespace.clone(),
             user_id: user.user_id.clone(),
         };
-        found.extend(client.users().get(request).await.map(Response::into_inner));
+        if let Ok(namesake) = client.users().get(request).await {
+            found.push(namesake.into_inner());
+        }
     }
     found
 }
 
-/// Warns about each that a change of `user` has not reached. Returns whether there is one.
+/// Warns about each namesake that a change of `user` has not reached. Returns whether there is one.
 pub(super) async fn warn_about(client: &Client, user: &User, is_missed: impl Fn(&User) -> bool) -> bool {
     let warning = |User { authenticator: id, .. }| {
         format!("the user of this name in `{id}` is unchanged: repeat the command with `--authenticator {id}`")
@@ -57,7 +58,7 @@ pub(super) async fn warn_about(client: &Client, user: &User, is_missed: impl Fn(
 pub(in crate::cli) async fn found_elsewhere(client: &Client, name: &str, database: &DatabaseOptions) -> Option<String> {
     let missing = User {
         chain: database.chain.clone(),
-        authenticator: database.authenticator.split('/').next()?.to_owned(),
+        authenticator: database.authenticator_id().to_owned(),
         namespace: database.namespace.name.clone(),
         user_id: name.to_owned(),
         ..User::default()
@@ -86,7 +87,7 @@ pub(super) async fn refusal(client: &Client, user: &User) -> String {
 pub(super) async fn warn_if_user_is_optional(client: &Client, chain: &str, authenticator: &str) -> bool {
     let request = GetAuthenticatorRequest {
         chain: chain.to_owned(),
-        id: authenticator.split('/').next().unwrap_or_default().to_owned(),
+        id: authenticator.to_owned(),
     };
     let settings = client
         .authenticators()

@@ -56,16 +56,17 @@ pub(in crate::cli) struct RotateOptions {
 
 pub(super) async fn run(mut options: RotateOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     ensure!(
-        options.certificate.is_some() || options.database.authenticator.split('/').next() != Some("certificate"),
+        options.certificate.is_some() || options.database.authenticator_id() != "certificate",
         "give the new certificate with --certificate"
     );
-    let password = match options.generate || options.certificate.is_some() {
-        true => NewPassword {
+    let password = if options.generate || options.certificate.is_some() {
+        NewPassword {
             generate: options.generate,
             certificate_sha256: fingerprint(options.certificate.as_deref(), &options.name)?,
             ..NewPassword::default()
-        },
-        false => new_password(options.password_stdin)?,
+        }
+    } else {
+        new_password(options.password_stdin)?
     };
     let DatabaseOptions {
         chain,
@@ -76,10 +77,11 @@ pub(super) async fn run(mut options: RotateOptions, global: &GlobalOptions) -> a
         resolve_authenticator(global, &chain, id).await?;
     }
     let has_scram = authenticator.starts_with(SCRAM_DATABASE) || options.also_in.iter().any(|id| id == SCRAM_DATABASE);
-    options
-        .also_in
-        .extend((options.scram && !has_scram).then(|| SCRAM_DATABASE.to_owned()));
-    let twin = GetUserRequest {
+    if options.scram && !has_scram {
+        options.also_in.push(SCRAM_DATABASE.to_owned());
+    }
+
+    let scram_user = GetUserRequest {
         chain: chain.clone(),
         authenticator: SCRAM_DATABASE.to_owned(),
         user_id: options.name.clone(),
@@ -99,19 +101,26 @@ pub(super) async fn run(mut options: RotateOptions, global: &GlobalOptions) -> a
     };
     let mut users = global.connect().await?.users();
     let user = users.rotate(request).await?.into_inner();
-    let misses_twin = !has_scram && !options.scram && options.certificate.is_none() && users.get(twin).await.is_ok();
-    if misses_twin {
+    let misses_scram_user =
+        !has_scram && !options.scram && options.certificate.is_none() && users.get(scram_user).await.is_ok();
+    if misses_scram_user {
         warn(&["the SCRAM user of this name keeps its password: `--scram` rotates both".to_owned()]);
     }
-    let effect = match (options.overlap.is_zero(), options.certificate.is_some()) {
-        (true, true) => "refuse the old certificate",
-        (false, true) => "accept the new certificate",
-        (true, false) if misses_twin => "refuse the old password, except with SCRAM",
-        (true, false) => "refuse the old password",
-        (false, false) => "accept the new password",
+
+    let credential = if options.certificate.is_some() {
+        "certificate"
+    } else {
+        "password"
+    };
+    let effect = if !options.overlap.is_zero() {
+        format!("accept the new {credential}")
+    } else if misses_scram_user {
+        "refuse the old password, except with SCRAM".to_owned()
+    } else {
+        format!("refuse the old {credential}")
     };
     options
         .wait
-        .show(global, &user, user_details(&user), user.revision, effect)
+        .show(global, &user, user_details(&user), user.revision, &effect)
         .await
 }

@@ -25,11 +25,9 @@ const OPTIONAL_COLUMNS: &[Column<User>] = &[
     ("GROUPS", |user| user.groups.join(", ")),
     ("CERTIFICATE", |user| user.certificate_sha256.clone()),
     LAST_LOGIN,
-    ("OLD PASSWORD", |user| overlap(user, user.certificate_sha256.is_empty())),
-    ("OLD CERTIFICATE", |user| {
-        overlap(user, !user.certificate_sha256.is_empty())
-    }),
 ];
+const OLD_PASSWORD: Column<User> = ("OLD PASSWORD", overlap);
+const OLD_CERTIFICATE: Column<User> = ("OLD CERTIFICATE", overlap);
 const STATUS: Column<User> = ("STATUS", status);
 const LAST_LOGIN: Column<User> = ("LAST LOGIN", |user| date(user.last_login.as_ref()));
 
@@ -67,8 +65,8 @@ fn ban(user: &User) -> String {
     text
 }
 
-fn overlap(user: &User, applies: bool) -> String {
-    let Some(until) = user.old_password_until.as_ref().filter(|_| applies) else {
+fn overlap(user: &User) -> String {
+    let Some(until) = &user.old_password_until else {
         return String::new();
     };
     let usage = if user.uses_old_password {
@@ -80,15 +78,11 @@ fn overlap(user: &User, applies: bool) -> String {
 }
 
 pub(super) fn user_list(found: &ListUsersResponse, with_last_login: bool) -> String {
-    let mut columns = brief(
-        COLUMNS,
-        if with_last_login {
-            &["DISABLED", "ATTRIBUTES", "REVISION", "EXPIRES", "HASH", "SUPERUSER"]
-        } else {
-            &["DISABLED", "ATTRIBUTES", "REVISION"]
-        },
-    );
-    columns.extend(with_last_login.then_some(LAST_LOGIN));
+    let mut columns = brief(COLUMNS, &["DISABLED", "ATTRIBUTES", "REVISION"]);
+    if with_last_login {
+        columns = brief(&columns, &["EXPIRES", "HASH", "SUPERUSER"]);
+        columns.push(LAST_LOGIN);
+    }
     // Scripts rely on the positions of the other columns.
     columns.push(STATUS);
     let mut text = list(&columns, &found.users);
@@ -102,17 +96,21 @@ pub(super) fn user_list(found: &ListUsersResponse, with_last_login: bool) -> Str
 }
 
 pub(super) fn user_details(user: &User) -> String {
-    let lock = user.lock.map_or(&[][..], |_| lock::COLUMNS);
-    let optional: Vec<_> = OPTIONAL_COLUMNS
-        .iter()
-        .filter(|(_, cell)| !cell(user).is_empty())
-        .copied()
-        .collect();
-    let password = user
-        .generated
-        .as_ref()
-        .map(|generated| format!("\n\nPassword (it is not shown again):\n{}", generated.password));
-    details(&[COLUMNS, &optional, DETAIL_COLUMNS, lock].concat(), user)
-        + &rule_table(&user.acl)
-        + &password.unwrap_or_default()
+    let mut optional = OPTIONAL_COLUMNS.to_vec();
+    if user.certificate_sha256.is_empty() {
+        optional.push(OLD_PASSWORD);
+    } else {
+        optional.push(OLD_CERTIFICATE);
+    }
+    optional.retain(|(_, cell)| !cell(user).is_empty());
+    let mut columns = [COLUMNS, &optional, DETAIL_COLUMNS].concat();
+    if user.lock.is_some() {
+        columns.extend_from_slice(lock::COLUMNS);
+    }
+
+    let mut text = details(&columns, user) + &rule_table(&user.acl);
+    if let Some(generated) = &user.generated {
+        text += &format!("\n\nPassword (it is not shown again):\n{}", generated.password);
+    }
+    text
 }

@@ -13,13 +13,16 @@ use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _};
 
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// Size and time of the last change.
-type Version = (u64, Option<SystemTime>);
+#[derive(PartialEq, Eq)]
+struct FileVersion {
+    bytes: u64,
+    modified_at: Option<SystemTime>,
+}
 
 pub(super) struct SourceFile {
     pub(super) file: File,
     /// `None` for standard input and pipes, which can be read only once.
-    version: Option<Version>,
+    version: Option<FileVersion>,
 }
 
 impl SourceFile {
@@ -47,8 +50,11 @@ impl SourceFile {
         if Some(version(&self.file.metadata().await?)) != self.version {
             bail!("the file has changed during the import");
         }
-        let sought = self.file.seek(SeekFrom::Start(0)).await;
-        sought.map(drop).context("cannot read the file again")
+        self.file
+            .seek(SeekFrom::Start(0))
+            .await
+            .context("cannot read the file again")?;
+        Ok(())
     }
 
     /// Estimates the number of rows for the progress bar.
@@ -67,8 +73,11 @@ impl SourceFile {
     }
 }
 
-fn version(metadata: &Metadata) -> Version {
-    (metadata.len(), metadata.modified().ok())
+fn version(metadata: &Metadata) -> FileVersion {
+    FileVersion {
+        bytes: metadata.len(),
+        modified_at: metadata.modified().ok(),
+    }
 }
 
 #[cfg(test)]

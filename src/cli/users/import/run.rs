@@ -22,16 +22,17 @@ use tonic_types::StatusExt as _;
 
 use super::exchange::{exchange, is_temporary};
 use super::file::SourceFile;
-use super::summary::Summary;
+use super::summary::ImportSummary;
 use crate::cli::confirmation::Confirmation;
 use crate::cli::error::describe;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, described, duration, one_of};
-use crate::cli::output::{OutputFormat, note, warn};
+use crate::cli::output::{OutputFormat, exit_code, note, warn};
 
 /// Hashing a million plain passwords takes hours.
 const TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 const MIN_BACKOFF: Duration = Duration::from_millis(200);
 const MAX_BACKOFF: Duration = Duration::from_secs(3);
+const DEFAULT_RETRY_FOR: Duration = Duration::from_secs(60);
 const MERGE_OPTION: &str = "--on-conflict merge";
 
 #[derive(Args, Debug)]
@@ -51,7 +52,7 @@ pub(in crate::cli) struct ImportArgs {
     #[arg(long, value_parser = format_parser())]
     format: Option<Format>,
     /// Whether the file has password hashes or plain passwords [default: its header decides]
-    #[arg(long = "type", value_name = "TYPE", value_parser = GivenType, default_value = "hash", hide_default_value = true)]
+    #[arg(long = "type", value_name = "TYPE", value_parser = PasswordTypeParser, default_value = "hash", hide_default_value = true)]
     password_type: PasswordType,
     /// For hashes that do not name it: md5, sha, sha256, sha512, plain, or JSON for pbkdf2 [default: the authenticator's]
     #[arg(long, default_value = "", hide_default_value = true)]
@@ -111,11 +112,11 @@ pub(in crate::cli::users) fn password_type_parser() -> impl TypedValueParser<Val
     one_of(values, PasswordType::from_str_name)
 }
 
-/// Parses `--type`. Without the option the header decides, and that takes hashes wherever the default `hash` does.
+/// Parses `--type`. The default value becomes `Unspecified`, so that the header of the file decides.
 #[derive(Clone)]
-struct GivenType;
+struct PasswordTypeParser;
 
-impl TypedValueParser for GivenType {
+impl TypedValueParser for PasswordTypeParser {
     type Value = PasswordType;
 
     fn parse_ref(&self, command: &Command, arg: Option<&Arg>, value: &OsStr) -> Result<PasswordType, clap::Error> {
@@ -153,7 +154,7 @@ fn on_conflict_parser() -> impl TypedValueParser<Value = OnConflict> {
 /// Imports a file. Fails if a row is invalid.
 pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     let mut source = SourceFile::open(&options.file).await?;
-    // Only a hint, but a node of release 0.1.0 needs one.
+    // The format is only a hint, but a node of release 0.1.0 needs one.
     let format = options
         .format
         .or_else(|| format_of(&options.file).ok())
@@ -167,7 +168,7 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
     let mut import = FileImport {
         bar: progress_bar(&mut source).await?,
         source,
-        summary: Summary::new(options.skip_rows, None)?,
+        summary: ImportSummary::new(options.skip_rows, None)?,
         has_begun: false,
         header: ImportUsersHeader {
             chain: options.database.chain,
@@ -183,6 +184,7 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
             namespace: String::new(),
         },
     };
+
     let replaces_users = !options.dry_run && options.on_conflict != OnConflict::Skip;
     if replaces_users && options.confirmation.will_ask() {
         let consequences = import.check(client.clone(), global, options.retry_for).await;
@@ -190,7 +192,8 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
         options.confirmation.accept(&consequences?)?;
         import.bar = progress_bar(&mut import.source).await?;
     }
-    import.summary = Summary::new(options.skip_rows, options.rejects.as_deref())?;
+
+    import.summary = ImportSummary::new(options.skip_rows, options.rejects.as_deref())?;
     let result = import.run(client, global, options.retry_for).await;
     import.bar.finish_and_clear();
     warn(&import.summary.loss_warnings(options.dry_run, MERGE_OPTION));
@@ -207,10 +210,7 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
         OutputFormat::Table => in_words(error, &options.file),
         OutputFormat::Json => error,
     })?;
-    Ok(match import.summary.total.failed {
-        0 => ExitCode::SUCCESS,
-        _ => ExitCode::FAILURE,
-    })
+    Ok(exit_code(import.summary.total.failed == 0))
 }
 
 /// Imports a file as a part of another command, and returns the counts.
@@ -223,16 +223,12 @@ pub(in crate::cli) async fn import_file(
     let mut import = FileImport {
         bar: progress_bar(&mut source).await?,
         source,
-        summary: Summary::new(0, None)?,
+        summary: ImportSummary::new(0, None)?,
         has_begun: false,
         header,
     };
     let result = import
-        .run(
-            global.connect_with_timeout(TIMEOUT).await?,
-            global,
-            Duration::from_secs(60),
-        )
+        .run(global.connect_with_timeout(TIMEOUT).await?, global, DEFAULT_RETRY_FOR)
         .await;
     import.bar.finish_and_clear();
     for warning in import
@@ -269,7 +265,7 @@ fn in_words(error: anyhow::Error, file: &Path) -> anyhow::Error {
 struct FileImport {
     header: ImportUsersHeader,
     source: SourceFile,
-    summary: Summary,
+    summary: ImportSummary,
     bar: ProgressBar,
     /// Whether a node has reported progress.
     has_begun: bool,
@@ -324,11 +320,13 @@ impl FileImport {
                 Err(error) if is_temporary(&error) => error,
                 result => return result,
             };
+
             let settled_rows = self.summary.total.settled_rows;
             if settled_rows > self.header.skip_rows {
-                (backoff, last_progress) = (MIN_BACKOFF, Instant::now());
+                backoff = MIN_BACKOFF;
+                last_progress = Instant::now();
             }
-            // Both look at the whole file, so they cannot continue in the middle.
+            // These two modes look at the whole file, so they cannot continue in the middle.
             let is_whole = self.header.all_or_nothing || self.header.dry_run;
             if !is_whole {
                 self.header.skip_rows = settled_rows;
@@ -337,6 +335,7 @@ impl FileImport {
             if !can_continue || last_progress.elapsed() >= retry_for {
                 return Err(error);
             }
+
             self.summary.begin_attempt();
             self.source.rewind().await?;
             let reason = describe(&error);
@@ -376,7 +375,7 @@ impl FileImport {
     }
 }
 
-/// Drawn on standard error, if that is a terminal.
+/// The bar is drawn on standard error, if that is a terminal.
 async fn progress_bar(source: &mut SourceFile) -> anyhow::Result<ProgressBar> {
     if !io::stderr().is_terminal() {
         return Ok(ProgressBar::hidden());

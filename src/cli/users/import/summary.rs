@@ -24,7 +24,7 @@ const PREVIEW_COLUMNS: &[Column<PreviewRow>] = &[
     ("EXPIRES", |row| row.expires_at.clone()),
 ];
 
-pub(super) struct Summary {
+pub(super) struct ImportSummary {
     /// All attempts together.
     pub(super) total: ImportUsersProgress,
     /// The attempts that have failed. The counts of an attempt do not include the rows that it skips.
@@ -32,7 +32,7 @@ pub(super) struct Summary {
     rejects: Option<csv::Writer<File>>,
 }
 
-impl Summary {
+impl ImportSummary {
     /// `rejects` is the file for all bad rows.
     pub(super) fn new(skip_rows: u64, rejects: Option<&Path>) -> anyhow::Result<Self> {
         let rejects = rejects.map(|path| {
@@ -168,9 +168,7 @@ fn table(total: &ImportUsersProgress) -> String {
         0 => "0".to_owned(),
         rows => format!("{rows} (the last row of a user wins)"),
     };
-    let withheld =
-        (total.withheld > 0).then(|| ("withheld", format!("{} (valid, but all or nothing)", total.withheld)));
-    let counts = [
+    let mut lines = vec![
         ("total", total.total.to_string()),
         ("created", total.created.to_string()),
         ("replaced", total.replaced.to_string()),
@@ -181,9 +179,14 @@ fn table(total: &ImportUsersProgress) -> String {
         ("hashes", hashes.collect::<Vec<_>>().join(", ")),
         ("revision", total.revision.to_string()),
     ];
+    if total.withheld > 0 {
+        lines.push(("withheld", format!("{} (valid, but all or nothing)", total.withheld)));
+    }
     let lifted_users = total.losses.as_ref().map_or(0, |losses| losses.restrictions_lifted);
-    let lifted = (lifted_users > 0).then(|| ("lifted", format!("{lifted_users} (users with fewer restrictions)")));
-    fields(counts.into_iter().chain(withheld).chain(lifted))
+    if lifted_users > 0 {
+        lines.push(("lifted", format!("{lifted_users} (users with fewer restrictions)")));
+    }
+    fields(lines)
 }
 
 /// The texts come from the file, so control characters are escaped.
@@ -224,7 +227,7 @@ mod tests {
             hashes: [("sha256".to_owned(), created)].into(),
             ..ImportUsersProgress::default()
         };
-        let mut summary = Summary::new(0, None).unwrap();
+        let mut summary = ImportSummary::new(0, None).unwrap();
         summary.update(progress(1000, 900, 100)).unwrap();
         summary.update(progress(2000, 1800, 200)).unwrap();
         summary.begin_attempt();
