@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use portcullis_client::pb::v1::planned_change::Action;
-use portcullis_client::pb::v1::{ApplyRequest, ApplyResponse, DeclaredRules, PlannedChange};
+use portcullis_client::pb::v1::{ApplyRequest, ApplyResponse, DeclaredRules};
 use portcullis_model::auth::{AuthenticatorFeed as _, ClusterSettings, GLOBAL_CHAIN, NoAuthenticator};
 use portcullis_model::fields::{Violation, closest};
 use portcullis_store::command::{DeclaredObject, MatchedObject};
@@ -11,13 +11,13 @@ use portcullis_store::{Role, SettingsChange, VersionContent, VersionedObject, co
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
-use super::plan::{Plan, Step, object_name};
+use super::plan::{ChangeStamp, ObjectChange, Plan, PlanStep, object_name};
 use crate::admin::differences::field_differences;
 use crate::admin::nodes::settings;
 use crate::admin::{Admin, AdminError, AuthenticatorDraft, Call, ChainRulesPatch, EffectiveChain, effective_chain, op};
 use crate::audit;
 
-/// Each has its settings checked, and that can take milliseconds.
+/// Each authenticator has its settings checked, and that can take milliseconds.
 const MAX_AUTHENTICATORS: usize = 500;
 const MAX_RESOLVED: usize = 1000;
 /// This many objects with the longest names fit into one entry of the log.
@@ -25,7 +25,7 @@ const MATCHES_IN_ONE_WRITE: usize = 1000;
 
 #[derive(Default)]
 pub struct DeclaredState {
-    /// Of the dump that it comes from; 0: there was none.
+    /// The revision of the dump that the state comes from, or 0 if there was none.
     pub revision: u64,
     /// The cluster that was dumped. The dumps of release 0.2.0 do not name it.
     pub cluster_id: String,
@@ -45,12 +45,12 @@ pub struct DeclaredChain {
 
 struct FinishedPlan {
     response: ApplyResponse,
-    steps: Vec<Step>,
+    steps: Vec<PlanStep>,
     matches: Vec<MatchedObject>,
 }
 
 impl Admin {
-    /// Takes only the flags from `request`.
+    /// Brings the cluster to the declared state, or in a dry run only lists the changes. Reads only the flags of `request`.
     pub async fn apply_configuration(
         &self,
         call: &Call<op::ApplyConfiguration>,
@@ -72,6 +72,7 @@ impl Admin {
         if request.dry_run {
             return Ok(response);
         }
+
         if !steps.is_empty() {
             response.revision = self.write_steps(call, steps, &response, request).await?;
         }
@@ -94,7 +95,7 @@ impl Admin {
     async fn write_steps(
         &self,
         call: &Call<op::ApplyConfiguration>,
-        steps: Vec<Step>,
+        steps: Vec<PlanStep>,
         response: &ApplyResponse,
         request: &ApplyRequest,
     ) -> Result<u64, AdminError> {
@@ -102,7 +103,10 @@ impl Admin {
         check_changes(response, request)?;
         let objects = response.changes.iter().map(|change| change.object.clone()).collect();
         let command = command::ApplyConfiguration {
-            steps,
+            steps: steps
+                .into_iter()
+                .map(|step| (Some(step.expected_revision), step.command))
+                .collect(),
             deletes_users: request.delete_users,
             objects,
         };
@@ -126,39 +130,49 @@ impl Admin {
         state.cluster_id != self.own_cluster_id() || state.revision > self.store.applied().index
     }
 
+    /// Declares each chain that only the cluster has as empty, so that it is pruned.
+    fn declare_absent_chains(&self, declared: &mut Vec<DeclaredChain>) {
+        for name in self.chains() {
+            if declared.iter().all(|chain| chain.name != name) {
+                declared.push(DeclaredChain {
+                    name,
+                    ..DeclaredChain::default()
+                });
+            }
+        }
+    }
+
     fn plan(
         &self,
         call: &Call<op::ApplyConfiguration>,
         mut state: DeclaredState,
         request: &ApplyRequest,
     ) -> Result<FinishedPlan, AdminError> {
-        if state
-            .chains
-            .len()
-            .max(state.chains.iter().map(|chain| chain.authenticators.len()).sum())
-            > MAX_AUTHENTICATORS
-        {
+        let authenticators: usize = state.chains.iter().map(|chain| chain.authenticators.len()).sum();
+        if state.chains.len() > MAX_AUTHENTICATORS || authenticators > MAX_AUTHENTICATORS {
             return Err(AdminError::invalid(
                 "chains",
                 format!("can have at most {MAX_AUTHENTICATORS} chains, and as many authenticators"),
             ));
         }
+
         let before = self.store.authenticators();
         let old_settings = self.store.settings();
         let mut warnings = Vec::new();
+        let mut dumped_at = Some(state.revision).filter(|revision| *revision > 0);
         if self.has_foreign_revision(&state) {
             warnings.push(format!(
                 "`revision: {}` is not from this cluster, and is ignored. Only changes since the last `apply` here \
                  count as conflicts, so check the difference",
                 state.revision
             ));
-            state.revision = 0;
+            dumped_at = None;
         }
         let mut plan = Plan {
             admin: self,
             call,
             request,
-            dumped_at: state.revision,
+            dumped_at,
             changes: Vec::new(),
             steps: Vec::new(),
             matches: Vec::new(),
@@ -169,15 +183,9 @@ impl Admin {
         let when_empty = state.settings.no_authenticator.unwrap_or(old_settings.no_authenticator);
         plan.settings(&old_settings, state.settings.for_version(self.store.cluster_version()))?;
 
-        let absent: Vec<_> = self
-            .chains()
-            .into_iter()
-            .filter(|name| request.prune && state.chains.iter().all(|chain| chain.name != *name))
-            .collect();
-        state.chains.extend(absent.into_iter().map(|name| DeclaredChain {
-            name,
-            ..DeclaredChain::default()
-        }));
+        if request.prune {
+            self.declare_absent_chains(&mut state.chains);
+        }
         let mut names = BTreeSet::new();
         for (at, chain) in state.chains.into_iter().enumerate() {
             let path = format!("chains[{at}]");
@@ -213,18 +221,11 @@ impl Plan<'_> {
     fn chain(&mut self, path: &str, chain: DeclaredChain) -> Result<(), AdminError> {
         let name = &chain.name;
         let has_others = !self.request.prune && self.after.iter().any(|record| record.key.chain == *name);
-        if (chain.rules.is_some() || !chain.rule_sets.is_empty())
-            && chain.authenticators.is_empty()
-            && !has_others
-            && name != GLOBAL_CHAIN
-        {
-            self.refuse(
-                path,
-                [Violation::new(
-                    "name",
-                    "has rules, but no authenticator: only `global` exists without one",
-                )],
-            );
+        let has_rules = chain.rules.is_some() || !chain.rule_sets.is_empty();
+        let will_exist = !chain.authenticators.is_empty() || has_others || name == GLOBAL_CHAIN;
+        if has_rules && !will_exist {
+            let why = "has rules, but no authenticator: only `global` exists without one";
+            self.refuse(path, [Violation::new("name", why)]);
         }
         self.warn_of_similar_chain(name);
         // Rules need their chain, so they come after its first authenticator and before the deletion of its last.
@@ -255,7 +256,10 @@ impl Plan<'_> {
     fn settings(&mut self, old: &ClusterSettings, change: SettingsChange) -> Result<(), AdminError> {
         let new = change.applied_to(old);
         let object = VersionedObject::Settings;
-        let last = self.last_change(&object, Some((old.revision, old.updated_at, &old.updated_by)));
+        let last = self.last_change(
+            &object,
+            Some(ChangeStamp::new(old.revision, old.updated_at, &old.updated_by)),
+        );
         if new == *old {
             let may_change = self.admin.role_of(self.call.options.by.name()) == Some(Role::Admin);
             if may_change && change != SettingsChange::default() {
@@ -271,31 +275,40 @@ impl Plan<'_> {
         }
         self.admin.require_also(self.call, op::UpdateSettings)?;
         self.warnings.extend(settings::limit_warnings(&new));
-        let [before, after] =
-            [old.clone(), new].map(|settings| self.admin.values(&VersionContent::Settings(settings), Role::Viewer));
-        self.add(
-            (Action::Update, object_name(&object), "settings"),
-            field_differences(&before, &after),
-            &last,
-            command::UpdateSettings { change }.into(),
-        );
+        let before = self.admin.values(&VersionContent::Settings(old.clone()), Role::Viewer);
+        let after = self.admin.values(&VersionContent::Settings(new), Role::Viewer);
+        let planned = ObjectChange {
+            action: Action::Update,
+            name: object_name(&object),
+            path: "settings",
+            differences: field_differences(&before, &after),
+            command: command::UpdateSettings { change }.into(),
+        };
+        self.add(planned, &last);
         Ok(())
     }
 }
 
 fn check_changes(planned: &ApplyResponse, request: &ApplyRequest) -> Result<(), AdminError> {
-    let first = |is_refused: fn(&PlannedChange) -> bool| planned.changes.iter().find(|change| is_refused(change));
-    let why = if !request.plan.is_empty() && request.plan != planned.plan {
-        "the cluster has changed since the dry run: look at the difference again".to_owned()
-    } else if let Some(change) = first(|change| change.conflict.is_some()).filter(|_| !request.overwrite) {
-        format!(
+    let refuse = |why: &str| Err(AdminError::Precondition(format!("nothing was changed, because {why}")));
+    if !request.plan.is_empty() && request.plan != planned.plan {
+        return refuse("the cluster has changed since the dry run: look at the difference again");
+    }
+    if !request.overwrite
+        && let Some(change) = planned.changes.iter().find(|change| change.conflict.is_some())
+    {
+        return refuse(&format!(
             "an operator has changed the {} meanwhile: take that change into the state and add {} to `resolved`, or set `overwrite`",
             change.object, change.revision
-        )
-    } else if let Some(change) = first(|change| change.users_deleted > 0).filter(|_| !request.delete_users) {
-        format!("the {} has users: declare it, or set `delete_users`", change.object)
-    } else {
-        return Ok(());
-    };
-    Err(AdminError::Precondition(format!("nothing was changed, because {why}")))
+        ));
+    }
+    if !request.delete_users
+        && let Some(change) = planned.changes.iter().find(|change| change.users_deleted > 0)
+    {
+        return refuse(&format!(
+            "the {} has users: declare it, or set `delete_users`",
+            change.object
+        ));
+    }
+    Ok(())
 }

@@ -7,7 +7,7 @@ use portcullis_store::command::{AuthenticatorChange, DeclaredObject};
 use portcullis_store::{Role, VersionContent, VersionedObject, command};
 
 use super::dump::without_defaults;
-use super::plan::{Plan, object_name};
+use super::plan::{ChangeStamp, ObjectChange, Plan, object_name};
 use crate::admin::authenticators::create::{CheckedDraft, check_draft};
 use crate::admin::differences::{difference, field_differences};
 use crate::admin::{AdminError, AuthenticatorDraft};
@@ -55,32 +55,28 @@ impl Plan<'_> {
         draft: CheckedDraft,
         old: Option<AuthenticatorRecord>,
     ) -> Result<(), AdminError> {
-        let (
-            admin,
-            CheckedDraft {
-                record,
-                settings,
-                before,
-            },
-        ) = (self.admin, draft);
+        let admin = self.admin;
+        let CheckedDraft {
+            record,
+            settings,
+            before,
+        } = draft;
         if before.as_ref().is_some_and(|before| before.kind() != settings.kind()) {
             return Err(AdminError::invalid(
                 "id",
                 "belongs to an authenticator of another type: choose another",
             ));
         }
-        let has_settings = before.as_ref().is_none_or(|before| before.json() != settings.json());
-        let common = |one: &AuthenticatorRecord| (one.enabled, one.precondition.clone(), one.on_failure, one.timeout);
+
+        let has_new_settings = before.as_ref().is_none_or(|before| before.json() != settings.json());
         let object = VersionedObject::Authenticator(record.key.clone());
-        let last = self.last_change(
-            &object,
-            old.as_ref().map(|old| (old.revision, old.updated_at, &*old.updated_by)),
-        );
-        if !has_settings && old.as_ref().map(common) == Some(common(&record)) {
+        let last = self.last_change(&object, old.as_ref().map(stamp_of));
+        if !has_new_settings && old.as_ref().is_some_and(|old| has_same_common_fields(old, &record)) {
             self.add_match(DeclaredObject::Versioned(object), &last);
             return Ok(());
         }
-        if has_settings {
+
+        if has_new_settings {
             admin.check_references(self.call.options.by.name(), &record.key, before.as_ref(), &settings)?;
             admin.check_hash_cost(&settings)?;
         }
@@ -95,45 +91,44 @@ impl Plan<'_> {
         let values = |record: AuthenticatorRecord| admin.values(&VersionContent::Authenticator(record), Role::Viewer);
         let Some(old) = old else {
             let differences = field_differences(&Default::default(), &values(without_defaults(&record)));
-            self.add(
-                (Action::Create, name, path),
+            let planned = ObjectChange {
+                action: Action::Create,
+                name,
+                path,
                 differences,
-                &last,
-                command::CreateAuthenticator(Box::new(record)).into(),
-            );
+                command: command::CreateAuthenticator(Box::new(record)).into(),
+            };
+            self.add(planned, &last);
             return Ok(());
         };
         let differences = field_differences(&values(old), &values(record.clone()));
         let change = AuthenticatorChange {
-            settings: has_settings.then_some(record.settings),
+            settings: has_new_settings.then_some(record.settings),
             precondition: Some(record.precondition),
             on_failure: Some(record.on_failure),
             timeout: Some(record.timeout),
             enabled: Some(record.enabled),
         };
-        self.add(
-            (Action::Update, name, path),
+        let planned = ObjectChange {
+            action: Action::Update,
+            name,
+            path,
             differences,
-            &last,
-            command::UpdateAuthenticator {
+            command: command::UpdateAuthenticator {
                 key: record.key,
                 change,
             }
             .into(),
-        );
+        };
+        self.add(planned, &last);
         Ok(())
     }
 
     /// Deletes the authenticators that are to be pruned. Others that are not declared keep their places.
     pub(super) fn order(&mut self, chain: &str, declared: &[String]) {
         let mut present = Vec::new();
-        for old in self
-            .admin
-            .store
-            .authenticators()
-            .into_iter()
-            .filter(|record| record.key.chain == chain)
-        {
+        let stored = self.admin.store.authenticators();
+        for old in stored.into_iter().filter(|record| record.key.chain == chain) {
             if self.request.prune && !declared.contains(&old.key.id) {
                 self.delete(old);
             } else {
@@ -142,11 +137,8 @@ impl Plan<'_> {
         }
         let created: Vec<_> = declared.iter().filter(|id| !present.contains(id)).cloned().collect();
         present.extend(created);
-        let mut next = declared.iter();
-        let ids = present
-            .iter()
-            .filter_map(|id| if declared.contains(id) { next.next() } else { Some(id) });
-        let ids: Vec<_> = ids.cloned().collect();
+
+        let ids = in_declared_order(&present, declared);
         let object = VersionedObject::Order(chain.to_owned());
         let last = self.last_change(&object, None);
         if ids != present {
@@ -156,12 +148,14 @@ impl Plan<'_> {
                 ids,
                 expected: Some(present),
             };
-            self.add(
-                (Action::Update, object_name(&object), ""),
+            let planned = ObjectChange {
+                action: Action::Update,
+                name: object_name(&object),
+                path: "",
                 differences,
-                &last,
-                command.into(),
-            );
+                command: command.into(),
+            };
+            self.add(planned, &last);
         } else if declared.len() > 1 {
             self.add_match(DeclaredObject::Versioned(object), &last);
         }
@@ -169,17 +163,41 @@ impl Plan<'_> {
 
     fn delete(&mut self, old: AuthenticatorRecord) {
         let object = VersionedObject::Authenticator(old.key.clone());
-        let last = self.last_change(&object, Some((old.revision, old.updated_at, &old.updated_by)));
+        let last = self.last_change(&object, Some(stamp_of(&old)));
         let users = self.admin.store.all_users_of(&old.key);
         self.after.retain(|other| other.key != old.key);
-        self.add(
-            (Action::Delete, object_name(&object), ""),
-            Vec::new(),
-            &last,
-            command::DeleteAuthenticator { key: old.key }.into(),
-        );
+        let planned = ObjectChange {
+            action: Action::Delete,
+            name: object_name(&object),
+            path: "",
+            differences: Vec::new(),
+            command: command::DeleteAuthenticator { key: old.key }.into(),
+        };
+        self.add(planned, &last);
         if let Some(change) = self.changes.last_mut() {
             change.users_deleted = users;
         }
     }
+}
+
+fn stamp_of(record: &AuthenticatorRecord) -> ChangeStamp {
+    ChangeStamp::new(record.revision, record.updated_at, &record.updated_by)
+}
+
+/// Compares the fields that every authenticator has beside its settings.
+fn has_same_common_fields(old: &AuthenticatorRecord, new: &AuthenticatorRecord) -> bool {
+    old.enabled == new.enabled
+        && old.precondition == new.precondition
+        && old.on_failure == new.on_failure
+        && old.timeout == new.timeout
+}
+
+/// Sorts the declared IDs among the places that they have in `present`.
+fn in_declared_order(present: &[String], declared: &[String]) -> Vec<String> {
+    let mut ids = present.to_vec();
+    let places = ids.iter_mut().filter(|id| declared.contains(id));
+    for (place, id) in places.zip(declared) {
+        place.clone_from(id);
+    }
+    ids
 }

@@ -82,16 +82,19 @@ pub(super) fn without_defaults(record: &AuthenticatorRecord) -> AuthenticatorRec
     let check = |settings: &Value| portcullis_backends::check(&record.mechanism, &record.backend, settings).ok();
     let mut settings: Value = serde_json::from_str(&record.settings).unwrap_or_default();
     let complete = check(&settings);
-    let mut objects = Vec::from_iter(complete.as_ref().map(|_| String::new()));
+    // These JSON pointers name the objects that are still to be shortened: the root, and then its fields.
+    let mut objects = Vec::new();
+    if complete.is_some() {
+        objects.push(String::new());
+    }
     while let Some(pointer) = objects.pop() {
         let fields = settings.pointer(&pointer).and_then(Value::as_object);
         let names: Vec<_> = fields.into_iter().flat_map(|fields| fields.keys().cloned()).collect();
         for name in names {
             let mut shorter = settings.clone();
-            shorter
-                .pointer_mut(&pointer)
-                .and_then(Value::as_object_mut)
-                .map(|fields| fields.shift_remove(&name));
+            if let Some(Value::Object(fields)) = shorter.pointer_mut(&pointer) {
+                fields.shift_remove(&name);
+            }
             if check(&shorter) == complete {
                 settings = shorter;
             } else if pointer.is_empty() {

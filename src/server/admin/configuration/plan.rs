@@ -10,18 +10,51 @@ use portcullis_store::{Command, VersionedObject};
 
 use crate::admin::{Admin, AdminError, Call, op};
 
-/// A command with the revision that its object must have.
-pub(super) type Step = (Option<u64>, Command);
+pub(super) struct PlanStep {
+    /// The revision that the object of the command must have.
+    pub(super) expected_revision: u64,
+    pub(super) command: Command,
+}
 
+/// What must happen to one object.
+pub(super) struct ObjectChange<'a> {
+    pub(super) action: Action,
+    /// The name of the object for people.
+    pub(super) name: String,
+    /// Where the request declares the object. Empty for an order, and for an object that is pruned.
+    pub(super) path: &'a str,
+    pub(super) differences: Vec<Difference>,
+    pub(super) command: Command,
+}
+
+/// When and by whom an object was changed.
+#[derive(Default)]
+pub(super) struct ChangeStamp {
+    revision: u64,
+    at: Timestamp,
+    by: String,
+}
+
+impl ChangeStamp {
+    pub(super) fn new(revision: u64, at: Timestamp, by: &str) -> Self {
+        Self {
+            revision,
+            at,
+            by: by.to_owned(),
+        }
+    }
+}
+
+/// Collects the changes while the declared state is compared with the cluster.
 pub(super) struct Plan<'a> {
     pub(super) admin: &'a Admin,
     pub(super) call: &'a Call<op::ApplyConfiguration>,
-    /// Only its flags count.
+    /// The plan reads only the flags of this request.
     pub(super) request: &'a ApplyRequest,
-    /// The revision of the dump; 0: there was none.
-    pub(super) dumped_at: u64,
+    /// The revision of the dump that the files come from, if they come from one.
+    pub(super) dumped_at: Option<u64>,
     pub(super) changes: Vec<PlannedChange>,
-    pub(super) steps: Vec<Step>,
+    pub(super) steps: Vec<PlanStep>,
     /// These objects equal the files, and the cluster has yet to record that.
     pub(super) matches: Vec<MatchedObject>,
     pub(super) violations: Vec<Violation>,
@@ -36,7 +69,7 @@ pub(super) struct LastChange {
     pub(super) revision: u64,
     pub(super) at: Timestamp,
     pub(super) by: String,
-    /// The revision at which it was last applied; 0: never.
+    /// The revision at which `apply` last changed the object, or 0 if it never has.
     pub(super) applied_at: u64,
     pub(super) last_match: Option<MatchRecord>,
     /// The object does not exist, so its command must expect the revision 0.
@@ -52,17 +85,13 @@ impl LastChange {
 
 impl Plan<'_> {
     /// `recorded` is what the object itself says. Its versions also know of its deletion, but old ones are dropped.
-    pub(super) fn last_change(&self, object: &VersionedObject, recorded: Option<(u64, Timestamp, &str)>) -> LastChange {
+    pub(super) fn last_change(&self, object: &VersionedObject, recorded: Option<ChangeStamp>) -> LastChange {
         let store = &self.admin.store;
-        let recorded = recorded.map(|(revision, at, by)| (revision, at, by.to_owned()));
-        let newest = || {
-            store
-                .versions(object)
-                .into_iter()
-                .next()
-                .map(|version| (version.revision, version.at, version.by))
+        let of_newest_version = || {
+            let version = store.versions(object).into_iter().next()?;
+            Some(ChangeStamp::new(version.revision, version.at, &version.by))
         };
-        let (revision, at, by) = recorded.or_else(newest).unwrap_or_default();
+        let ChangeStamp { revision, at, by } = recorded.or_else(of_newest_version).unwrap_or_default();
         LastChange {
             revision,
             at,
@@ -75,7 +104,7 @@ impl Plan<'_> {
 
     /// Whether the files were written with knowledge of the last change of an object.
     fn knows(&self, last: &LastChange) -> bool {
-        if last.revision <= self.dumped_at {
+        if last.revision <= self.dumped_at.unwrap_or(0) {
             return true;
         }
         let was_applied = last.applied_at == last.revision;
@@ -83,7 +112,7 @@ impl Plan<'_> {
             .last_match
             .as_ref()
             .filter(|record| record.revision == last.revision);
-        if self.dumped_at == 0 {
+        if self.dumped_at.is_none() {
             return !last.is_managed() || was_applied || matched.is_some();
         }
         // Another operator can have newer files from the same dump, so only the caller's own `apply` counts.
@@ -99,7 +128,7 @@ impl Plan<'_> {
         let has_conflict = !self.knows(last);
         let revision = last.revision;
         if self.admin.store.cluster_version() >= RecordMatches::VERSION {
-            let is_first_apply = self.dumped_at == 0 && !last.is_managed();
+            let is_first_apply = self.dumped_at.is_none() && !last.is_managed();
             if has_conflict || is_first_apply {
                 self.matches.push(MatchedObject { object, revision });
             }
@@ -113,29 +142,26 @@ impl Plan<'_> {
         }
     }
 
-    pub(super) fn add(
-        &mut self,
-        (action, object, path): (Action, String, &str),
-        differences: Vec<Difference>,
-        last: &LastChange,
-        command: Command,
-    ) {
+    pub(super) fn add(&mut self, change: ObjectChange<'_>, last: &LastChange) {
         let is_known = self.knows(last) || self.request.resolved.contains(&last.revision);
         let conflict = (!is_known).then(|| Conflict {
             changed_by: self.admin.event_by(&last.by).actor,
             changed_at: Some(timestamp(last.at)),
         });
         self.changes.push(PlannedChange {
-            action: action.into(),
-            object,
-            path: path.to_owned(),
-            differences,
+            action: change.action.into(),
+            object: change.name,
+            path: change.path.to_owned(),
+            differences: change.differences,
             revision: last.revision,
             users_deleted: 0,
             conflict,
         });
-        let expected = if last.is_deletion { 0 } else { last.revision };
-        self.steps.push((Some(expected), command));
+        let expected_revision = if last.is_deletion { 0 } else { last.revision };
+        self.steps.push(PlanStep {
+            expected_revision,
+            command: change.command,
+        });
     }
 
     pub(super) fn refuse(&mut self, path: &str, violations: impl IntoIterator<Item = Violation>) {

@@ -10,7 +10,7 @@ use portcullis_model::rule_limits::check_rules;
 use portcullis_store::command::DeclaredObject;
 use portcullis_store::{VersionedObject, command};
 
-use super::plan::{LastChange, Plan, object_name, of_chain};
+use super::plan::{ChangeStamp, LastChange, ObjectChange, Plan, object_name, of_chain};
 use crate::admin::differences::{difference, rule_difference};
 use crate::admin::rule_sets::name_error;
 use crate::admin::rules::ChainRulesPatch;
@@ -19,9 +19,10 @@ impl Plan<'_> {
     /// The settings for client IDs and forgotten clients stay as they are unless a file names them, or the plan prunes.
     pub(super) fn chain_rules(&mut self, chain: &str, path: &str, declared: Option<ChainRulesPatch>) {
         let prunes = self.request.prune;
-        let Some(mut patch) = declared.or_else(|| prunes.then(Default::default)) else {
+        if declared.is_none() && !prunes {
             return;
-        };
+        }
+        let mut patch = declared.unwrap_or_default();
         let old = self.admin.store.chain_rules(chain);
         let path = format!("{path}.rules");
         if prunes {
@@ -29,26 +30,33 @@ impl Plan<'_> {
             patch.client_id_prefix.get_or_insert_default();
         }
         let allows_no_match = *patch.allows_no_match.get_or_insert_default();
+
         let mut differences = Vec::from_iter(rule_difference(&old.acl, patch.acl.get_or_insert_default()));
         let violations = patch.check();
         let command = patch.into_command(chain).without_unchanged(&old);
         differences.extend(setting_differences(&old, &command));
         let object = VersionedObject::Rules(chain.to_owned());
-        let last = self.last_change(&object, Some((old.revision, old.updated_at, &old.updated_by)));
+        let last = self.last_change(
+            &object,
+            Some(ChangeStamp::new(old.revision, old.updated_at, &old.updated_by)),
+        );
         if differences.is_empty() {
             self.add_match(DeclaredObject::Versioned(object), &last);
             return;
         }
         self.refuse(&path, violations);
-        self.warnings.extend(
-            allows_no_match.then(|| format!("the clients of chain `{chain}` may use every topic that no rule denies")),
-        );
-        self.add(
-            (Action::Update, object_name(&object), &path),
+        if allows_no_match {
+            let warning = format!("the clients of chain `{chain}` may use every topic that no rule denies");
+            self.warnings.push(warning);
+        }
+        let planned = ObjectChange {
+            action: Action::Update,
+            name: object_name(&object),
+            path: &path,
             differences,
-            &last,
-            command.into(),
-        );
+            command: command.into(),
+        };
+        self.add(planned, &last);
     }
 
     pub(super) fn rule_sets(&mut self, chain: &str, path: &str, declared: Vec<DeclaredRules>) {
@@ -61,32 +69,24 @@ impl Plan<'_> {
                 RuleSetKind::Group
             };
             let is_repeated = !seen.insert((namespace.clone(), group.clone()));
-            let faults = [
-                (
-                    "namespace",
-                    namespace_error(&namespace).filter(|_| !namespace.is_empty()),
-                ),
-                (
-                    "group",
-                    name_error(kind, &namespace, &group).or(is_repeated.then_some("is there twice")),
-                ),
-            ];
-            self.refuse(
-                &path,
-                faults
-                    .into_iter()
-                    .filter_map(|(field, why)| Some(Violation::new(field, why?))),
-            );
-            self.rule_set(
-                RuleSetKey {
-                    chain: chain.to_owned(),
-                    namespace,
-                    kind,
-                    name: group,
-                },
-                &path,
-                acl.into_iter().map(Into::into).collect(),
-            );
+            if !namespace.is_empty()
+                && let Some(why) = namespace_error(&namespace)
+            {
+                self.refuse(&path, [Violation::new("namespace", why)]);
+            }
+            if let Some(why) = name_error(kind, &namespace, &group) {
+                self.refuse(&path, [Violation::new("group", why)]);
+            } else if is_repeated {
+                self.refuse(&path, [Violation::new("group", "is there twice")]);
+            }
+
+            let key = RuleSetKey {
+                chain: chain.to_owned(),
+                namespace,
+                kind,
+                name: group,
+            };
+            self.rule_set(key, &path, acl.into_iter().map(Into::into).collect());
         }
         if self.request.prune {
             for (key, _) in self.admin.declarable_sets(chain) {
@@ -114,6 +114,7 @@ impl Plan<'_> {
             self.add_match(object, &last);
             return;
         };
+
         let action = match &old {
             None => Action::Create,
             Some(_) if acl.is_empty() => Action::Delete,
@@ -132,7 +133,14 @@ impl Plan<'_> {
             sets: vec![(key.kind, key.name, acl)],
             only_new: false,
         };
-        self.add((action, name, path), vec![difference], &last, command.into());
+        let planned = ObjectChange {
+            action,
+            name,
+            path,
+            differences: vec![difference],
+            command: command.into(),
+        };
+        self.add(planned, &last);
     }
 }
 
