@@ -9,11 +9,11 @@ use crate::admin::handle::{Admin, WriteOptions};
 /// Which authenticators decide about the clients of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EffectiveChain {
-    /// Those of its own chain.
+    /// The listener's own chain decides.
     Own,
-    /// Those of the chain `global`, because it has no chain of its own.
+    /// The chain `global` decides, because the listener has no chain of its own.
     Global,
-    /// None is enabled, and every client gets this answer.
+    /// No authenticator is enabled, and every client gets this answer.
     Empty(NoAuthenticator),
 }
 
@@ -28,7 +28,7 @@ impl Admin {
         self.effective_chain_of(&self.store.authenticators(), chain)
     }
 
-    /// The same if this authenticator was disabled.
+    /// Which authenticators would decide if this one was disabled.
     pub(crate) fn effective_chain_if_disabled(&self, key: &AuthenticatorKey) -> EffectiveChain {
         let mut all = self.store.authenticators();
         for record in all.iter_mut().filter(|record| record.key == *key) {
@@ -37,7 +37,7 @@ impl Admin {
         self.effective_chain_of(&all, &key.chain)
     }
 
-    /// The same if this authenticator was deleted. A chain ceases to exist with its last authenticator.
+    /// Which authenticators would decide if this one was deleted. A chain ceases to exist with its last authenticator.
     pub(crate) fn effective_chain_if_deleted(&self, key: &AuthenticatorKey) -> EffectiveChain {
         let mut all = self.store.authenticators();
         all.retain(|record| record.key != *key);
@@ -53,7 +53,7 @@ impl Admin {
         self.empty_chains(NoAuthenticator::Allow)
     }
 
-    /// A warning for each of them.
+    /// A warning for each chain that lets every client in.
     pub(crate) fn open_chain_warnings(&self) -> Vec<String> {
         let open = self.open_chains();
         open.iter().map(|chain| open_chain_warning(chain)).collect()
@@ -81,7 +81,7 @@ impl Admin {
         is_open.then(|| open_chain_warning(deciding_chain(&self.store.authenticators(), chain)))
     }
 
-    /// The same after a change; also logs it, because the caller may be a program that ignores warnings.
+    /// Returns and logs the warning about an open chain after a change, because the caller may be a program that ignores warnings.
     pub(crate) fn warn_if_open(&self, options: &WriteOptions, chain: &str) -> Option<String> {
         let warning = self.open_warning(chain)?;
         tracing::warn!(chain, by = options.by.name(), "chain lets every client in");

@@ -26,6 +26,8 @@ use crate::audit::AuditClass;
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 const MIN_TIMEOUT: Duration = Duration::from_millis(100);
 const MAX_TIMEOUT: Duration = Duration::from_secs(60);
+/// The audit event of a test names this many servers.
+const MAX_AUDITED_RECEIVERS: usize = 8;
 const MAX_NAME_BYTES: usize = 256;
 
 /// A new authenticator. `Debug` hides the settings, which may hold secrets.
@@ -39,7 +41,7 @@ pub struct AuthenticatorDraft {
     pub backend: String,
     /// Default: yes.
     pub enabled: Option<bool>,
-    /// As in EMQX. May hold `mechanism`, `backend`, `id`, `precondition` and `enable` too.
+    /// The settings have the same names as in EMQX. They may hold `mechanism`, `backend`, `id`, `precondition` and `enable` too.
     pub settings: Map<String, Value>,
     pub precondition: String,
     pub on_failure: OnFailure,
@@ -88,10 +90,10 @@ impl fmt::Debug for AuthenticatorDraft {
 
 /// A draft that can be stored.
 pub(crate) struct CheckedDraft {
-    /// Without a revision.
+    /// This record has no revision yet.
     pub(crate) record: AuthenticatorRecord,
     pub(crate) settings: ParsedSettings,
-    /// The settings that it would replace.
+    /// The settings that the draft would replace.
     pub(crate) before: Option<ParsedSettings>,
 }
 
@@ -124,10 +126,10 @@ impl Admin {
     /// Refuses a setting that a node of the previous release would not obey.
     pub(super) fn check_cluster_version(&self, settings: &ParsedSettings) -> Result<(), AdminError> {
         let why = "cannot be used until the upgrade is finalised: run `portcullis cluster finalise`";
-        let setting = settings.newer_than(self.store.cluster_version());
-        setting.map_or(Ok(()), |setting| {
-            Err(AdminError::invalid(format!("settings.{setting}"), why))
-        })
+        match settings.newer_than(self.store.cluster_version()) {
+            Some(setting) => Err(AdminError::invalid(format!("settings.{setting}"), why)),
+            None => Ok(()),
+        }
     }
 
     /// Checks the name for a chain that does not exist yet. Its first authenticator creates it.
@@ -161,13 +163,15 @@ impl Admin {
     pub(crate) fn settings_warnings(&self, settings: &ParsedSettings, record: &AuthenticatorRecord) -> Vec<String> {
         let mut warnings = settings.warnings(record);
         let timeout = record.timeout;
-        let is_cut = |limit: &Duration| timeout > *limit && timeout != DEFAULT_TIMEOUT;
-        warnings.extend(self.adapter_timeout.filter(is_cut).map(|limit| {
-            format!(
+        if let Some(limit) = self.adapter_timeout
+            && timeout > limit
+            && timeout != DEFAULT_TIMEOUT
+        {
+            warnings.push(format!(
                 "the authenticator's `timeout` is {timeout:?}, but logins from brokers and proxies end after {limit:?}: \
                  raise `adapters.timeout_ms` on each node, or lower it"
-            )
-        }));
+            ));
+        }
         warnings
     }
 
@@ -191,7 +195,10 @@ impl Admin {
             before,
         } = self.checked_draft(draft)?;
         self.check_references(by, &record.key, before.as_ref(), &settings)?;
-        audit::annotate(|event| event.detail = settings.receivers().into_iter().take(8).collect::<Vec<_>>().join(", "));
+        audit::annotate(|event| {
+            let receivers: Vec<_> = settings.receivers().into_iter().take(MAX_AUDITED_RECEIVERS).collect();
+            event.detail = receivers.join(", ");
+        });
         Ok(record)
     }
 
@@ -203,7 +210,10 @@ impl Admin {
         before: Option<&ParsedSettings>,
         after: &ParsedSettings,
     ) -> Result<(), AdminError> {
-        audit::annotate(|event| (event.chain, event.authenticator) = (key.chain.clone(), key.id.clone()));
+        audit::annotate(|event| {
+            event.chain.clone_from(&key.chain);
+            event.authenticator.clone_from(&key.id);
+        });
         match redirected_reference(before, after) {
             Some(name) if self.role_of(by) != Some(Role::Admin) => Err(AdminError::Forbidden(format!(
                 "only an admin may add `{name}` or change the server that receives it"
@@ -236,6 +246,7 @@ pub(crate) fn check_draft(
     let id = text("id", draft.id);
     let precondition = text("precondition", draft.precondition);
     let enabled = merge_setting(settings, "enable", draft.enabled, &mut violations);
+
     let key = AuthenticatorKey {
         chain: chain_or_global(&draft.chain),
         id: not_empty(id).unwrap_or_else(|| default_id(&mechanism, &backend)),
@@ -245,11 +256,12 @@ pub(crate) fn check_draft(
     violations.extend(portcullis_backends::check_precondition(&precondition).err());
     let timeout = draft.timeout.unwrap_or(DEFAULT_TIMEOUT);
     check_timeout(timeout, &mut violations);
-    let kind = (&*mechanism, &*backend);
+
     let settings = Value::Object(draft.settings);
     let before = stored(&key).as_ref().map(ParsedSettings::stored);
-    let (settings, _) = check_settings(kind, settings, before.as_ref(), &mut violations);
+    let settings = check_settings(&mechanism, &backend, settings, before.as_ref(), &mut violations).parsed;
     AdminError::unless_empty(violations)?;
+
     let record = AuthenticatorRecord {
         key,
         mechanism,

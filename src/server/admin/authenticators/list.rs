@@ -21,14 +21,14 @@ pub struct AuthenticatorView {
     pub title: &'static str,
     /// Whether the cluster stores its users.
     pub keeps_users: bool,
-    /// Whether it connects to a server outside the cluster.
+    /// Whether the authenticator connects to a server outside the cluster.
     pub is_external: bool,
-    /// The CAs that it trusts on this node. Lists and the replies to writes leave them out.
+    /// The CAs that the authenticator trusts on this node. Lists and the replies to writes leave them out.
     pub authorities: Vec<TrustedAuthority>,
 }
 
 impl AuthenticatorView {
-    /// Its id, with its chain unless that is `global`.
+    /// The ID of the authenticator, with its chain unless that is `global`.
     pub fn name(&self) -> String {
         let AuthenticatorKey { chain, id } = &self.record.key;
         if chain == GLOBAL_CHAIN {
@@ -84,7 +84,7 @@ impl Admin {
         self.view_with(record, &parsed, role)
     }
 
-    /// The same for a record whose settings are parsed already.
+    /// The view of a record whose settings are parsed already.
     pub(crate) fn view_with(
         &self,
         record: AuthenticatorRecord,

@@ -9,7 +9,7 @@ use portcullis_model::text::byte_size;
 use portcullis_store::Role;
 use serde_json::{Map, Value};
 
-/// Of the settings as JSON. They are stored encrypted, which adds a third, and the dashboard sends them twice in one form.
+/// This limits the settings as JSON. They are stored encrypted, which adds a third, and the dashboard sends them twice in one form.
 const MAX_SETTINGS_BYTES: usize = 256 << 10;
 /// What to do about settings that are too large.
 pub(crate) const USE_FILES: &str = "put certificates and keys into files on the nodes, and name them as `file:NAME`";
@@ -30,7 +30,7 @@ impl HiddenPart {
             // `file:NAME` and `env:NAME` refer to a secret and contain none.
             let is_name =
                 is_marked(schema, "x-nameable") && value.as_str().is_some_and(portcullis_backends::names_a_secret);
-            return (!is_name).then_some(Self::Whole);
+            return if is_name { None } else { Some(Self::Whole) };
         }
         if is_marked(schema, "x-former-secret") {
             return Some(Self::Nothing);
@@ -42,8 +42,10 @@ impl HiddenPart {
     }
 
     fn apply(self, value: &Value) -> Value {
+        if value.is_null() {
+            return Value::Null;
+        }
         match (self, value.as_str()) {
-            _ if value.is_null() => Value::Null,
             (Self::Nothing, _) => value.clone(),
             (Self::Constants, Some(text)) => mask_constants(text).into(),
             (Self::Query, Some(text)) => mask_query(text).into(),
@@ -82,28 +84,83 @@ pub(crate) fn hide(settings: &str, schema: Option<&Value>, role: Role) -> String
     settings.to_string()
 }
 
-/// Checks settings and fills in their defaults. Returns them, and whether they contain stored secrets. They are empty if
-/// they cannot be read.
+#[derive(Default)]
+pub(crate) struct CheckedSettings {
+    /// The settings are empty if they cannot be read.
+    pub(crate) parsed: ParsedSettings,
+    /// Whether secrets were copied from the stored settings.
+    pub(crate) has_stored_secrets: bool,
+}
+
+/// A stored secret that has taken the place of a hidden value.
+struct RestoredSecret {
+    path: String,
+    /// The name of the setting within a sentence.
+    name: String,
+}
+
+/// Checks settings and fills in their defaults.
 ///
 /// A hidden value stands for the stored one, unless a setting has changed that can decide which server receives it. All settings that
 /// operators send pass through here, and nothing else gives out stored secrets.
 pub(crate) fn check_settings(
-    (mechanism, backend): (&str, &str),
+    mechanism: &str,
+    backend: &str,
     mut settings: Value,
     stored: Option<&ParsedSettings>,
     violations: &mut Vec<Violation>,
-) -> (ParsedSettings, bool) {
+) -> CheckedSettings {
     let is_same_backend = stored.is_none_or(|stored| stored.kind() == (mechanism, backend));
-    let stored = stored.filter(|_| is_same_backend);
-    // The values that `hide` has seen. They can lack newer defaults.
-    let originals: Value = stored
-        .and_then(|stored| serde_json::from_str(stored.text()).ok())
-        .unwrap_or_default();
     let schema = schema_of(mechanism, backend).unwrap_or(&Value::Null);
     // Stored secrets are still hidden here, so an old placeholder does not block a change of other settings.
     violations.extend(portcullis_backends::unfilled_secrets(mechanism, backend, &settings));
+    let mut restored = restore_hidden(schema, &mut settings, stored, is_same_backend, violations);
+
+    let settings = match ParsedSettings::new(mechanism, backend, &settings) {
+        Ok(settings) => settings,
+        Err(mut faults) => {
+            // A hidden value that could not be restored is reported already.
+            faults.retain(|fault| violations.iter().all(|known| known.field != fault.field));
+            violations.append(&mut faults);
+            return CheckedSettings::default();
+        }
+    };
+    if settings.text().len() > MAX_SETTINGS_BYTES {
+        let size = settings.text().len();
+        let limit = byte_size(MAX_SETTINGS_BYTES);
+        let why = format!("have {size} bytes, but the limit is {limit}: {USE_FILES}");
+        violations.push(Violation::new("settings", why));
+    }
+    if !restored.is_empty()
+        && let Some(stored) = stored
+        && let Some(changed) = changed_receiver(schema, "settings", stored.json(), settings.json())
+    {
+        for RestoredSecret { path, name } in restored.drain(..) {
+            let why = format!("Enter {name} again, because {changed} has changed.");
+            violations.push(Violation::new(path, why));
+        }
+    }
+    CheckedSettings {
+        parsed: settings,
+        has_stored_secrets: !restored.is_empty(),
+    }
+}
+
+/// Replaces the hidden values with the stored ones. Nothing is taken from the settings of another backend.
+fn restore_hidden(
+    schema: &Value,
+    settings: &mut Value,
+    stored: Option<&ParsedSettings>,
+    is_same_backend: bool,
+    violations: &mut Vec<Violation>,
+) -> Vec<RestoredSecret> {
+    // These are the values that `hide` has seen. They can lack newer defaults.
+    let originals: Value = match stored {
+        Some(stored) if is_same_backend => serde_json::from_str(stored.text()).unwrap_or_default(),
+        _ => Value::Null,
+    };
     let mut restored = Vec::new();
-    visit_hidden(schema, "settings", &mut settings, Some(&originals), &mut |hidden| {
+    visit_hidden(schema, "settings", settings, Some(&originals), &mut |hidden| {
         if !hidden.mask.hides(hidden.value) {
             return;
         }
@@ -115,7 +172,10 @@ pub(crate) fn check_settings(
             }
             Some(stored) if hidden.mask == HiddenPart::Whole || hidden.mask.apply(stored) == *hidden.value => {
                 *hidden.value = stored.clone();
-                restored.push((hidden.path.to_owned(), name));
+                restored.push(RestoredSecret {
+                    path: hidden.path.to_owned(),
+                    name,
+                });
                 return;
             }
             Some(_) => {
@@ -131,30 +191,7 @@ pub(crate) fn check_settings(
             violations.push(Violation::new(hidden.path, why));
         }
     });
-    let settings = match ParsedSettings::new(mechanism, backend, &settings) {
-        Ok(settings) => settings,
-        Err(mut faults) => {
-            // A hidden value that could not be restored is reported already.
-            faults.retain(|fault| violations.iter().all(|known| known.field != fault.field));
-            violations.append(&mut faults);
-            return (ParsedSettings::default(), false);
-        }
-    };
-    if settings.text().len() > MAX_SETTINGS_BYTES {
-        let size = settings.text().len();
-        let limit = byte_size(MAX_SETTINGS_BYTES);
-        let why = format!("have {size} bytes, but the limit is {limit}: {USE_FILES}");
-        violations.push(Violation::new("settings", why));
-    }
-    if let Some(stored) = stored.filter(|_| !restored.is_empty())
-        && let Some(changed) = changed_receiver(schema, "settings", stored.json(), settings.json())
-    {
-        for (path, name) in restored.drain(..) {
-            let why = format!("Enter {name} again, because {changed} has changed.");
-            violations.push(Violation::new(path, why));
-        }
-    }
-    (settings, !restored.is_empty())
+    restored
 }
 
 /// A `file:NAME` or `env:NAME` that is new in its field, or that can reach another server now.
@@ -175,13 +212,13 @@ pub(crate) fn redirected_reference(before: Option<&ParsedSettings>, after: &Pars
 fn changed_receiver(schema: &Value, name: &str, before: &Value, after: &Value) -> Option<String> {
     // Backends treat null and empty text as absent.
     let is_absent = |value: &Value| value.is_null() || value == "";
-    if is_marked(schema, KEEPS_SECRETS) || before == after || is_absent(before) && is_absent(after) {
+    if is_marked(schema, KEEPS_SECRETS) || before == after || (is_absent(before) && is_absent(after)) {
         return None;
     }
     let is_group = [before, after]
         .iter()
         .all(|value| is_absent(value) || value.is_object());
-    if let Some(properties) = schema.get("properties").filter(|_| is_group) {
+    if is_group && let Some(properties) = schema.get("properties") {
         let objects = [before, after].into_iter().filter_map(Value::as_object);
         return objects.flat_map(Map::keys).find_map(|name| {
             let [schema, before, after] =

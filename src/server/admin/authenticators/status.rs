@@ -98,7 +98,7 @@ impl Admin {
         self.authenticator_record(&key)?;
         let request = request::PurgeCache { key: key.clone() };
         let results = self.ask_nodes(None, request, RESET_TIMEOUT).await;
-        // Afterwards, because a login could otherwise still come from a cache, and count as new.
+        // The logins end after the purge, because a login could otherwise still come from a cache, and count as new.
         if self.store.cluster_version() >= TICKETS_VERSION {
             self.write(&call.options, command::EndLogins(key)).await?;
         }
@@ -178,11 +178,8 @@ fn common_status(nodes: &[NodeAuthenticatorStatus]) -> CommonStatus {
 fn add_metrics(total: MetricsSnapshot, node: &NodeAuthenticatorStatus) -> MetricsSnapshot {
     let metrics = &node.figures;
     // The counters of a silent node stay true, its rates do not.
-    let (rate, rate_last5m) = if node.answered {
-        (metrics.rate, metrics.rate_last5m)
-    } else {
-        (0.0, 0.0)
-    };
+    let rate = if node.answered { metrics.rate } else { 0.0 };
+    let rate_last5m = if node.answered { metrics.rate_last5m } else { 0.0 };
     MetricsSnapshot {
         total: total.total.saturating_add(metrics.total),
         success: total.success.saturating_add(metrics.success),

@@ -38,7 +38,7 @@ pub struct AuthenticatorPatch {
 /// A patch that can be stored.
 struct CheckedPatch {
     change: AuthenticatorChange,
-    /// Those of `change`.
+    /// The settings of `change`, if it has any.
     settings: Option<ParsedSettings>,
     /// Whether secrets were copied from the stored settings.
     has_stored_secrets: bool,
@@ -66,6 +66,7 @@ impl Admin {
             audit_authenticator(key);
             return Ok(self.view_with(before, &stored, Role::Editor));
         }
+
         // Secrets were copied from this revision, so the write must not replace a newer one.
         let options = &WriteOptions {
             if_revision: options.if_revision.or(has_stored_secrets.then_some(before.revision)),
@@ -78,6 +79,7 @@ impl Admin {
             self.check_cluster_version(settings)?;
             weaker_passwords = settings.weaker_passwords(&stored);
         }
+
         let command = command::UpdateAuthenticator {
             key: before.key,
             change,
@@ -179,19 +181,19 @@ impl Admin {
 fn changes(before: &AuthenticatorRecord, change: &AuthenticatorChange) -> bool {
     // The order of the fields does not count.
     let read = |settings: &str| serde_json::from_str::<Value>(settings).ok();
-    change
-        .settings
-        .as_ref()
-        .is_some_and(|settings| read(settings) != read(&before.settings))
-        || change
-            .precondition
-            .as_ref()
-            .is_some_and(|text| *text != before.precondition)
-        || change
-            .on_failure
-            .is_some_and(|on_failure| on_failure != before.on_failure)
-        || change.timeout.is_some_and(|timeout| timeout != before.timeout)
-        || change.enabled.is_some_and(|enabled| enabled != before.enabled)
+    if let Some(settings) = &change.settings
+        && read(settings) != read(&before.settings)
+    {
+        return true;
+    }
+    differs(change.precondition.as_ref(), &before.precondition)
+        || differs(change.on_failure, before.on_failure)
+        || differs(change.timeout, before.timeout)
+        || differs(change.enabled, before.enabled)
+}
+
+fn differs<T: PartialEq>(new: Option<T>, old: T) -> bool {
+    new.is_some_and(|new| new != old)
 }
 
 /// `stored` has the settings of `before`.
@@ -219,6 +221,7 @@ fn check_patch(
             violations.push(Violation::new(field, format!("cannot change; it is `{current}`")));
         }
     }
+
     let mut parsed = None;
     let mut has_stored_secrets = false;
     if let Some(mut settings) = patch.settings {
@@ -233,11 +236,19 @@ fn check_patch(
         let enabled = change.enabled;
         change.precondition = merge_setting(&mut settings, "precondition", precondition, &mut violations);
         change.enabled = merge_setting(&mut settings, "enable", enabled, &mut violations);
-        let (settings, has_stored) =
-            check_settings(stored.kind(), Value::Object(settings), Some(stored), &mut violations);
-        change.settings = Some(settings.text().to_owned());
-        (parsed, has_stored_secrets) = (Some(settings), has_stored);
+        let (mechanism, backend) = stored.kind();
+        let checked = check_settings(
+            mechanism,
+            backend,
+            Value::Object(settings),
+            Some(stored),
+            &mut violations,
+        );
+        change.settings = Some(checked.parsed.text().to_owned());
+        parsed = Some(checked.parsed);
+        has_stored_secrets = checked.has_stored_secrets;
     }
+
     if let Some(precondition) = &change.precondition {
         violations.extend(portcullis_backends::check_precondition(precondition).err());
     }

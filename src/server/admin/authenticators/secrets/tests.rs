@@ -6,8 +6,8 @@ use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure};
 use serde_json::{Map, Value, json};
 
 use super::{
-    HIDDEN, KEEPS_SECRETS, ParsedSettings, Role, Violation, backends, changed_receiver, check_settings, hide,
-    is_marked, schema_of,
+    HIDDEN, KEEPS_SECRETS, ParsedSettings, Role, Violation, changed_receiver, check_settings, hide, is_marked,
+    schema_of,
 };
 
 const SECRET: &str = "hunter2";
@@ -17,7 +17,7 @@ const HTTP: Kind = ("password_based", "http");
 const MYSQL: Kind = ("password_based", "mysql");
 
 fn record((mechanism, backend): Kind, settings: &Value) -> AuthenticatorRecord {
-    let filled = backends::check(mechanism, backend, settings).unwrap_or_else(|faults| panic!("{faults:?}"));
+    let filled = portcullis_backends::check(mechanism, backend, settings).unwrap_or_else(|faults| panic!("{faults:?}"));
     AuthenticatorRecord {
         key: AuthenticatorKey {
             chain: "global".into(),
@@ -46,7 +46,8 @@ fn seen(stored: &AuthenticatorRecord, by: Role) -> Value {
 fn sent(kind: Kind, settings: Value, stored: Option<&AuthenticatorRecord>) -> Result<Value, Vec<Violation>> {
     let mut violations = Vec::new();
     let stored = stored.map(ParsedSettings::stored);
-    let (checked, _) = check_settings(kind, settings, stored.as_ref(), &mut violations);
+    let (mechanism, backend) = kind;
+    let checked = check_settings(mechanism, backend, settings, stored.as_ref(), &mut violations).parsed;
     if violations.is_empty() {
         Ok(serde_json::from_str(checked.text()).unwrap())
     } else {
@@ -167,7 +168,7 @@ fn a_stored_secret_is_kept_only_if_no_setting_changes_that_can_decide_which_serv
         for (path, schema, check_escaping) in all {
             // The first value that is valid and changes the settings.
             let changed = candidates(&schema).into_iter().find(|value| {
-                let filled = backends::check(mechanism, backend, &with(&settings, &path, value));
+                let filled = portcullis_backends::check(mechanism, backend, &with(&settings, &path, value));
                 filled.is_ok_and(|filled| filled != unchanged)
             });
             let Some(value) = changed else { continue };
