@@ -26,7 +26,7 @@ impl Admin {
         call: &Call<op::ListAuthenticators>,
     ) -> Result<Vec<AuthenticatorView>, AdminError> {
         self.ensure_linearizable().await?;
-        Ok(self.authenticators(call.role, &call.target.0))
+        Ok(self.authenticators(call.role, call.target.name()))
     }
 
     pub async fn get_authenticator(&self, call: &Call<op::GetAuthenticator>) -> Result<AuthenticatorView, AdminError> {
@@ -48,7 +48,7 @@ impl Admin {
 
     pub async fn get_rules(&self, call: &Call<op::GetRules>) -> Result<Arc<ChainRules>, AdminError> {
         self.ensure_linearizable().await?;
-        self.chain_rules(&call.target.0)
+        self.chain_rules(call.target.name())
     }
 
     /// The versions of a part of a chain, newest first, with their differences from `compare_to` or the version before.
@@ -96,7 +96,7 @@ impl Admin {
         size: i32,
         token: &str,
     ) -> Result<(ListPage<ClusterDenial>, Timestamp), AdminError> {
-        filter.chain.clone_from(&call.target.0);
+        filter.chain = call.target.name().to_owned();
         filter.namespace = call.namespace(&filter.namespace)?;
         self.collect_denials();
         let mut page = self.denials(&filter, size, token)?;

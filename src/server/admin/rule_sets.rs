@@ -35,7 +35,7 @@ impl Admin {
         let name = name_before(token, &mut violations);
         AdminError::unless_empty(violations)?;
         let after = RuleSetKey {
-            chain: call.target.0.clone(),
+            chain: call.target.name().to_owned(),
             namespace: call.namespace(namespace)?,
             kind,
             name,
@@ -66,7 +66,7 @@ impl Admin {
         name: &str,
     ) -> Result<RuleSet, AdminError> {
         let namespace = call.namespace(namespace)?;
-        let chain = &call.target.0;
+        let chain = call.target.name();
         let (own_namespace, own_name) = self.meant_name(chain, &namespace, kind, name);
         let set = self.store.rule_set(chain, &own_namespace, kind, &own_name);
         let set = set.or_else(|| self.store.rule_set(chain, &namespace, kind, name));
@@ -94,7 +94,7 @@ impl Admin {
         AdminError::unless_empty(check_sets(call, &namespace, &sets))?;
         self.require_finalised("rules of groups, names and namespaces need")
             .await?;
-        let chain = &call.target.0;
+        let chain = call.target.name();
         let mut by_namespace = BTreeMap::<String, Vec<NewRuleSet>>::new();
         for (kind, name, acl) in sets {
             let (own_namespace, own_name) = self.meant_name(chain, &namespace, kind, &name);
@@ -115,7 +115,7 @@ impl Admin {
         let mut revision = 0;
         for (part, (namespace, sets)) in by_namespace.into_iter().enumerate() {
             let command = command::SetRuleSets {
-                chain: chain.clone(),
+                chain: chain.to_owned(),
                 namespace,
                 sets,
                 only_new,

@@ -97,7 +97,7 @@ impl Admin {
         self.require_placeholders(patch.acl.as_deref().unwrap_or_default())
             .await?;
         let options = &call.options;
-        let chain = call.target.0.as_str();
+        let chain = call.target.name();
         let mut command = patch.into_command(chain);
         if self.store.cluster_version() < TICKETS_VERSION {
             command = command.without_unchanged(&ChainRules::default());

@@ -102,15 +102,18 @@ impl<O: Operation> Call<O> {
 
     /// The namespace that the call works in: the requested one, or else that of the caller. Empty: none.
     pub fn namespace(&self, requested: &str) -> Result<String, AdminError> {
-        match (
-            &self.scope.namespace,
-            namespace_error(requested).filter(|_| !requested.is_empty()),
-        ) {
-            (Some(own), _) if requested.is_empty() || requested == own => Ok(own.clone()),
-            (Some(own), _) => Err(outside_namespace(own)),
-            (None, Some(why)) => Err(AdminError::invalid("namespace", why)),
-            (None, None) => Ok(requested.to_owned()),
+        if let Some(own) = &self.scope.namespace {
+            if !requested.is_empty() && requested != own {
+                return Err(outside_namespace(own));
+            }
+            return Ok(own.clone());
         }
+        if !requested.is_empty()
+            && let Some(why) = namespace_error(requested)
+        {
+            return Err(AdminError::invalid("namespace", why));
+        }
+        Ok(requested.to_owned())
     }
 
     /// Fails unless a further object of this call is within the caller's scope too.

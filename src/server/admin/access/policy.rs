@@ -69,13 +69,13 @@ impl Policy {
         }
     }
 
-    /// For reads that need no quorum: a stale node does not know whether the caller's API key was deleted.
+    /// Marks a read that needs no quorum. A stale node refuses it, because it cannot know whether the caller's API key was deleted.
     pub(super) const fn on_fresh_node(mut self) -> Self {
         self.needs_fresh_node = true;
         self
     }
 
-    /// For operations that keep a caller within its namespace. All others refuse such a caller.
+    /// Marks an operation that keeps a caller within its namespace. All others refuse such a caller.
     pub(super) const fn in_namespaces(mut self) -> Self {
         self.works_in_namespaces = true;
         self
@@ -92,18 +92,31 @@ impl Policy {
     }
 
     pub(super) fn check_role_and_scope(self, has: Role, scope: &KeyScope) -> Result<(), AccessError> {
-        let needs = |needs| Err(AccessError::Role { has, needs });
-        match (self.roles, self.reach) {
-            (Roles::Public, _) => Ok(()),
-            (Roles::AtLeast(minimum), _) if has < minimum => needs(minimum),
-            (Roles::Logins, _) if has == Role::Viewer => needs(Role::Client),
-            (Roles::UnlimitedAdmin, _) if has < Role::Admin => needs(Role::Admin),
-            (Roles::UnlimitedAdmin, _) if *scope != KeyScope::default() => Err(AccessError::HasLimits),
-            _ if scope.namespace.is_some() && !self.works_in_namespaces => Err(AccessError::Namespace),
-            (_, Reach::Cluster) if scope.chain.is_some() => Err(AccessError::Chain),
-            (_, Reach::Listener) if scope.authenticator.is_some() => Err(AccessError::Authenticator),
-            _ => scope.adapter.map(AccessError::Adapter).map_or(Ok(()), Err),
+        let lacks = |needs| Err(AccessError::Role { has, needs });
+        match self.roles {
+            Roles::Public => Ok(()),
+            Roles::AtLeast(minimum) if has < minimum => lacks(minimum),
+            Roles::Logins if has == Role::Viewer => lacks(Role::Client),
+            Roles::UnlimitedAdmin if has < Role::Admin => lacks(Role::Admin),
+            Roles::UnlimitedAdmin if *scope != KeyScope::default() => Err(AccessError::HasLimits),
+            Roles::AtLeast(_) | Roles::Logins | Roles::UnlimitedAdmin => self.check_scope(scope),
         }
+    }
+
+    fn check_scope(self, scope: &KeyScope) -> Result<(), AccessError> {
+        if scope.namespace.is_some() && !self.works_in_namespaces {
+            return Err(AccessError::Namespace);
+        }
+        if self.reach == Reach::Cluster && scope.chain.is_some() {
+            return Err(AccessError::Chain);
+        }
+        if self.reach == Reach::Listener && scope.authenticator.is_some() {
+            return Err(AccessError::Authenticator);
+        }
+        if let Some(adapter) = scope.adapter {
+            return Err(AccessError::Adapter(adapter));
+        }
+        Ok(())
     }
 }
 

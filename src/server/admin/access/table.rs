@@ -43,7 +43,7 @@ operations! {
     WatchRevocations ["Login/WatchRevocations" "Login/CheckClients"] on Listener: Logins, Unrecorded, in_namespaces;
     ExplainLogin ["Login/Explain"] on Listener: AtLeast(Viewer), Sensitive;
     TestLogin [] on WholeCluster: AtLeast(Viewer), Sensitive;
-    // In addition to the two above, if the login has a secret.
+    // The two operations above also need this one if the login has a secret.
     TestPassword [] on Listener: AtLeast(Editor), Sensitive;
     ListDenials ["Denials/List"] on ChainName: AtLeast(Viewer), Read, on_fresh_node, in_namespaces;
     ListLimitedAddresses ["Denials/ListLimitedAddresses"] on WholeCluster: AtLeast(Viewer), Read;
@@ -78,7 +78,7 @@ operations! {
     ListBackends ["Authenticators/ListBackends"] on (): AtLeast(Viewer), Read;
     ListAuthenticators ["Authenticators/List"] on ChainName: AtLeast(Viewer), Read;
     GetAuthenticator ["Authenticators/Get" "Authenticators/GetStatus"] on AuthenticatorKey: AtLeast(Viewer), Read;
-    // It lets every node connect to an address that the caller chooses.
+    // A test lets every node connect to an address that the caller chooses.
     TestAuthenticator ["Authenticators/Test"] on AuthenticatorKey: AtLeast(Editor), Sensitive;
     ResetMetrics ["Authenticators/ResetMetrics"] on AuthenticatorKey: AtLeast(Editor), Change;
     PurgeCache ["Authenticators/PurgeCache"] on AuthenticatorKey: AtLeast(Editor), Change;
@@ -88,7 +88,7 @@ operations! {
     ReorderChain ["Authenticators/Move" "Authenticators/Reorder"] on ChainName: AtLeast(Editor), Change;
     GetRules ["Authenticators/GetRules"] on ChainName: AtLeast(Viewer), Read;
     UpdateRules ["Authenticators/UpdateRules"] on ChainName: AtLeast(Editor), Change;
-    // For the order and the rules of a chain, the id is empty.
+    // The id is empty for the order and the rules of a chain.
     ListVersions ["Authenticators/ListVersions"] on AuthenticatorKey: AtLeast(Viewer), Read;
     RestoreVersion ["Authenticators/Restore"] on AuthenticatorKey: AtLeast(Editor), Change;
 

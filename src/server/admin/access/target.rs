@@ -19,7 +19,7 @@ pub trait Target {
 
     fn is_within(&self, scope: &KeyScope) -> bool;
 
-    /// Gives it the namespace of the caller, if it can have one and has none.
+    /// Gives the target the namespace of the caller, if it can have one and has none.
     fn enter(&mut self, _namespace: &str) {}
 }
 
@@ -54,9 +54,15 @@ impl Target for UserOwner {
 #[derive(Clone, Debug, Default)]
 pub struct ChainName(pub String);
 
+impl ChainName {
+    pub fn name(&self) -> &str {
+        &self.0
+    }
+}
+
 impl Target for ChainName {
     fn is_within(&self, scope: &KeyScope) -> bool {
-        scope.allows(&self.0, None)
+        scope.allows(self.name(), None)
     }
 }
 

@@ -125,7 +125,7 @@ impl Admin {
         position: Position,
     ) -> Result<Vec<AuthenticatorView>, AdminError> {
         let options = &call.options;
-        let key = authenticator_key(&call.target.0, id)?;
+        let key = authenticator_key(call.target.name(), id)?;
         self.write_order(options, command::MoveAuthenticator { key, position })
             .await
     }
@@ -138,7 +138,7 @@ impl Admin {
         ids: Vec<String>,
     ) -> Result<Vec<AuthenticatorView>, AdminError> {
         let options = &call.options;
-        let chain = chain_or_global(&call.target.0);
+        let chain = chain_or_global(call.target.name());
         let command = command::ReorderAuthenticators { chain, ids, expected };
         self.write_order(options, command).await
     }

@@ -12,7 +12,7 @@ use crate::admin::handle::Admin;
 const CHUNK_BYTES: usize = 64 << 10;
 
 impl Admin {
-    /// With a quorum, the backup contains every change that was acknowledged before the call.
+    /// The backup contains every change that was acknowledged before the call, if there is a quorum.
     pub async fn backup(
         &self,
         _: &Call<op::Backup>,
@@ -30,24 +30,19 @@ impl Admin {
         };
         let chunks = stream::try_unfold((file, self.cluster.clone()), move |(mut file, cluster)| async move {
             let mut data = BytesMut::with_capacity(CHUNK_BYTES);
-            if file
-                .read_buf(&mut data)
-                .await
-                .map_err(|error| AdminError::Internal(error.to_string()))?
-                == 0
-            {
+            let read = file.read_buf(&mut data).await;
+            let length = read.map_err(|error| AdminError::Internal(error.to_string()))?;
+            if length == 0 {
                 if !stale {
                     cluster.record_backup().await;
                 }
                 return Ok(None);
             }
-            Ok(Some((
-                BackupResponse {
-                    data: data.freeze(),
-                    ..BackupResponse::default()
-                },
-                (file, cluster),
-            )))
+            let chunk = BackupResponse {
+                data: data.freeze(),
+                ..BackupResponse::default()
+            };
+            Ok(Some((chunk, (file, cluster))))
         });
         Ok(stream::iter([Ok(description)]).chain(chunks))
     }

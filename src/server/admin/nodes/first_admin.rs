@@ -42,7 +42,7 @@ pub fn api_key_in_file(file: &Path) -> io::Result<Zeroizing<String>> {
 pub struct FirstAdmin {
     /// `cluster init` must send this secret, and so prove access to the data folder.
     pub(crate) init_key: Option<Zeroizing<String>>,
-    /// From `admin.first_key_file`.
+    /// The key in `admin.first_key_file`.
     key: Option<NewKey>,
     data_dir: PathBuf,
 }
@@ -50,18 +50,30 @@ pub struct FirstAdmin {
 impl FirstAdmin {
     /// Reads the configured key. Creates `init.key` if the node waits for `cluster init`. Blocking.
     pub fn prepare(data_dir: &Path, key_file: &Path, waits_for_init: bool) -> io::Result<Self> {
-        let key = (!key_file.as_os_str().is_empty()).then(|| parse(&read_key_file(key_file)?));
-        let key = key.transpose().map_err(|error| {
-            io::Error::other(format!("`{}` (`admin.first_key_file`): {error}", shown_path(key_file)))
-        })?;
-        let init_key = waits_for_init
-            .then(|| secret_in_file(&data_dir.join("init.key")))
-            .transpose()?;
+        let key = configured_key(key_file)?;
+        let init_key = if waits_for_init {
+            Some(secret_in_file(&data_dir.join("init.key"))?)
+        } else {
+            None
+        };
         Ok(Self {
             init_key,
             key,
             data_dir: data_dir.into(),
         })
+    }
+}
+
+fn configured_key(file: &Path) -> io::Result<Option<NewKey>> {
+    if file.as_os_str().is_empty() {
+        return Ok(None);
+    }
+    match read_key_file(file).and_then(|text| parse(&text)) {
+        Ok(key) => Ok(Some(key)),
+        Err(error) => Err(io::Error::other(format!(
+            "`{}` (`admin.first_key_file`): {error}",
+            shown_path(file)
+        ))),
     }
 }
 
@@ -86,28 +98,31 @@ impl Admin {
                 "must be the text of `init.key` in the data folder of this node",
             ));
         }
-        self.create_first_admin(self.first_admin.key.clone().map_or_else(NewKey::generate, Ok)?)
-            .await
+        let key = match &self.first_admin.key {
+            Some(key) => key.clone(),
+            None => NewKey::generate()?,
+        };
+        self.create_first_admin(key).await
     }
 
-    /// On the founder of a cluster: creates the first admin as soon as there is a leader.
+    /// Creates the first admin as soon as there is a leader, if this node is the founder of the cluster.
     pub async fn found_cluster(self) {
         self.cluster.caught_up().await;
         let file = self.first_admin.data_dir.join(FIRST_ADMIN_KEY_FILE);
         let mut ticks = tokio::time::interval(RETRY_INTERVAL);
         while self.cluster.is_founder() && !self.store.has_operators() {
             let created = async {
-                let key = self
-                    .first_admin
-                    .key
-                    .clone()
-                    .map_or_else(|| parse(&api_key_in_file(&file)?), Ok)?;
+                let key = match &self.first_admin.key {
+                    Some(key) => key.clone(),
+                    None => parse(&api_key_in_file(&file)?)?,
+                };
                 self.create_first_admin(key).await.map_err(io::Error::other)
             };
             match created.await {
                 Ok(_) => {
                     let admin_key_file = self.first_admin.key.is_none().then(|| file.display().to_string());
-                    return tracing::info!(admin_key_file, "cluster formed");
+                    tracing::info!(admin_key_file, "cluster formed");
+                    return;
                 }
                 Err(error) => tracing::warn!(%error, "first admin not created"),
             }
@@ -124,30 +139,19 @@ impl Admin {
             ..self.event_by(Actor::SYSTEM_NAME)
         };
         let created = self.audit.record_call(AuditClass::Change, event, async {
+            let call = Call::system(WholeCluster);
             let created = self
-                .create_operator(
-                    &Call::system(WholeCluster),
-                    "recovered",
-                    Role::Admin,
-                    KeyScope::default(),
-                    None,
-                )
+                .create_operator(&call, "recovered", Role::Admin, KeyScope::default(), None)
                 .await;
-            audit::annotate(|event| {
-                event.outcome = if created.is_ok() {
-                    AuditOutcome::Ok
-                } else {
-                    AuditOutcome::Failed
-                }
-                .into()
-            });
+            let outcome = match created {
+                Ok(_) => AuditOutcome::Ok,
+                Err(_) => AuditOutcome::Failed,
+            };
+            audit::annotate(|event| event.outcome = outcome.into());
             created
         });
-        Ok(created
-            .await?
-            .api_key
-            .map(|key| key.reveal().to_owned())
-            .unwrap_or_default())
+        let api_key = created.await?.api_key;
+        Ok(api_key.map(|key| key.reveal().to_owned()).unwrap_or_default())
     }
 
     async fn create_first_admin(

@@ -60,9 +60,9 @@ impl Quorum {
 pub struct ClusterHealth {
     /// This node.
     pub node: u64,
-    /// Empty before `init`.
+    /// The ID is empty before `init`.
     pub cluster_id: String,
-    /// 0: unknown.
+    /// The ID of the leader, or 0 if this node knows none.
     pub leader: u64,
     pub quorum: Quorum,
     /// How old this node's data can be; `None`: unknown.

@@ -10,12 +10,16 @@ use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 
+const DEFAULT_TOKEN_TTL: Duration = Duration::from_secs(600);
+const MAX_TOKEN_TTL: Duration = Duration::from_secs(24 * 3600);
+const ROTATION_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// All members with their latest reports.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NodeList {
-    /// Empty before `init`.
+    /// The ID is empty before `init`.
     pub cluster_id: String,
-    /// 0: unknown.
+    /// The ID of the leader, or 0 if this node knows none.
     pub leader: u64,
     /// The last known entry of the leader's log. The lag of a node is measured against it.
     pub leader_log_index: u64,
@@ -47,7 +51,7 @@ impl Admin {
     /// Creates a token with which one node can join through this one. `None`: valid for ten minutes. The token works until the
     /// account loses its role or changes its password; a quorum confirms that when a node uses it.
     ///
-    /// For an API key this needs a quorum.
+    /// A caller with an API key needs a quorum.
     pub async fn create_join_token(
         &self,
         call: &Call<op::CreateJoinToken>,
@@ -72,8 +76,8 @@ impl Admin {
     }
 
     fn issue_join_token(&self, by: &str, author: TokenAuthor, ttl: Option<Duration>) -> Result<JoinToken, AdminError> {
-        let ttl = ttl.unwrap_or(Duration::from_secs(600));
-        if ttl.is_zero() || ttl > Duration::from_secs(24 * 3600) {
+        let ttl = ttl.unwrap_or(DEFAULT_TOKEN_TTL);
+        if ttl.is_zero() || ttl > MAX_TOKEN_TTL {
             return Err(AdminError::invalid(
                 "ttl",
                 "must be more than zero and at most 24 hours",
@@ -94,7 +98,7 @@ impl Admin {
         let id = self.node_status(id)?.0.id;
         let responses = self
             .cluster
-            .send_to(Some(id), request::RotateIdentity {}, Duration::from_secs(30))
+            .send_to(Some(id), request::RotateIdentity {}, ROTATION_TIMEOUT)
             .await;
         match responses.into_iter().find_map(|(_, response)| response.err()) {
             Some(why) => Err(AdminError::Precondition(format!(
@@ -130,7 +134,7 @@ impl Admin {
         if !self.cluster.membership().members.contains_key(&id) && !self.store.is_retired(id) {
             return Err(AdminError::not_found("node", &id.to_string()));
         }
-        // Before the removal, so that the node cannot join again in between.
+        // The secret is revoked before the removal, so that the node cannot join again in between.
         let own = self.cluster.shared_secret_hash();
         if let Some(hash) = own {
             self.write(options, command::RevokeJoinSecret(hash)).await?;
@@ -201,7 +205,7 @@ fn log_end(nodes: &[NodeStatus], leader: u64) -> u64 {
     }
 }
 
-/// Also names the node in the audit event.
+/// Refuses the ID 0, and names the node in the audit event.
 fn check_node_id(id: u64) -> Result<(), AdminError> {
     crate::audit::annotate(|event| event.name = id.to_string());
     if id == 0 {

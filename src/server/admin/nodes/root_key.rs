@@ -24,22 +24,31 @@ impl Admin {
         }
         let mut secrets_to_change = Vec::new();
         if is_compromised {
-            secrets_to_change.extend((previous_id == id).then(|| "the key of `secrets.root_key`".to_owned()));
+            if previous_id == id {
+                secrets_to_change.push("the key of `secrets.root_key`".to_owned());
+            }
             secrets_to_change.push("the secret in `cluster.secret_file`, if the nodes have one".to_owned());
             secrets_to_change.push("the API keys and passwords of operators who used the node".to_owned());
-            for view in self.authenticators(Role::Viewer, "") {
-                if view.keeps_users {
-                    secrets_to_change.push(format!("the passwords of the users of `{}`", view.name()));
-                } else if view.record.settings.contains(HIDDEN) || !named_secrets(&view.record.settings).is_empty() {
-                    secrets_to_change.push(format!("the secrets of `{}`", view.name()));
-                }
-            }
+            secrets_to_change.extend(self.secrets_of_authenticators());
         }
         Ok(RotateRootKeyResponse {
             previous_id,
             id,
             secrets_to_change,
         })
+    }
+
+    /// Describes the secrets that each authenticator has, without their values.
+    fn secrets_of_authenticators(&self) -> Vec<String> {
+        let mut secrets = Vec::new();
+        for view in self.authenticators(Role::Viewer, "") {
+            if view.keeps_users {
+                secrets.push(format!("the passwords of the users of `{}`", view.name()));
+            } else if view.record.settings.contains(HIDDEN) || !named_secrets(&view.record.settings).is_empty() {
+                secrets.push(format!("the secrets of `{}`", view.name()));
+            }
+        }
+        secrets
     }
 
     /// Returns the root key if `root.key` contains it. Other sources decide themselves who may read theirs.

@@ -27,7 +27,7 @@ const DEFAULT_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 #[derive(Clone, Debug)]
 pub struct NewOperator {
     pub operator: Arc<OperatorRecord>,
-    /// Shown once. `None` if the operator uses a certificate.
+    /// The key is shown once. `None` if the operator uses a certificate.
     pub api_key: Option<SecretToken>,
 }
 
@@ -46,7 +46,10 @@ impl NewKey {
         let is_valid = (1..=MAX_NAME_BYTES).contains(&id.len())
             && secret.len() >= SECRET_BYTES
             && key.bytes().all(|byte| byte.is_ascii_graphic());
-        is_valid.then(|| Self {
+        if !is_valid {
+            return None;
+        }
+        Some(Self {
             id: id.to_owned(),
             secret_hash: Sha256::digest(secret).into(),
             key: SecretToken::new(key.to_owned()),
@@ -83,7 +86,7 @@ impl Admin {
         self.caller(&operator, hash, address)
     }
 
-    /// The same for a client certificate with this SHA-256.
+    /// The operator whose client certificate has this SHA-256, if it works now and from this address.
     pub fn authenticate_certificate(&self, fingerprint: [u8; 32], address: IpAddr) -> Option<Caller> {
         let operator = self.store.operator_with_certificate(fingerprint)?;
         self.caller(&operator, operator.secret_hash, address)
@@ -100,27 +103,39 @@ impl Admin {
     }
 
     fn has_secret(&self, operator: &OperatorRecord, hash: SecretHash) -> bool {
-        let previous = operator.previous_secret.filter(|(_, until)| self.clock.now() < *until);
-        previous
-            .iter()
-            .map(|(hash, _)| hash)
-            .chain([&operator.secret_hash])
-            .any(|stored| stored.ct_eq(&hash).into())
+        if let Some((previous, until)) = operator.previous_secret
+            && self.clock.now() < until
+            && bool::from(previous.ct_eq(&hash))
+        {
+            return true;
+        }
+        operator.secret_hash.ct_eq(&hash).into()
     }
 
     fn caller(&self, operator: &OperatorRecord, secret_hash: SecretHash, address: IpAddr) -> Option<Caller> {
-        let works = !operator.scope.has_expired(self.clock.now()) && operator.scope.allows_address(address);
-        let day = |time: Timestamp| time.0 / DAY_MS;
-        let is_noted = || self.used_keys.read().contains(&operator.id);
-        if works && operator.last_used_at.map(day) < Some(day(self.clock.now())) && !is_noted() {
-            self.used_keys.write().insert(operator.id.clone());
+        let now = self.clock.now();
+        if operator.scope.has_expired(now) || !operator.scope.allows_address(address) {
+            return None;
         }
-        works.then(|| Caller {
+        self.note_key_use(operator, now);
+        Some(Caller {
             id: operator.id.clone(),
             role: operator.role,
             scope: operator.scope.clone(),
             kind: CallerKind::ApiKey { secret_hash },
         })
+    }
+
+    /// Remembers the first use of a key on each day, until [`Self::record_key_use`] has stored it.
+    fn note_key_use(&self, operator: &OperatorRecord, now: Timestamp) {
+        let day = |Timestamp(millis)| millis / DAY_MS;
+        if operator.last_used_at.is_some_and(|used| day(used) >= day(now)) {
+            return;
+        }
+        let is_noted = self.used_keys.read().contains(&operator.id);
+        if !is_noted {
+            self.used_keys.write().insert(operator.id.clone());
+        }
     }
 
     /// Stores which API keys were used. It runs in the background, because a login must not write.
@@ -134,12 +149,11 @@ impl Admin {
 
     pub(crate) async fn record_key_use(&self) {
         let ids = Vec::from_iter(self.used_keys.read().clone());
-        if !ids.is_empty()
-            && self
-                .write(&WriteOptions::system(), command::RecordKeyUse(ids.clone()))
-                .await
-                .is_ok()
-        {
+        if ids.is_empty() {
+            return;
+        }
+        let command = command::RecordKeyUse(ids.clone());
+        if self.write(&WriteOptions::system(), command).await.is_ok() {
             self.used_keys.write().retain(|id| !ids.contains(id));
         }
     }
@@ -163,8 +177,8 @@ impl Admin {
             .store
             .operator(call.options.by.name())
             .and_then(|author| author.scope.expires_at);
-        own.into_iter()
-            .fold(self.clock.now().plus(DEFAULT_LIFETIME), Timestamp::min)
+        let in_a_year = self.clock.now().plus(DEFAULT_LIFETIME);
+        own.map_or(in_a_year, |own| own.min(in_a_year))
     }
 
     /// All operators that use an API key, sorted by id.
@@ -192,7 +206,7 @@ impl Admin {
     ) -> Result<NewOperator, AdminError> {
         let options = &call.options;
         check_name(name)?;
-        check_scope(role, &scope, certificate.is_some(), self.clock.now())?;
+        check_scope(role, &scope, certificate, self.clock.now())?;
         self.require_scope(options.by.name(), &scope)?;
         let NewKey { id, secret_hash, key } = NewKey::generate()?;
         let command = command::CreateOperator(Box::new(OperatorRecord {
@@ -224,13 +238,15 @@ impl Admin {
                     "cannot be set for a key that never expires: create another key",
                 ));
             }
-            (old, new) => old.map(|_| new.unwrap_or_else(|| self.default_expiry(call))),
+            (None, None) => None,
+            (Some(_), Some(requested)) => Some(requested),
+            (Some(_), None) => Some(self.default_expiry(call)),
         };
         let scope = KeyScope {
             expires_at,
             ..old.scope.clone()
         };
-        check_scope(old.role, &scope, false, self.clock.now())?;
+        check_scope(old.role, &scope, None, self.clock.now())?;
         self.require_scope(options.by.name(), &scope)?;
         let NewKey { id, secret_hash, key } = NewKey::with_id(id.to_owned())?;
         let command = command::RotateOperator {
@@ -272,53 +288,45 @@ impl Admin {
     }
 }
 
-fn check_scope(role: Role, scope: &KeyScope, has_certificate: bool, now: Timestamp) -> Result<(), AdminError> {
-    let namespace_fault = scope.namespace.as_deref().and_then(namespace_error);
-    let faults = [
-        (
-            role != Role::Client && (scope.adapter.is_some() || has_certificate),
-            "role",
-            "must be `client` with an adapter or a certificate",
-        ),
-        (
-            role == Role::Admin && scope.chain.is_some(),
-            "role",
-            "must not be `admin` with a chain or an authenticator",
-        ),
-        (
-            role == Role::Client && scope.authenticator.is_some(),
-            "role",
-            "must be `viewer` or `editor` with an authenticator",
-        ),
-        (scope.has_expired(now), "expires_at", "must be in the future"),
-        (
-            role == Role::Admin && scope.namespace.is_some(),
-            "role",
-            "must not be `admin` in a namespace",
-        ),
-        (
-            scope.any_topic && scope.namespace.is_none(),
-            "scope.any_topic",
-            "needs a namespace",
-        ),
-        (
-            namespace_fault.is_some(),
-            "scope.namespace",
-            namespace_fault.unwrap_or_default(),
-        ),
-    ];
-    let faults = faults.into_iter().filter(|(is_fault, ..)| *is_fault);
-    AdminError::unless_empty(faults.map(|(_, field, why)| Violation::new(field, why)).collect())
+fn check_scope(role: Role, scope: &KeyScope, certificate: Option<[u8; 32]>, now: Timestamp) -> Result<(), AdminError> {
+    let mut violations = Vec::new();
+    let mut refuse = |field: &str, why: &str| violations.push(Violation::new(field, why));
+    if role != Role::Client && (scope.adapter.is_some() || certificate.is_some()) {
+        refuse("role", "must be `client` with an adapter or a certificate");
+    }
+    if role == Role::Admin && scope.chain.is_some() {
+        refuse("role", "must not be `admin` with a chain or an authenticator");
+    }
+    if role == Role::Client && scope.authenticator.is_some() {
+        refuse("role", "must be `viewer` or `editor` with an authenticator");
+    }
+    if scope.has_expired(now) {
+        refuse("expires_at", "must be in the future");
+    }
+    if role == Role::Admin && scope.namespace.is_some() {
+        refuse("role", "must not be `admin` in a namespace");
+    }
+    if scope.any_topic && scope.namespace.is_none() {
+        refuse("scope.any_topic", "needs a namespace");
+    }
+    if let Some(why) = scope.namespace.as_deref().and_then(namespace_error) {
+        refuse("scope.namespace", why);
+    }
+    AdminError::unless_empty(violations)
 }
 
 fn check_name(name: &str) -> Result<(), AdminError> {
-    let faults = [
-        (name.trim().is_empty(), "must not be empty"),
-        (name.len() > MAX_NAME_BYTES, "must have at most 128 bytes"),
-        (name.contains(char::is_control), "must not contain control characters"),
-    ];
-    let faults = faults.into_iter().filter(|(is_fault, _)| *is_fault);
-    AdminError::unless_empty(faults.map(|(_, why)| Violation::new("name", why)).collect())
+    let mut violations = Vec::new();
+    if name.trim().is_empty() {
+        violations.push(Violation::new("name", "must not be empty"));
+    }
+    if name.len() > MAX_NAME_BYTES {
+        violations.push(Violation::new("name", "must have at most 128 bytes"));
+    }
+    if name.contains(char::is_control) {
+        violations.push(Violation::new("name", "must not contain control characters"));
+    }
+    AdminError::unless_empty(violations)
 }
 
 #[cfg(test)]

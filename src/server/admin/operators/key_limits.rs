@@ -14,24 +14,31 @@ pub fn key_scope(sent: KeyLimits, expires_at: Option<Timestamp>) -> Result<KeySc
     let networks = networks
         .collect::<Option<_>>()
         .ok_or_else(|| Violation::new("scope.from", "must be addresses or networks such as 10.0.0.0/8"))?;
-    let [chain, authenticator] =
-        [sent.chain, sent.authenticator].map(|text| Some(text).filter(|text| !text.is_empty()));
+
+    let unless_empty = |text: String| Some(text).filter(|text| !text.is_empty());
+    let authenticator = unless_empty(sent.authenticator);
+    let mut chain = unless_empty(sent.chain);
+    if chain.is_none() && authenticator.is_some() {
+        chain = Some(GLOBAL_CHAIN.to_owned());
+    }
     Ok(KeyScope {
-        chain: chain.or_else(|| authenticator.as_ref().map(|_| GLOBAL_CHAIN.to_owned())),
+        chain,
         authenticator,
         networks,
         expires_at,
         adapter,
-        namespace: Some(sent.namespace).filter(|name| !name.is_empty()),
+        namespace: unless_empty(sent.namespace),
         any_topic: sent.any_topic,
     })
 }
 
-/// Also accepts the colons that `openssl x509 -fingerprint` prints.
+/// Reads a SHA-256 in hexadecimal, with or without the colons that `openssl x509 -fingerprint` prints.
 pub fn certificate_fingerprint(text: &str) -> Result<Option<[u8; 32]>, Violation> {
-    let bytes = (!text.is_empty()).then(|| hex::FromHex::from_hex(text.replace(':', "")));
-    bytes
-        .transpose()
+    if text.is_empty() {
+        return Ok(None);
+    }
+    hex::FromHex::from_hex(text.replace(':', ""))
+        .map(Some)
         .map_err(|_| Violation::new("certificate_sha256", "must have 64 hexadecimal digits"))
 }
 

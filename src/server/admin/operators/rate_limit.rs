@@ -8,7 +8,7 @@ use portcullis_model::auth::Instant;
 
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// Admits a number of calls a minute for each operator. Their number bounds its memory.
+/// Admits a number of calls a minute for each operator. The number of operators bounds the memory.
 pub(crate) struct RateLimit {
     per_minute: usize,
     calls: Mutex<HashMap<String, VecDeque<Instant>>>,
@@ -28,7 +28,9 @@ impl RateLimit {
             !times.is_empty()
         });
         let times = calls.entry(operator.to_owned()).or_default();
-        if let Some(oldest) = times.front().filter(|_| times.len() >= self.per_minute) {
+        if times.len() >= self.per_minute
+            && let Some(oldest) = times.front()
+        {
             return Err(WINDOW - now.since(*oldest));
         }
         times.push_back(now);

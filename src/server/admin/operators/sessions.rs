@@ -10,9 +10,9 @@ use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, Caller, WriteOptions};
 use crate::admin::operators::tokens::token_hash;
 
-/// A session that is used is renewed after this time, …
+/// A session that is used is renewed after this time at the latest.
 const MAX_RENEWAL_INTERVAL: Duration = Duration::from_secs(5 * 60);
-/// … or after this part of the idle timeout.
+/// A session that is used is renewed at least this often within its idle timeout.
 const RENEWALS_PER_TIMEOUT: u32 = 4;
 const MAX_AGENT_CHARS: usize = 200;
 const MAX_ADDRESS_CHARS: usize = 64;
@@ -47,7 +47,7 @@ fn printable(text: &str, max_chars: usize) -> String {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OperatorSession {
     pub account: Arc<AccountRecord>,
-    /// 16 hex digits. It is no secret.
+    /// The ID has 16 hexadecimal digits, and is no secret.
     pub session_id: String,
     pub opened_at: Timestamp,
     /// When the session ends if it is not used.

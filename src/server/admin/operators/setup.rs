@@ -1,7 +1,9 @@
 //! Creates the first account. This needs the setup token that `cluster init` printed.
 
+use std::time::Duration;
+
 use portcullis_backends::AttemptResult;
-use portcullis_model::auth::{Secret, Timestamp};
+use portcullis_model::auth::Secret;
 use portcullis_model::fields::Violation;
 use portcullis_store::{NewAccount, Role, SecretHash, SetupTokenRecord, command};
 use subtle::ConstantTimeEq as _;
@@ -13,9 +15,9 @@ use crate::admin::operators::accounts::{check_name, check_password};
 use crate::admin::operators::sessions::BrowserInfo;
 use crate::admin::operators::tokens::{SecretToken, new_token, token_hash};
 
-/// So that secret scanners can recognise setup tokens.
+/// This prefix lets secret scanners recognise setup tokens.
 const PREFIX: &str = "pcs_";
-const VALID_MS: u64 = 24 * 3600 * 1000;
+const VALID_FOR: Duration = Duration::from_secs(24 * 3600);
 
 impl Admin {
     /// Whether there is no account yet.
@@ -41,8 +43,9 @@ impl Admin {
         }
         check_name(name, &mut violations);
         check_password("password", &password, &mut violations);
-        // Before the password is hashed, so that callers without a token cannot use up CPU time.
+        // The request is refused before the password is hashed, so that callers without a token cannot use up CPU time.
         AdminError::unless_empty(violations)?;
+
         let (cookie, hash) = new_token("")?;
         let account = NewAccount {
             name: name.to_owned(),
@@ -56,6 +59,7 @@ impl Admin {
             session: Box::new(browser.session(hash)),
         };
         self.write(&WriteOptions::by(name), command).await?;
+        // The setup counts as a sign-in, so that wrong passwords of others do not lock this browser out.
         self.admit_browser(name, &password, &browser)
             .await
             .end(AttemptResult::Right(Some(0)));
@@ -78,7 +82,7 @@ impl Admin {
         let (token, token_hash) = new_token(PREFIX)?;
         let record = SetupTokenRecord {
             token_hash,
-            expires_at: Timestamp(self.clock.now().0.saturating_add(VALID_MS)),
+            expires_at: self.clock.now().plus(VALID_FOR),
         };
         Ok((token, record))
     }

@@ -71,11 +71,15 @@ impl Admin {
             Ok(account) => self.open_session(&account, &browser).await,
             Err(error) => Err(error),
         };
+
         let AuditEvent { actor, role, .. } = self.event_by(name);
         // An unknown name could be a password in the wrong field.
         let account = if role.is_empty() { String::new() } else { actor };
         audit::annotate(|event| match &result {
-            Ok(_) => (event.actor, event.role) = (account.clone(), role),
+            Ok(_) => {
+                event.actor.clone_from(&account);
+                event.role = role;
+            }
             Err(SignInError::Wrong) => event.name.clone_from(&account),
             Err(_) => {}
         });
@@ -221,7 +225,8 @@ impl Admin {
         });
         account?.ok_or_else(|| {
             audit::annotate(|event| {
-                (event.outcome, event.reason) = (AuditOutcome::Denied.into(), "WRONG_PASSWORD".into())
+                event.outcome = AuditOutcome::Denied.into();
+                event.reason = "WRONG_PASSWORD".into();
             });
             SignInError::Wrong
         })
@@ -236,6 +241,9 @@ impl Admin {
             None => ALGORITHM.dummy(),
         };
         let verified = self.hasher.verify(&hash, password.expose()).await?;
-        Ok(account.filter(|_| verified.is_correct))
+        if !verified.is_correct {
+            return Ok(None);
+        }
+        Ok(account)
     }
 }

@@ -27,7 +27,7 @@ impl Admin {
         }
         let namespace = call.namespace(namespace).ok()?;
         let mut authenticators = self.store.authenticators();
-        authenticators.retain(|record| record.key.chain == call.target.0);
+        authenticators.retain(|record| record.key.chain == call.target.name());
         let owners: Vec<_> = authenticators
             .iter()
             .map(|record| UserOwner::new(&record.key, &namespace))
