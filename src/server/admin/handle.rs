@@ -8,8 +8,8 @@ use arc_swap::ArcSwapOption;
 use parking_lot::{Mutex, RwLock};
 use portcullis_backends::{GuessLimiter, Reconciler};
 use portcullis_cluster::{Cluster, ReadRequirement, TypedRequest};
-use portcullis_hash::{Algorithm, Hasher};
-use portcullis_model::auth::{AuthenticatorRecord, BoxFuture, Clock, KeyRing as _, KeyScope, Secret, SharedKeys};
+use portcullis_hash::Hasher;
+use portcullis_model::auth::{BoxFuture, Clock, KeyRing as _, KeyScope, Secret, SharedKeys};
 pub(crate) use portcullis_store::WriteOptions;
 use portcullis_store::{Command, Outcome, Role, SecretHash, Store, TypedCommand, TypedOutcome};
 use tokio::sync::Semaphore;
@@ -21,6 +21,7 @@ use crate::admin::nodes::first_admin::FirstAdmin;
 use crate::admin::operators::rate_limit::RateLimit;
 use crate::admin::users::export::MAX_EXPORTS;
 use crate::admin::users::import::ImportJobs;
+use crate::admin::users::passwords::CachedAlgorithm;
 use crate::audit;
 use crate::audit::{AuditLog, AuditOutcome};
 
@@ -101,7 +102,7 @@ pub struct Admin {
     /// Ids of API keys that were used for the first time today.
     pub(crate) used_keys: Arc<RwLock<BTreeSet<String>>>,
     /// The database that was used last, with its algorithm. So a series of writes parses the settings once.
-    pub(crate) last_algorithm: Arc<ArcSwapOption<(AuthenticatorRecord, Algorithm)>>,
+    pub(crate) last_algorithm: Arc<ArcSwapOption<CachedAlgorithm>>,
     pub(crate) recent_denials: Arc<Mutex<RecentDenials>>,
     dashboard_url: Arc<str>,
     /// The longest time for a decision that a broker or proxy asks for. `None` without adapters.

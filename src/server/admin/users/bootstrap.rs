@@ -8,6 +8,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use portcullis_backends::{Bootstrap, bootstrap_of};
+use portcullis_client::pb::v1::ImportUsersProgress;
 use portcullis_model::auth::{AuthenticatorFeed as _, AuthenticatorKey};
 use rustix::fs::{Mode, OFlags};
 use tokio::sync::watch;
@@ -73,7 +74,7 @@ impl Bootstrapper {
             if self.invalid.get(owner) == Some(&revision) || self.is_imported(owner, &bootstrap) {
                 continue;
             }
-            // Without a file there is no need to wait for other nodes again.
+            // A node that still lacks the file need not wait for other nodes again.
             if self.unopened.get(owner) == Some(&revision) && self.open(&bootstrap).await.is_err() {
                 is_done = false;
                 continue;
@@ -132,6 +133,7 @@ impl Bootstrapper {
                 return Ok(false);
             }
         };
+
         let options = ImportOptions {
             owner: owner.clone().into(),
             format: ImportFormat::of_file(&bootstrap.file),
@@ -143,30 +145,7 @@ impl Bootstrapper {
             ..ImportOptions::default()
         };
         let result = self.admin.import_bootstrap_file(options, file, opened).await?;
-        for row in &result.bad_rows {
-            tracing::warn!(
-                file,
-                line = row.line,
-                column = row.column,
-                reason = row.reason,
-                "bad row in bootstrap file"
-            );
-        }
-        for warning in &result.warnings {
-            tracing::warn!(file, warning, "warning about bootstrap file");
-        }
-        let created = result.created;
-        let failed = result.failed;
-        let unchanged = result.total - created - failed;
-        tracing::info!(
-            chain,
-            authenticator,
-            file,
-            created,
-            unchanged,
-            failed,
-            "bootstrap file imported"
-        );
+        log_result(owner, file, &result);
         Ok(true)
     }
 
@@ -186,6 +165,35 @@ impl Bootstrapper {
             }
         }
     }
+}
+
+fn log_result(owner: &AuthenticatorKey, file: &str, result: &ImportUsersProgress) {
+    let chain = &owner.chain;
+    let authenticator = &owner.id;
+    for row in &result.bad_rows {
+        tracing::warn!(
+            file,
+            line = row.line,
+            column = row.column,
+            reason = row.reason,
+            "bad row in bootstrap file"
+        );
+    }
+    for warning in &result.warnings {
+        tracing::warn!(file, warning, "warning about bootstrap file");
+    }
+    let created = result.created;
+    let failed = result.failed;
+    let unchanged = result.total - created - failed;
+    tracing::info!(
+        chain,
+        authenticator,
+        file,
+        created,
+        unchanged,
+        failed,
+        "bootstrap file imported"
+    );
 }
 
 /// Opens a file whose name an operator has chosen. It must be in the folder of this node. Links are followed, because mounted files may

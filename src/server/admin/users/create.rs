@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use portcullis_hash::Algorithm;
 use portcullis_model::auth::{
-    AclRule, NAMESPACE_ATTRIBUTE, RABBITMQ_TAGS_ATTRIBUTE, Timestamp, UserKey, UserOwner, group_error,
+    AclRule, KeyScope, NAMESPACE_ATTRIBUTE, RABBITMQ_TAGS_ATTRIBUTE, Timestamp, UserKey, UserOwner, group_error,
 };
 use portcullis_model::fields::Violation;
 use portcullis_model::rule_limits::check_rules;
@@ -19,7 +19,7 @@ use crate::admin::users::names::stored_name;
 use crate::admin::users::passwords::{CheckedPassword, NewPassword};
 
 const MAX_FURTHER_DATABASES: usize = 7;
-/// As long as that of a login.
+/// A login has the same limit.
 const MAX_CLIENT_ID_BYTES: usize = 1024;
 const MAX_GROUPS: usize = 32;
 const MAX_ATTRIBUTES: usize = 64;
@@ -35,11 +35,11 @@ pub struct UserDraft {
     pub password: NewPassword,
     pub is_superuser: bool,
     pub disabled: bool,
-    /// May be in the past.
+    /// This time may be in the past.
     pub expires_at: Option<Timestamp>,
     pub attributes: BTreeMap<String, String>,
     pub acl: Vec<AclRule>,
-    /// Empty: any.
+    /// Empty text lets the user have any client ID.
     pub client_id: String,
     pub groups: Vec<String>,
 }
@@ -62,21 +62,13 @@ impl Admin {
             self.require_finalised("namespaces need").await?;
         }
         self.require_placeholders(&draft.acl).await?;
+
         let generated = self.generate(&mut draft.password).await?;
         let databases = self.databases(owner, &draft.also_in, &draft.password).await?;
-        let mut violations = check_attributes(&draft.attributes);
-        violations.extend(check_rules(&draft.acl));
-        violations.extend(check_client_id(&draft.client_id));
-        violations.extend(self.check_tenants_client_id(owner, &draft.client_id));
-        violations.extend(check_groups(&draft.groups));
-        violations.extend(check_rules_inside(&call.scope, &draft.acl));
-        violations.extend(check_in_namespace(
-            owner.namespace(),
-            draft.is_superuser,
-            &draft.attributes,
-        ));
+        let mut violations = self.check_user_fields(&draft, owner, &call.scope);
         let checked = check_in_databases(&draft, &databases, &mut violations);
         AdminError::unless_empty(violations)?;
+
         let plain: Vec<_> = checked.iter().map(|(_, password)| password.plain()).collect();
         let mut users = Vec::new();
         for (key, password) in checked {
@@ -94,6 +86,22 @@ impl Admin {
         }
         let command = command::CreateUsers { users };
         self.write_user(options, command, &plain, generated).await
+    }
+
+    /// Checks the fields that are the same in every database.
+    fn check_user_fields(&self, draft: &UserDraft, owner: &UserOwner, scope: &KeyScope) -> Vec<Violation> {
+        let mut violations = check_attributes(&draft.attributes);
+        violations.extend(check_rules(&draft.acl));
+        violations.extend(check_client_id(&draft.client_id));
+        violations.extend(self.check_tenants_client_id(owner, &draft.client_id));
+        violations.extend(check_groups(&draft.groups));
+        violations.extend(check_rules_inside(scope, &draft.acl));
+        violations.extend(check_in_namespace(
+            owner.namespace(),
+            draft.is_superuser,
+            &draft.attributes,
+        ));
+        violations
     }
 
     /// The databases in which the user is created, with the algorithms of their passwords.
@@ -174,12 +182,11 @@ pub(crate) fn check_groups(groups: &[String]) -> Option<Violation> {
             format!("must have at most {MAX_GROUPS} entries"),
         ));
     }
-    groups.iter().find_map(|name| {
-        Some(Violation::new(
-            "groups",
-            format!("has a name that is not valid: it {}", group_error(name)?),
-        ))
-    })
+    let why = groups.iter().find_map(|name| group_error(name))?;
+    Some(Violation::new(
+        "groups",
+        format!("has a name that is not valid: it {why}"),
+    ))
 }
 
 /// A user of a namespace must have no right that reaches beyond it.

@@ -54,7 +54,7 @@ impl Admin {
             let failed = |error| Err(AdminError::Internal(format!("cannot read the users: {error}")));
             let result = spawn_blocking(move || export.run(&by)).await.unwrap_or_else(failed);
             drop(permit);
-            // Without it the caller would take the file for complete.
+            // The caller would take the file for complete if the channel just ended.
             if let Err(error) = result {
                 let _ = chunks.send(Err(error)).await;
             }
@@ -136,7 +136,8 @@ impl Export {
             if page.more {
                 self.query.after = page.next_after;
             } else if let Some((owner, _)) = namespaces.next() {
-                (self.query.owner, self.query.after) = (owner, String::new());
+                self.query.owner = owner;
+                self.query.after.clear();
             } else {
                 text.extend(self.file.foot().as_bytes());
                 return self.send(text);

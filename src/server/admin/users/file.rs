@@ -19,7 +19,7 @@ use crate::admin::users::import::{ImportFormat, PasswordType};
 /// Each release adds its columns at the end.
 pub(crate) const EXPORT_HEADER: &str = "user_id,password_hash,salt,is_superuser,disabled,expires_at,attributes,acl,client_id,\
     namespace,groups,old_hash,overlap_end,last_login\r\n";
-/// In the column `salt`, which an export leaves empty otherwise: the apostrophe before the name is no part of it. Without this mark,
+/// This mark in the otherwise empty column `salt` says that the apostrophe before the name is no part of it. Without the mark,
 /// the name could not be told from one that begins with an apostrophe.
 pub(crate) const ESCAPED_NAME: &str = "name escaped";
 
@@ -52,18 +52,31 @@ struct FileUser<'a> {
     attributes: &'a BTreeMap<String, String>,
     acl: Value,
     client_id: Option<Cow<'a, str>>,
-    /// A template leaves them out.
+    /// A template leaves these columns out.
     #[serde(flatten)]
-    fleet: Option<FleetColumns<'a>>,
+    export_only: Option<ExportColumns<'a>>,
 }
 
 #[derive(Serialize)]
-struct FleetColumns<'a> {
+struct ExportColumns<'a> {
     namespace: Option<&'a str>,
     groups: &'a [String],
     old_hash: Option<&'a str>,
     overlap_end: Option<String>,
     last_login: Option<String>,
+}
+
+impl<'a> ExportColumns<'a> {
+    fn new(namespace: &'a str, record: &'a UserRecord) -> Self {
+        let old_hash = record.old_password.hash.as_ref().map(PasswordRecord::expose);
+        Self {
+            namespace: Some(namespace).filter(|name| !name.is_empty()),
+            groups: &record.groups,
+            old_hash,
+            overlap_end: old_hash.map(|_| time(record.old_password.until)),
+            last_login: record.last_login.time().map(time),
+        }
+    }
 }
 
 /// A file that is written piece by piece: the head, the users, the foot.
@@ -107,41 +120,41 @@ impl UserFile {
         record: &UserRecord,
     ) -> Result<(), AdminError> {
         let password = record.password.expose();
-        let (hash, plain) = match self.password_type {
-            PasswordType::Hash => (Some(password), None),
-            PasswordType::Plain => (None, Some(password)),
+        let is_csv = self.format == ImportFormat::Csv;
+        let name = if is_csv {
+            as_spreadsheet_text(user_id)
+        } else {
+            user_id.into()
         };
-        let name = match self.format {
-            ImportFormat::Csv => as_spreadsheet_text(user_id),
-            ImportFormat::Json | ImportFormat::Ndjson => user_id.into(),
+        let client_id = match record.client_id.as_str() {
+            "" => None,
+            id if is_csv => Some(escaped_client_id(id)),
+            id => Some(id.into()),
         };
-        let client_id = Some(record.client_id.as_str()).filter(|id| !id.is_empty());
-        let user = FileUser {
+        let mut user = FileUser {
             user_id: &name,
-            password_hash: hash,
-            salt: hash.map(|_| if name == user_id { "" } else { ESCAPED_NAME }),
-            password: plain,
+            password_hash: None,
+            salt: None,
+            password: None,
             is_superuser: record.is_superuser,
             disabled: record.disabled,
             expires_at: record.expires_at.map(time),
             attributes: &record.attributes,
             acl: rules_to_json(&record.acl),
-            fleet: (!self.is_template && hash.is_some()).then(|| FleetColumns {
-                namespace: Some(namespace).filter(|name| !name.is_empty()),
-                groups: &record.groups,
-                old_hash: record.old_password.hash.as_ref().map(PasswordRecord::expose),
-                overlap_end: record
-                    .old_password
-                    .hash
-                    .as_ref()
-                    .map(|_| time(record.old_password.until)),
-                last_login: record.last_login.time().map(time),
-            }),
-            client_id: client_id.map(|id| match self.format {
-                ImportFormat::Csv => escaped_client_id(id),
-                ImportFormat::Json | ImportFormat::Ndjson => id.into(),
-            }),
+            client_id,
+            export_only: None,
         };
+        match self.password_type {
+            PasswordType::Plain => user.password = Some(password),
+            PasswordType::Hash => {
+                user.password_hash = Some(password);
+                user.salt = Some(if name == user_id { "" } else { ESCAPED_NAME });
+                if !self.is_template {
+                    user.export_only = Some(ExportColumns::new(namespace, record));
+                }
+            }
+        }
+
         // The error itself could quote a user.
         let failed = |_| AdminError::Internal("a user cannot be written to the file".into());
         self.append(text, &user).map_err(failed)?;
@@ -265,7 +278,7 @@ impl Admin {
 }
 
 /// The second user shows every column but the client ID, which a cluster takes only after it is finalised.
-/// It is disabled, in case the file is imported as it is.
+/// That user is disabled, in case the file is imported as it is.
 fn template(
     format: ImportFormat,
     password_type: PasswordType,
@@ -277,16 +290,15 @@ fn template(
     };
     let mut text = file.head().as_bytes().to_vec();
     for (name, password) in SAMPLE_NAMES.into_iter().zip(passwords) {
+        let mut user = NewUser::new(PasswordRecord::new(password));
         let is_second = file.users == 1;
-        let tenant = is_second.then(|| ("tenant".to_owned(), "a".to_owned()));
-        let user = NewUser {
-            is_superuser: is_second,
-            disabled: is_second,
-            expires_at: is_second.then_some(SAMPLE_EXPIRY),
-            attributes: tenant.into_iter().collect(),
-            acl: SAMPLE_RULE.parse().into_iter().filter(|_| is_second).collect(),
-            ..NewUser::new(PasswordRecord::new(password))
-        };
+        if is_second {
+            user.is_superuser = true;
+            user.disabled = true;
+            user.expires_at = Some(SAMPLE_EXPIRY);
+            user.attributes.insert("tenant".to_owned(), "a".to_owned());
+            user.acl = SAMPLE_RULE.parse().into_iter().collect();
+        }
         file.write(
             &mut text,
             UserName {

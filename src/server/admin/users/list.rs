@@ -28,7 +28,7 @@ pub struct User {
     pub expires_at: Option<Timestamp>,
     pub attributes: BTreeMap<String, String>,
     pub acl: Vec<AclRule>,
-    /// Empty: any.
+    /// Empty text lets the user have any client ID.
     pub client_id: String,
     /// The name of the hash algorithm.
     pub hash: String,
@@ -42,11 +42,11 @@ pub struct User {
     /// Set during the overlap of a rotation.
     pub old_password_until: Option<Timestamp>,
     pub uses_old_password: bool,
-    /// The start of that day.
+    /// The start of the day of the last login.
     pub last_login: Option<Timestamp>,
     /// Set for a user of a certificate authenticator; empty if it is not pinned.
     pub certificate_sha256: Option<String>,
-    /// Only from the change that has generated it.
+    /// A generated password is set only in the reply to the change that has generated it.
     pub generated: Option<Secret>,
 }
 
@@ -129,7 +129,8 @@ impl Admin {
             request.owner = claimed.owner();
             request.prefix = claimed.user_id;
         }
-        self.local_users(call.role, request, true).await
+        let with_total = true;
+        self.local_users(call.role, request, with_total).await
     }
 
     /// Lists users as this node has them. Needs no quorum. Their total number can take as long as reading them all.
@@ -147,10 +148,9 @@ impl Admin {
         if request.unused_for.is_some() {
             self.require_finalised("the last login needs").await?;
         }
+
         let now = self.clock.now();
-        let unused_since = request
-            .unused_for
-            .map(|time| Timestamp(now.0.saturating_sub(Timestamp(0).plus(time).0)));
+        let unused_since = request.unused_for.map(|time| earlier_by(now, time));
         let query = UserQuery {
             group: request.group,
             unused_since,
@@ -167,6 +167,7 @@ impl Admin {
         let store = self.store.clone();
         let page = spawn_blocking(move || store.users(&query)).await;
         let page = page.map_err(|error| AdminError::Internal(format!("a read of the store failed: {error}")))??;
+
         let reader = StatusReader::new(self, &request.owner);
         let users = page
             .users
@@ -227,4 +228,9 @@ impl Admin {
     pub(crate) fn count_users(&self, authenticator: &AuthenticatorKey) -> u64 {
         self.store.all_users_of(authenticator)
     }
+}
+
+fn earlier_by(Timestamp(millis): Timestamp, time: Duration) -> Timestamp {
+    let distance = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    Timestamp(millis.saturating_sub(distance))
 }

@@ -23,10 +23,19 @@ const OUTSIDE_NAMESPACE: &str =
 /// The result of an unlock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unlocked {
-    /// As it was before.
+    /// The lock before it was lifted.
     pub lock: NameLock,
-    /// Has one for each node that has not confirmed it, and one for a lock that the caller may not lift.
+    /// There is a warning for each node that has not confirmed the unlock, and one for a lock that the caller may not lift.
     pub warnings: Vec<String>,
+}
+
+/// The tags under which backends count the wrong passwords of a user.
+#[derive(Default)]
+struct BackendTags {
+    /// These tags are within the namespace of the user.
+    own: Vec<u64>,
+    /// These tags are locked at a backend that all namespaces share.
+    shared: Vec<u64>,
 }
 
 /// User names and client IDs share their budgets.
@@ -122,26 +131,14 @@ impl Admin {
         );
         let limits = self.store.settings().guess_limit;
         let mut warnings = BTreeSet::new();
-        let records = self.store.authenticators();
-        let separators: Vec<_> = records
-            .iter()
-            .filter_map(|record| user_source(record)?.separator)
-            .collect();
-        let has_global_backend = records
-            .iter()
-            .any(|record| is_password_backend(record) && ignores_namespaces(record));
-        for name in names_at_backends(namespace, user_id, &separators) {
-            let tag = self.guesses.name_tag(&name, UserPresence::Remote);
-            if name.namespace == namespace {
-                tags.insert(tag);
-            } else if has_global_backend && self.guesses.lock_of(&name, UserPresence::Remote, limits).is_locked() {
-                if call.scope.namespace.is_none() {
-                    tags.insert(tag);
-                } else {
-                    warnings.insert(OUTSIDE_NAMESPACE.to_owned());
-                }
-            }
+        let at_backends = self.tags_at_backends(namespace, user_id);
+        tags.extend(at_backends.own);
+        if call.scope.namespace.is_none() {
+            tags.extend(at_backends.shared);
+        } else if !at_backends.shared.is_empty() {
+            warnings.insert(OUTSIDE_NAMESPACE.to_owned());
         }
+
         let locks = tags.iter().map(|tag| self.guesses.all_locks_of(*tag, limits));
         let lock = locks.fold(NameLock::default(), NameLock::and);
         let unconfirmed = join_all(tags.into_iter().map(|tag| self.unlock(tag))).await;
@@ -150,6 +147,29 @@ impl Admin {
             lock,
             warnings: warnings.into_iter().collect(),
         })
+    }
+
+    fn tags_at_backends(&self, namespace: &str, user_id: &str) -> BackendTags {
+        let records = self.store.authenticators();
+        let separators: Vec<_> = records
+            .iter()
+            .filter_map(|record| user_source(record)?.separator)
+            .collect();
+        let has_global_backend = records
+            .iter()
+            .any(|record| is_password_backend(record) && ignores_namespaces(record));
+
+        let limits = self.store.settings().guess_limit;
+        let mut tags = BackendTags::default();
+        for name in names_at_backends(namespace, user_id, &separators) {
+            let tag = self.guesses.name_tag(&name, UserPresence::Remote);
+            if name.namespace == namespace {
+                tags.own.push(tag);
+            } else if has_global_backend && self.guesses.lock_of(&name, UserPresence::Remote, limits).is_locked() {
+                tags.shared.push(tag);
+            }
+        }
+        tags
     }
 
     /// Unlocks the name or the address with this tag, and returns the warnings. Asks all nodes, so that the next login need not wait

@@ -105,7 +105,10 @@ impl Admin {
 /// The SASLprep form of the name, if it differs.
 fn saslprep_form(user_id: &str) -> Option<String> {
     let prepared = saslprep(user_id).ok()?;
-    (prepared != user_id).then(|| prepared.into_owned())
+    if prepared == user_id {
+        return None;
+    }
+    Some(prepared.into_owned())
 }
 
 #[cfg(test)]

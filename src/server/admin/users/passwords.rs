@@ -3,7 +3,7 @@
 use portcullis_hash::{
     Algorithm, ScramRecord, generate_password, hash_generated, marked_password, prepare_scram_password,
 };
-use portcullis_model::auth::{PasswordRecord, Secret, UserOwner, namespace_error};
+use portcullis_model::auth::{AuthenticatorRecord, PasswordRecord, Secret, UserOwner, namespace_error};
 use portcullis_model::fields::Violation;
 use portcullis_store::{TypedCommand, WrittenUser};
 use serde_json::Value;
@@ -17,7 +17,7 @@ use crate::admin::handle::{Admin, WriteOptions};
 pub struct NewPassword {
     pub password: Option<Secret>,
     pub password_hash: Option<Secret>,
-    /// For the hash as the algorithm writes it, for SCRAM keys in base64.
+    /// The salt of a hash is text as its algorithm writes it. The salt of SCRAM keys is base64.
     pub salt: String,
     /// Iterations of PBKDF2, for SCRAM keys.
     pub iterations: Option<u32>,
@@ -29,13 +29,13 @@ pub struct NewPassword {
     pub algorithm: String,
     /// The node chooses the password.
     pub generate: bool,
-    /// For a user of a certificate authenticator. Empty: any certificate of the CA.
+    /// This pins a user of a certificate authenticator to one certificate. Empty: any certificate of the CA.
     pub certificate_sha256: String,
 }
 
 /// A valid new password.
 pub(crate) enum CheckedPassword {
-    /// Still to be hashed.
+    /// The password still has to be hashed.
     Plain(Secret, Algorithm),
     Record(PasswordRecord),
 }
@@ -50,7 +50,7 @@ impl CheckedPassword {
 }
 
 impl NewPassword {
-    /// Whether it is a hash that names its algorithm, so that the settings of the authenticator do not matter.
+    /// Whether the password is a hash that names its algorithm, so that the settings of the authenticator do not matter.
     pub(crate) fn names_algorithm(&self) -> bool {
         self.password_hash.is_some() && !self.algorithm.is_empty()
     }
@@ -83,43 +83,50 @@ impl NewPassword {
                 "is for users of a certificate authenticator, and this is another: choose one such as `certificate`",
             )]);
         }
-        if let Some(password) = self.password.as_ref().filter(|_| self.generate && !default.is_scram()) {
+        if self.generate
+            && !default.is_scram()
+            && let Some(password) = &self.password
+        {
             return Ok(CheckedPassword::Record(PasswordRecord::new(hash_generated(
                 password.expose(),
             ))));
         }
         let algorithm = choose_algorithm(&self.algorithm, default).map_err(in_password)?;
-        let scram_fields = self.scram_fields();
-        match (&self.password, &self.password_hash, scram_fields.is_empty()) {
-            (Some(password), None, true) => self.check_plain(password, algorithm),
-            (None, Some(hash), true) => {
-                let text = std::str::from_utf8(hash.expose());
-                if let Some(password) = text.ok().and_then(marked_password) {
-                    return self.check_plain(&Secret::new(password), algorithm);
-                }
-                let text = text.map_err(|_| Violation::new("password_hash", "must be text"));
-                let record = text.and_then(|text| algorithm.import(text, &self.salt));
-                let record = record.map_err(|violation| in_password(vec![violation]))?;
-                Ok(CheckedPassword::Record(PasswordRecord::new(record)))
-            }
-            (None, None, false) => {
-                let Algorithm::Scram(scram) = algorithm else {
-                    let why = "is for users of a SCRAM authenticator, and this is another";
-                    let violations = scram_fields.into_iter().map(|field| Violation::new(field, why));
-                    return Err(in_password(violations.collect()));
-                };
-                let [stored_key, server_key] =
-                    [&self.stored_key, &self.server_key].map(|key| key.as_ref().map_or(&[][..], Secret::expose));
-                let salt = self.salt.as_bytes();
-                let record = ScramRecord::from_base64(scram.hash, self.iterations, salt, stored_key, server_key);
-                let record = record.map_err(in_password)?;
-                Ok(CheckedPassword::Record(PasswordRecord::new(record.encode())))
-            }
+        let has_keys = !self.scram_fields().is_empty();
+        match (&self.password, &self.password_hash) {
+            (Some(password), None) if !has_keys => self.check_plain(password, algorithm),
+            (None, Some(hash)) if !has_keys => self.check_hash(hash, algorithm),
+            (None, None) if has_keys => self.check_scram_keys(algorithm),
             _ => {
                 let why = "must be one of `password`, `password_hash` with its `salt`, and the keys of a SCRAM user";
                 Err(vec![Violation::new("password", why)])
             }
         }
+    }
+
+    fn check_hash(&self, hash: &Secret, algorithm: Algorithm) -> Result<CheckedPassword, Vec<Violation>> {
+        let text = std::str::from_utf8(hash.expose());
+        if let Some(password) = text.ok().and_then(marked_password) {
+            return self.check_plain(&Secret::new(password), algorithm);
+        }
+        let text = text.map_err(|_| Violation::new("password_hash", "must be text"));
+        let record = text.and_then(|text| algorithm.import(text, &self.salt));
+        let record = record.map_err(|violation| in_password(vec![violation]))?;
+        Ok(CheckedPassword::Record(PasswordRecord::new(record)))
+    }
+
+    fn check_scram_keys(&self, algorithm: Algorithm) -> Result<CheckedPassword, Vec<Violation>> {
+        let Algorithm::Scram(scram) = algorithm else {
+            let why = "is for users of a SCRAM authenticator, and this is another";
+            let violations = self.scram_fields().into_iter().map(|field| Violation::new(field, why));
+            return Err(in_password(violations.collect()));
+        };
+        let [stored_key, server_key] =
+            [&self.stored_key, &self.server_key].map(|key| key.as_ref().map_or(&[][..], Secret::expose));
+        let salt = self.salt.as_bytes();
+        let record = ScramRecord::from_base64(scram.hash, self.iterations, salt, stored_key, server_key);
+        let record = record.map_err(in_password)?;
+        Ok(CheckedPassword::Record(PasswordRecord::new(record.encode())))
     }
 
     fn check_pin(&self) -> Result<CheckedPassword, Vec<Violation>> {
@@ -129,12 +136,10 @@ impl NewPassword {
                 "must be empty: a user of a certificate authenticator has none",
             )]);
         }
-        let text = self
-            .password_hash
-            .as_ref()
-            .map_or(self.certificate_sha256.as_str().into(), |hash| {
-                String::from_utf8_lossy(hash.expose())
-            });
+        let text = match &self.password_hash {
+            Some(hash) => String::from_utf8_lossy(hash.expose()),
+            None => self.certificate_sha256.as_str().into(),
+        };
         let record = Algorithm::Certificate
             .import(&text, "")
             .map_err(|fault| vec![Violation::new("password.certificate_sha256", fault.why)])?;
@@ -168,11 +173,22 @@ impl NewPassword {
     /// The violations of everything but a plain password: a SCRAM database and one for passwords have no hash format in common.
     pub(crate) fn check_is_plain(&self) -> Vec<Violation> {
         let mut fields = self.scram_fields();
-        fields.extend(self.password_hash.is_some().then_some("password_hash"));
-        fields.extend((!self.algorithm.is_empty()).then_some("algorithm"));
+        if self.password_hash.is_some() {
+            fields.push("password_hash");
+        }
+        if !self.algorithm.is_empty() {
+            fields.push("algorithm");
+        }
         let why = "must be empty: a SCRAM database and one for passwords only share plain passwords";
         in_password(fields.into_iter().map(|field| Violation::new(field, why)).collect())
     }
+}
+
+fn is_about_request_id(error: &AdminError) -> bool {
+    let AdminError::Invalid(violations) = error else {
+        return false;
+    };
+    violations.iter().any(|violation| violation.field == "request_id")
 }
 
 fn in_password(violations: Vec<Violation>) -> Vec<Violation> {
@@ -183,8 +199,10 @@ fn in_password(violations: Vec<Violation>) -> Vec<Violation> {
 /// The algorithm that a request names, as JSON or by its name. Empty: that of the authenticator.
 pub(crate) fn choose_algorithm(requested: &str, default: &Algorithm) -> Result<Algorithm, Vec<Violation>> {
     let requested = requested.trim();
+    if requested.is_empty() {
+        return Ok(default.clone());
+    }
     let algorithm = match default {
-        _ if requested.is_empty() => return Ok(default.clone()),
         Algorithm::Certificate => return Ok(Algorithm::Certificate),
         // Only the hash function can be chosen: records of other algorithms would not work with SCRAM.
         Algorithm::Scram(scram) => scram
@@ -200,28 +218,40 @@ pub(crate) fn choose_algorithm(requested: &str, default: &Algorithm) -> Result<A
     algorithm.map_err(|violations| violations.into_iter().map(|fault| fault.within("algorithm")).collect())
 }
 
+/// The algorithm in the settings of an authenticator.
+pub(crate) struct CachedAlgorithm {
+    record: AuthenticatorRecord,
+    algorithm: Algorithm,
+}
+
 impl Admin {
     /// The algorithm for new passwords of an authenticator, which must have a built-in database.
     pub(crate) fn algorithm_of(&self, key: &UserOwner) -> Result<Algorithm, AdminError> {
         self.password_algorithm(key, "authenticator")
     }
 
-    /// The same. `field` is where the request names the authenticator.
+    /// Works like [`Self::algorithm_of`]. `field` is where the request names the authenticator.
     pub(crate) fn password_algorithm(&self, key: &UserOwner, field: &str) -> Result<Algorithm, AdminError> {
-        if let Some(why) = namespace_error(key.namespace()).filter(|_| key.names_namespace()) {
+        if key.names_namespace()
+            && let Some(why) = namespace_error(key.namespace())
+        {
             return Err(AdminError::invalid("namespace", why));
         }
         let record = self.authenticator_record(&key.authenticator())?;
-        if let Some((known, algorithm)) = self.last_algorithm.load().as_deref()
-            && *known == record
+        if let Some(last) = self.last_algorithm.load().as_deref()
+            && last.record == record
         {
-            return Ok(algorithm.clone());
+            return Ok(last.algorithm.clone());
         }
         let algorithm = portcullis_backends::ParsedSettings::stored(&record)
             .password_algorithm()
             .cloned()
             .ok_or_else(|| AdminError::invalid(field, format!("`{}` has no built-in database", key.stored_id())))?;
-        self.last_algorithm.store(Some((record, algorithm.clone()).into()));
+        let last = CachedAlgorithm {
+            record,
+            algorithm: algorithm.clone(),
+        };
+        self.last_algorithm.store(Some(last.into()));
         Ok(algorithm)
     }
 
@@ -249,11 +279,14 @@ impl Admin {
         plain: &[Option<Secret>],
         generated: Option<Secret>,
     ) -> Result<User, AdminError> {
-        match self.write_with_passwords(options, command, plain).await {
-Err(AdminError::Invalid(faults)) if generated.is_some() && faults.iter().any(|fault| fault.field == "request_id") => Err(AdminError::Precondition(
-"an earlier request had this id, and a generated password cannot be shown again: rotate the password with a new request id".to_owned())),
-outcome => Ok(User { generated, ..self.user_from_outcome(options, outcome?)? }),
-}
+        let written = self.write_with_passwords(options, command, plain).await;
+        if generated.is_some() && written.as_ref().is_err_and(is_about_request_id) {
+            let why = "an earlier request had this id, and a generated password cannot be shown again: \
+                rotate the password with a new request id";
+            return Err(AdminError::Precondition(why.to_owned()));
+        }
+        let user = self.user_from_outcome(options, written?)?;
+        Ok(User { generated, ..user })
     }
 
     /// Hashes a plain password on the hashing threads.

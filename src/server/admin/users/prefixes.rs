@@ -13,7 +13,7 @@ use crate::admin::handle::Admin;
 #[derive(Clone)]
 pub struct PrefixReader {
     store: Store,
-    /// With the namespace that the operator has chosen, if any.
+    /// The owner has the namespace that the operator has chosen, if any.
     owner: UserOwner,
     separator: char,
 }
@@ -29,7 +29,7 @@ impl PrefixReader {
     pub(crate) fn claimed(&self, name: &str) -> Option<UserKey> {
         let (namespace, user_id) = name.split_once(self.separator)?;
         let chosen = self.owner.namespace();
-        if namespace_error(namespace).is_some() || !chosen.is_empty() && chosen != namespace {
+        if namespace_error(namespace).is_some() || (!chosen.is_empty() && chosen != namespace) {
             return None;
         }
         let claimed = self.owner.in_namespace(namespace);
@@ -39,7 +39,10 @@ impl PrefixReader {
             && self
                 .store
                 .has_user_with_prefix(&self.owner, &format!("{namespace}{}", self.separator));
-        (!is_start_of_whole_names).then(|| claimed.user(user_id))
+        if is_start_of_whole_names {
+            return None;
+        }
+        Some(claimed.user(user_id))
     }
 
     /// The user that an operator means, who may exist. Earlier releases have stored such names as a whole, so a name can mean two users.
@@ -94,9 +97,12 @@ impl Admin {
         self.prefix_reader_for(owner, name)?.claimed(name)
     }
 
-    /// The same at the first authenticator that reads the name in this way: of one chain, or of any.
+    /// The user at the first authenticator that reads a namespace in this name. Searches one chain, or all.
     pub(crate) fn claimed_user_in(&self, chain: Option<&str>, namespace: &str, name: &str) -> Option<UserKey> {
-        let records = can_have_separator(name).then(|| self.store.authenticators())?;
+        if !can_have_separator(name) {
+            return None;
+        }
+        let records = self.store.authenticators();
         let mut of_chain = records
             .iter()
             .filter(|record| chain.is_none_or(|chain| chain == record.key.chain));
@@ -124,7 +130,10 @@ impl Admin {
     }
 
     fn prefix_reader_for(&self, owner: &UserOwner, name: &str) -> Option<PrefixReader> {
-        can_have_separator(name).then(|| self.prefix_reader(owner))?
+        if !can_have_separator(name) {
+            return None;
+        }
+        self.prefix_reader(owner)
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use portcullis_hash::{HashError, Lane, StoredHash};
 use portcullis_model::auth::{PasswordRecord, Rehasher, Secret, UserDirectory as _, UserKey};
 use portcullis_store::{PasswordUpgrade, WriteOptions, command};
@@ -18,32 +18,38 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::admin::handle::Admin;
 
-/// Waiting requests. Few, because each holds a plain password.
+/// Few requests may wait, because each holds a plain password.
 const MAX_WAITING: usize = 256;
 
 /// Accepts requests from logins.
 pub struct RehashQueue {
-    state: Arc<State>,
-    requests: mpsc::Sender<Request>,
+    state: Arc<RehashState>,
+    requests: mpsc::Sender<RehashRequest>,
 }
 
 /// Works on the queue.
 pub struct RehashWorker {
-    state: Arc<State>,
-    requests: mpsc::Receiver<Request>,
+    state: Arc<RehashState>,
+    requests: mpsc::Receiver<RehashRequest>,
     per_second: u32,
 }
 
 #[derive(Default)]
-struct State {
+struct RehashState {
     /// Users that wait or are being written. Each is queued once.
     pending: Mutex<HashSet<UserKey>>,
     replaced: AtomicU64,
     dropped: AtomicU64,
 }
 
-/// Has no `Debug`, because it holds a plain password.
-struct Request {
+enum RehashResult {
+    Replaced,
+    Kept,
+    Dropped { reason: String },
+}
+
+/// A request has no `Debug`, because it holds a plain password.
+struct RehashRequest {
     user: UserKey,
     revision: u64,
     password: Secret,
@@ -51,7 +57,7 @@ struct Request {
 
 /// Creates a queue and its worker. With a rate of zero nothing is ever rehashed.
 pub fn rehash_queue(per_second: u32) -> (RehashQueue, RehashWorker) {
-    let state = Arc::new(State::default());
+    let state = Arc::new(RehashState::default());
     let (sender, receiver) = mpsc::channel(MAX_WAITING);
     let queue = RehashQueue {
         state: Arc::clone(&state),
@@ -68,37 +74,44 @@ pub fn rehash_queue(per_second: u32) -> (RehashQueue, RehashWorker) {
 impl RehashQueue {
     /// The numbers of replaced hashes and of dropped requests since the start.
     pub fn counts(&self) -> (u64, u64) {
-        let State { replaced, dropped, .. } = &*self.state;
+        let RehashState { replaced, dropped, .. } = &*self.state;
         (replaced.load(Ordering::Relaxed), dropped.load(Ordering::Relaxed))
     }
 }
 
 impl Rehasher for RehashQueue {
     fn offer(&self, user: UserKey, revision: u64, password: &Secret) {
-        if !self.state.pending().insert(user.clone()) {
+        if !self.state.pending.lock().insert(user.clone()) {
             return;
         }
-        let request = Request {
+        let request = RehashRequest {
             user,
             revision,
             password: password.clone(),
         };
         match self.requests.try_send(request) {
             Ok(()) => {}
-            Err(TrySendError::Full(request)) => self.state.finish(&request.user, Err("the queue is full".into())),
+            Err(TrySendError::Full(request)) => self.state.finish(
+                &request.user,
+                RehashResult::Dropped {
+                    reason: "the queue is full".into(),
+                },
+            ),
             // The rate is zero, or the node is stopping.
-            Err(TrySendError::Closed(request)) => self.state.finish(&request.user, Ok(false)),
+            Err(TrySendError::Closed(request)) => self.state.finish(&request.user, RehashResult::Kept),
         }
     }
 }
 
-impl State {
-    /// `result`: whether the hash was replaced, or why the request was dropped.
-    fn finish(&self, user: &UserKey, result: Result<bool, String>) {
-        self.pending().remove(user);
+impl RehashState {
+    fn finish(&self, user: &UserKey, result: RehashResult) {
+        self.pending.lock().remove(user);
         match result {
-            Ok(replaced) => drop(self.replaced.fetch_add(replaced.into(), Ordering::Relaxed)),
-            Err(reason) => {
+            RehashResult::Replaced => {
+                self.replaced.fetch_add(1, Ordering::Relaxed);
+            }
+            RehashResult::Kept => {}
+            RehashResult::Dropped { reason } => {
                 self.dropped.fetch_add(1, Ordering::Relaxed);
                 let chain = &user.chain;
                 let authenticator = &user.authenticator;
@@ -106,17 +119,13 @@ impl State {
             }
         }
     }
-
-    fn pending(&self) -> MutexGuard<'_, HashSet<UserKey>> {
-        self.pending.lock()
-    }
 }
 
 impl RehashWorker {
     /// Runs until the queue is dropped.
     pub async fn run(&mut self, admin: Admin) {
         // After a panic, the user of the interrupted request would never be queued again.
-        self.state.pending().clear();
+        self.state.pending.lock().clear();
         let Some(pace) = Duration::from_secs(1).checked_div(self.per_second) else {
             return;
         };
@@ -129,8 +138,8 @@ impl RehashWorker {
     }
 }
 
-/// Replaces the hash if it is weaker than the authenticator's algorithm, which may have changed since the login. Returns whether it did.
-async fn rehash(admin: &Admin, request: &Request, ticks: &mut Interval) -> Result<bool, String> {
+/// Replaces the hash if it is weaker than the authenticator's algorithm, which may have changed since the login.
+async fn rehash(admin: &Admin, request: &RehashRequest, ticks: &mut Interval) -> RehashResult {
     let UserKey {
         chain,
         authenticator,
@@ -143,12 +152,13 @@ async fn rehash(admin: &Admin, request: &Request, ticks: &mut Interval) -> Resul
             .cloned()
     });
     let (Some(user), Some(algorithm)) = (admin.store.user(chain, authenticator, user_id), algorithm) else {
-        return Ok(false);
+        return RehashResult::Kept;
     };
     let is_weaker = StoredHash::parse(user.password.expose()).is_ok_and(|stored| stored.is_weaker_than(&algorithm));
     if user.revision != request.revision || !is_weaker {
-        return Ok(false);
+        return RehashResult::Kept;
     }
+
     ticks.tick().await;
     let hashed = admin
         .hasher
@@ -156,8 +166,12 @@ async fn rehash(admin: &Admin, request: &Request, ticks: &mut Interval) -> Resul
     let password = match hashed.await {
         Ok(hash) => PasswordRecord::new(hash),
         // The old algorithm accepts longer passwords than the new one.
-        Err(HashError::TooLong { .. }) => return Ok(false),
-        Err(error) => return Err(error.to_string()),
+        Err(HashError::TooLong { .. }) => return RehashResult::Kept,
+        Err(error) => {
+            return RehashResult::Dropped {
+                reason: error.to_string(),
+            };
+        }
     };
     let command = command::UpgradePasswords {
         owner: request.user.owner(),
@@ -168,7 +182,12 @@ async fn rehash(admin: &Admin, request: &Request, ticks: &mut Interval) -> Resul
         }],
     };
     let written = admin.cluster.write(&WriteOptions::system(), command).await;
-    written.map(|_| true).map_err(|error| error.to_string())
+    match written {
+        Ok(_) => RehashResult::Replaced,
+        Err(error) => RehashResult::Dropped {
+            reason: error.to_string(),
+        },
+    }
 }
 
 #[cfg(test)]
@@ -201,7 +220,7 @@ mod tests {
         assert_eq!(waiting(&mut worker), ["ann", "bob"]);
         offer(&queue, "ann");
         assert_eq!(waiting(&mut worker), [""; 0]);
-        worker.state.finish(&user("ann"), Ok(true));
+        worker.state.finish(&user("ann"), RehashResult::Replaced);
         offer(&queue, "ann");
         assert_eq!(waiting(&mut worker), ["ann"]);
         assert_eq!(queue.counts(), (1, 0));
@@ -225,7 +244,7 @@ mod tests {
         let (queue, worker) = rehash_queue(0);
         drop(worker);
         offer(&queue, "ann");
-        assert!(queue.state.pending().is_empty());
+        assert!(queue.state.pending.lock().is_empty());
         assert_eq!(queue.counts(), (0, 0));
     }
 }

@@ -41,13 +41,14 @@ impl Admin {
         }
         self.require_finalised("rotation needs").await?;
         self.ensure_linearizable().await?;
+
         let generated = self.generate(&mut rotation.password).await?;
         let mut users = Vec::new();
         let mut plain = Vec::new();
-        for (owner, algorithm) in self
+        let databases = self
             .databases(&call.target, &rotation.also_in, &rotation.password)
-            .await?
-        {
+            .await?;
+        for (owner, algorithm) in databases {
             // An empty pin would admit every certificate of the CA.
             if algorithm == Algorithm::Certificate && rotation.password.certificate_sha256.trim().is_empty() {
                 return Err(AdminError::invalid("password.certificate_sha256", "is needed"));
@@ -55,13 +56,12 @@ impl Admin {
             let key = self.find_user_key(&owner, user_id).await?;
             let checked = rotation.password.check(&algorithm).map_err(AdminError::Invalid)?;
             if self.store.user(&key.chain, &key.authenticator, &key.user_id).is_none() {
-                return Err(match users.is_empty() {
-                    true => AdminError::not_found("user", &key.user_id),
-                    false => AdminError::invalid(
-                        "also_in",
-                        format!("`{}` has no user `{user_id}`", owner.authenticator_id()),
-                    ),
-                });
+                let is_first_database = users.is_empty();
+                if is_first_database {
+                    return Err(AdminError::not_found("user", &key.user_id));
+                }
+                let why = format!("`{}` has no user `{user_id}`", owner.authenticator_id());
+                return Err(AdminError::invalid("also_in", why));
             }
             plain.push(checked.plain());
             let password = match algorithm {
@@ -72,18 +72,14 @@ impl Admin {
             };
             users.push(Rotation { key, password });
         }
+
         let overlap_ms = u64::try_from(rotation.overlap.as_millis()).unwrap_or(u64::MAX);
-        self.write_user(
-            &call.options,
-            RotatePasswords {
-                users,
-                overlap_ms,
-                keeps_old: rotation.keeps_old,
-            },
-            &plain,
-            generated,
-        )
-        .await
+        let command = RotatePasswords {
+            users,
+            overlap_ms,
+            keeps_old: rotation.keeps_old,
+        };
+        self.write_user(&call.options, command, &plain, generated).await
     }
 
     /// A SCRAM client gets the salt before it says which password it has. So both need the same salt and iterations.
@@ -92,9 +88,6 @@ impl Admin {
             .store
             .user(&key.chain, &key.authenticator, &key.user_id)
             .ok_or_else(|| AdminError::not_found("user", &key.user_id))?;
-        fn challenge(record: &PasswordRecord) -> Option<&str> {
-            Some(record.expose().rsplit_once('$')?.0)
-        }
         match (new, ScramRecord::parse(user.password.expose())) {
             (CheckedPassword::Plain(password, _), Ok(present)) => Ok(PasswordRecord::new(
                 self.hasher.hash_like(present, password.expose()).await?,
@@ -106,4 +99,10 @@ impl Admin {
             )),
         }
     }
+}
+
+/// The part of a SCRAM record before its keys: the hash function, the iterations and the salt.
+fn challenge(record: &PasswordRecord) -> Option<&str> {
+    let (challenge, _keys) = record.expose().rsplit_once('$')?;
+    Some(challenge)
 }

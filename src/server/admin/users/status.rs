@@ -106,7 +106,7 @@ impl<'a> StatusReader<'a> {
             names.push(format!("{namespace}{separator}{}", user.key.user_id));
         }
         let is_name_client_id = self.source().id_type == NameKind::ClientId
-            || user.client_id.is_empty() && self.settings().ties_client_ids();
+            || (user.client_id.is_empty() && self.settings().ties_client_ids());
         let mut ban = names.iter().find_map(|name| {
             let banned = BannedNames {
                 namespace,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use portcullis_client::pb::v1::BatchDeleteUsersResponse;
-use portcullis_model::auth::{AclRule, OldPassword, Timestamp, UserKey, UserOwner};
+use portcullis_model::auth::{AclRule, KeyScope, OldPassword, Timestamp, UserKey, UserOwner};
 use portcullis_model::fields::Violation;
 use portcullis_model::rule_limits::check_rules;
 use portcullis_store::{ChangeRecord, Command, UserChange, WriteOptions, command};
@@ -74,20 +74,8 @@ impl Admin {
             old_password: patch.ends_overlap.then(OldPassword::default),
             ..UserChange::default()
         };
-        let mut violations = change.attributes.as_ref().map(check_attributes).unwrap_or_default();
-        violations.extend(check_rules(change.acl.as_deref().unwrap_or_default()));
-        violations.extend(change.client_id.as_deref().and_then(check_client_id));
-        violations.extend(self.check_tenants_client_id(owner, change.client_id.as_deref().unwrap_or_default()));
-        violations.extend(change.groups.as_deref().and_then(check_groups));
-        violations.extend(check_rules_inside(
-            &call.scope,
-            change.acl.as_deref().unwrap_or_default(),
-        ));
-        violations.extend(check_in_namespace(
-            owner.namespace(),
-            change.is_superuser == Some(true),
-            change.attributes.as_ref().unwrap_or(&BTreeMap::new()),
-        ));
+
+        let mut violations = self.check_user_change(&change, owner, &call.scope);
         if patch.password.is_none() && change == UserChange::default() {
             violations.push(nothing_to_change());
         }
@@ -99,12 +87,29 @@ impl Admin {
             }
         };
         AdminError::unless_empty(violations)?;
+
         let plain = [password.as_ref().and_then(|password| password.plain())];
         if let Some(password) = password {
             change.password = Some(self.hash_password(password).await?);
         }
         let command = command::UpdateUser { key, change };
         self.write_user(options, command, &plain, generated).await
+    }
+
+    fn check_user_change(&self, change: &UserChange, owner: &UserOwner, scope: &KeyScope) -> Vec<Violation> {
+        let acl = change.acl.as_deref().unwrap_or_default();
+        let mut violations = change.attributes.as_ref().map(check_attributes).unwrap_or_default();
+        violations.extend(check_rules(acl));
+        violations.extend(change.client_id.as_deref().and_then(check_client_id));
+        violations.extend(self.check_tenants_client_id(owner, change.client_id.as_deref().unwrap_or_default()));
+        violations.extend(change.groups.as_deref().and_then(check_groups));
+        violations.extend(check_rules_inside(scope, acl));
+        violations.extend(check_in_namespace(
+            owner.namespace(),
+            change.is_superuser == Some(true),
+            change.attributes.as_ref().unwrap_or(&BTreeMap::new()),
+        ));
+        violations
     }
 
     /// Deletes a user. Returns the revision. The same operator can undo it for half an hour.
@@ -127,7 +132,7 @@ impl Admin {
         self.restore(call, key, deletion).await
     }
 
-    /// The same for the last deletion of this name by the same operator.
+    /// Undoes the last deletion of this name by the same operator.
     pub async fn restore_last_deleted_user(
         &self,
         call: &Call<op::RestoreUser>,
@@ -153,7 +158,9 @@ impl Admin {
     ) -> Result<(UserKey, u64), AdminError> {
         let meant = self.find_user_key(&call.target, user_id).await?;
         let whole = call.target.user(user_id);
-        if let Some(revision) = revision.filter(|_| meant == whole) {
+        if let Some(revision) = revision
+            && meant == whole
+        {
             return Ok((meant, revision));
         }
         self.ensure_linearizable().await?;
@@ -190,11 +197,13 @@ impl Admin {
         }
         let mut by_owner = BTreeMap::<UserOwner, Vec<String>>::new();
         for name in &user_ids {
-            let key = reader
-                .as_ref()
-                .map_or_else(|| Ok(call.target.user(name)), |reader| reader.existing(name))?;
+            let key = match &reader {
+                Some(reader) => reader.existing(name)?,
+                None => call.target.user(name),
+            };
             by_owner.entry(key.owner()).or_default().push(key.user_id);
         }
+
         let mut total = BatchDeleteUsersResponse::default();
         for (part, (owner, names)) in by_owner.into_iter().enumerate() {
             let response = self
