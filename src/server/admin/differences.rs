@@ -1,4 +1,4 @@
-//! The difference between two values of a field. Of long values it has only the parts that have changed.
+//! The difference between two values of a field. Long values are reduced to the parts that have changed.
 
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::iter::successors;
@@ -16,12 +16,12 @@ const CERTIFICATE_END: &str = "-----END CERTIFICATE-----";
 
 /// What a long value consists of.
 #[derive(Clone, Copy)]
-enum Parts {
+enum ValueParts {
     Certificates,
     SeparatedBy(&'static str),
 }
 
-impl Parts {
+impl ValueParts {
     fn of(field: &str, value: &str) -> Self {
         match field {
             "rules" => Self::SeparatedBy(RULE_SEPARATOR),
@@ -49,43 +49,74 @@ impl Parts {
 
 pub(super) fn difference(field: &str, before: &str, after: &str) -> Difference {
     let longer = if before.len() > after.len() { before } else { after };
-    let (before, after) = if longer.len() <= MAX_SHOWN_BYTES {
-        (before.to_owned(), after.to_owned())
-    } else {
-        let parts = Parts::of(field, longer);
-        let before = parts.split(before);
-        let after = parts.split(after);
-        let (same_before, same_after) = unchanged(&before, &after);
-        let excerpt = |all: &[&str], same| cut(parts.join(&changed_parts(all, same)));
-        (excerpt(&before, &same_before), excerpt(&after, &same_after))
-    };
-    let field = field.to_owned();
-    Difference { field, before, after }
+    if longer.len() <= MAX_SHOWN_BYTES {
+        return Difference {
+            field: field.to_owned(),
+            before: before.to_owned(),
+            after: after.to_owned(),
+        };
+    }
+    let parts = ValueParts::of(field, longer);
+    let before = parts.split(before);
+    let after = parts.split(after);
+    let unchanged = UnchangedPositions::between(&before, &after);
+    Difference {
+        field: field.to_owned(),
+        before: cut(parts.join(&changed_parts(&before, &unchanged.before))),
+        after: cut(parts.join(&changed_parts(&after, &unchanged.after))),
+    }
 }
 
-/// The positions, before and after, of the parts that have stayed. A part that has moved has changed, because the first rule decides.
-fn unchanged(before: &[&str], after: &[&str]) -> (HashSet<usize>, HashSet<usize>) {
-    let mut positions = HashMap::<&str, VecDeque<usize>>::new();
-    for (at, part) in before.iter().enumerate() {
-        positions.entry(*part).or_default().push_back(at);
-    }
-    let pair = |(at, part): (usize, &&str)| Some((positions.get_mut(*part)?.pop_front()?, at));
-    let pairs: Vec<_> = after.iter().enumerate().filter_map(pair).collect();
-    // The longest increasing subsequence. For each length, `ends` has the old position and the index of the best last pair.
-    let mut ends = Vec::<(usize, usize)>::new();
-    let mut previous = Vec::new();
-    for (index, &(position, _)) in pairs.iter().enumerate() {
-        let length = ends.partition_point(|(end, _)| *end < position);
-        let shorter = length.checked_sub(1).and_then(|shorter| ends.get(shorter));
-        previous.push(shorter.map(|(_, index)| *index));
-        match ends.get_mut(length) {
-            Some(end) => *end = (position, index),
-            None => ends.push((position, index)),
+/// The positions of the parts that have stayed. A part that has moved has changed, because the first rule decides.
+struct UnchangedPositions {
+    before: HashSet<usize>,
+    after: HashSet<usize>,
+}
+
+/// The positions of a part that both values have.
+#[derive(Clone, Copy)]
+struct CommonPart {
+    before: usize,
+    after: usize,
+}
+
+impl UnchangedPositions {
+    fn between(before: &[impl AsRef<str>], after: &[impl AsRef<str>]) -> Self {
+        let mut old_positions = HashMap::<&str, VecDeque<usize>>::new();
+        for (at, part) in before.iter().enumerate() {
+            old_positions.entry(part.as_ref()).or_default().push_back(at);
+        }
+        let mut common = Vec::new();
+        for (at, part) in after.iter().enumerate() {
+            let text: &str = part.as_ref();
+            if let Some(before) = old_positions.get_mut(text).and_then(VecDeque::pop_front) {
+                common.push(CommonPart { before, after: at });
+            }
+        }
+        let stayed = longest_in_old_order(&common);
+        Self {
+            before: stayed.iter().map(|part| part.before).collect(),
+            after: stayed.iter().map(|part| part.after).collect(),
         }
     }
-    let last = ends.last().map(|(_, index)| *index);
-    let longest = successors(last, |index| previous.get(*index).copied().flatten());
-    longest.filter_map(|index| pairs.get(index).copied()).unzip()
+}
+
+/// Finds the longest subsequence whose old positions increase, by patience sorting. Returns it backwards.
+fn longest_in_old_order(parts: &[CommonPart]) -> Vec<CommonPart> {
+    // `ends[n]` is the best last part of a subsequence with `n + 1` parts.
+    let mut ends = Vec::<CommonPart>::new();
+    let mut predecessors = HashMap::new();
+    for &part in parts {
+        let length = ends.partition_point(|end| end.before < part.before);
+        if let Some(predecessor) = length.checked_sub(1).and_then(|shorter| ends.get(shorter)) {
+            predecessors.insert(part.after, *predecessor);
+        }
+        match ends.get_mut(length) {
+            Some(end) => *end = part,
+            None => ends.push(part),
+        }
+    }
+    successors(ends.last().copied(), |part| predecessors.get(&part.after).copied()).collect()
 }
 
 /// Replaces each run of unchanged parts with its length.
@@ -119,7 +150,8 @@ pub(super) fn field_differences(before: &FieldValues, after: &FieldValues) -> Ve
         .filter(|field| before.get(*field) != after.get(*field))
         .collect();
     let differ = |field: &String| {
-        let [before, after] = [before, after].map(|values| values.get(field).map_or("", String::as_str));
+        let before = before.get(field).map_or("", String::as_str);
+        let after = after.get(field).map_or("", String::as_str);
         difference(field, before, after)
     };
     fields.into_iter().map(differ).collect()
@@ -127,23 +159,23 @@ pub(super) fn field_differences(before: &FieldValues, after: &FieldValues) -> Ve
 
 /// The rules that go and those that come, one on each line. `None` if they are the same.
 pub(super) fn rule_difference(before: &[AclRule], after: &[AclRule]) -> Option<Difference> {
-    let texts = [before, after].map(|rules| rules.iter().map(ToString::to_string).collect::<Vec<_>>());
-    let [old, new] = texts
-        .each_ref()
-        .map(|texts| texts.iter().map(String::as_str).collect::<Vec<_>>());
-    let (same_before, same_after) = unchanged(&old, &new);
-    let changed = |all: &[&str], same: &HashSet<usize>| {
-        let lines = (0..).zip(all).filter(|(at, _)| !same.contains(at));
-        cut(lines
-            .map(|(at, rule)| format!("{}. {rule}", at + 1))
-            .collect::<Vec<_>>()
-            .join("\n"))
-    };
-    (before != after).then(|| Difference {
+    if before == after {
+        return None;
+    }
+    let before: Vec<_> = before.iter().map(ToString::to_string).collect();
+    let after: Vec<_> = after.iter().map(ToString::to_string).collect();
+    let unchanged = UnchangedPositions::between(&before, &after);
+    Some(Difference {
         field: "rules".into(),
-        before: changed(&old, &same_before),
-        after: changed(&new, &same_after),
+        before: numbered_changes(&before, &unchanged.before),
+        after: numbered_changes(&after, &unchanged.after),
     })
+}
+
+fn numbered_changes(rules: &[String], unchanged: &HashSet<usize>) -> String {
+    let changed = rules.iter().enumerate().filter(|(at, _)| !unchanged.contains(at));
+    let lines: Vec<_> = changed.map(|(at, rule)| format!("{}. {rule}", at + 1)).collect();
+    cut(lines.join("\n"))
 }
 
 #[cfg(test)]

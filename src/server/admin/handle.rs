@@ -1,5 +1,6 @@
 //! The handle on all administrative operations, and how they read and write.
 
+use std::borrow::Cow;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -25,7 +26,7 @@ use crate::admin::users::passwords::CachedAlgorithm;
 use crate::audit;
 use crate::audit::{AuditLog, AuditOutcome};
 
-/// Of a read that waits for a quorum, and of a write that waits until this node has applied it.
+/// How long a read waits for a quorum, and a write until this node has applied it.
 const READ_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Continues a text that ends with "needs".
@@ -224,22 +225,23 @@ impl Admin {
                 audit_object(&summary.owner, &summary.name);
             }
             // The options of a call have their origin already. Those of a sign-in or of the node itself do not.
-            let with_origin = options.origin.interface.is_empty().then(|| WriteOptions {
-                origin: audit::origin(),
-                ..options.clone()
-            });
-            let result = self
-                .commit(with_origin.as_ref().unwrap_or(options), command, plain)
-                .await;
+            let mut options = Cow::Borrowed(options);
+            if options.origin.interface.is_empty() {
+                options.to_mut().origin = audit::origin();
+            }
+            let result = self.commit(&options, command, plain).await;
+
             audit::annotate(|event| {
                 event.request_id.clone_from(&options.request_id);
-                match (&result, summary) {
-                    (Ok(Outcome { revision, .. }), Some(summary)) => {
-                        (event.action, event.detail, event.revision) = (summary.action, summary.detail, *revision);
-                        event.differences = self.differences_at(*revision, Role::Viewer);
-                    }
-                    (Ok(_), None) => {}
-                    (Err(_), _) => event.outcome = AuditOutcome::Failed.into(),
+                let Ok(outcome) = &result else {
+                    event.outcome = AuditOutcome::Failed.into();
+                    return;
+                };
+                if let Some(summary) = summary {
+                    event.action = summary.action;
+                    event.detail = summary.detail;
+                    event.revision = outcome.revision;
+                    event.differences = self.differences_at(outcome.revision, Role::Viewer);
                 }
             });
             result
@@ -262,12 +264,17 @@ impl Admin {
         accepted(outcome)
     }
 
+    /// Whether the cluster may still have nodes of release 0.1.0.
+    pub(crate) fn has_first_version(&self) -> bool {
+        self.store.cluster_version() < 2
+    }
+
     /// Refuses what nodes of release 0.1.0 would misread. `what` ends with its verb, such as "bans need".
     pub async fn require_finalised(&self, what: &str) -> Result<(), AdminError> {
-        if self.store.cluster_version() < 2 {
+        if self.has_first_version() {
             self.ensure_linearizable().await?;
         }
-        if self.store.cluster_version() < 2 {
+        if self.has_first_version() {
             return Err(AdminError::Precondition(format!("{what} {FINALISED}")));
         }
         Ok(())

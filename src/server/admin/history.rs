@@ -1,4 +1,4 @@
-//! Recorded changes, and the versions of authenticators, chains and cluster settings: list, compare, restore.
+//! Recorded changes, and the versions of authenticators, chains and cluster settings: list and compare.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ use super::reads::chain_part;
 use crate::audit::{AuditEvent, AuditFilter, AuditOutcome, Difference};
 use crate::cluster_settings::{compared_values, restoring_change};
 
-/// Of one change. An audit event must fit into a response.
+/// One change shows at most this many differences, because its audit event must fit into a response.
 const MAX_DIFFERENCES: usize = 100;
 
 /// Values by the path of their field.
@@ -45,46 +45,47 @@ impl Admin {
 
     /// All recorded changes without their differences, newest first.
     pub(crate) fn change_events(&self, role: Role) -> impl Iterator<Item = AuditEvent> {
-        self.store.changes().map(
-            move |ChangeRecord {
-                      revision,
-                      at,
-                      by,
-                      origin,
-                      request_id,
-                      summary,
-                      users,
-                      mut objects,
-                  }| {
-                if objects.is_empty() && summary.action == command::ApplyConfiguration::ACTION {
-                    objects = self.names_before_version_3(revision, &summary.detail);
-                }
-                let key = self.store.operator(&by);
-                AuditEvent {
-                    time: Some(timestamp(at)),
-                    node: origin.node,
-                    key_id: key.as_ref().map(|key| key.id.clone()).unwrap_or_default(),
-                    actor: key.map_or(by, |key| key.name.clone()),
-                    address: if role == Role::Admin {
-                        origin.address
-                    } else {
-                        String::new()
-                    },
-                    interface: origin.interface,
-                    action: summary.action,
-                    chain: summary.owner.chain().to_owned(),
-                    authenticator: summary.owner.stored_id().to_owned(),
-                    name: summary.name,
-                    detail: summary.detail,
-                    outcome: AuditOutcome::Ok.into(),
-                    request_id,
-                    revision,
-                    count: users,
-                    objects,
-                    ..AuditEvent::default()
-                }
+        self.store.changes().map(move |change| self.change_event(change, role))
+    }
+
+    fn change_event(&self, change: ChangeRecord, role: Role) -> AuditEvent {
+        let ChangeRecord {
+            revision,
+            at,
+            by,
+            origin,
+            request_id,
+            summary,
+            users,
+            mut objects,
+        } = change;
+        if objects.is_empty() && summary.action == command::ApplyConfiguration::ACTION {
+            objects = self.names_before_version_3(revision, &summary.detail);
+        }
+        let key = self.store.operator(&by);
+        AuditEvent {
+            time: Some(timestamp(at)),
+            node: origin.node,
+            key_id: key.as_ref().map(|key| key.id.clone()).unwrap_or_default(),
+            actor: key.map_or(by, |key| key.name.clone()),
+            address: if role == Role::Admin {
+                origin.address
+            } else {
+                String::new()
             },
-        )
+            interface: origin.interface,
+            action: summary.action,
+            chain: summary.owner.chain().to_owned(),
+            authenticator: summary.owner.stored_id().to_owned(),
+            name: summary.name,
+            detail: summary.detail,
+            outcome: AuditOutcome::Ok.into(),
+            request_id,
+            revision,
+            count: users,
+            objects,
+            ..AuditEvent::default()
+        }
     }
 
     /// An older record of `apply` has its names only in the versions that are still kept, and between the backticks of its detail.
@@ -122,7 +123,7 @@ impl Admin {
             {
                 false
             }
-            // Faster than printing them.
+            // Comparing the rules is faster than printing them.
             (Some(VersionContent::Rules(old)), Some(VersionContent::Rules(new))) => {
                 old.acl == new.acl
                     && old.allows_no_match == new.allows_no_match
@@ -144,25 +145,26 @@ impl Admin {
         let mut versions = self.store.versions_at(revision);
         // A new or deleted authenticator changes the order too, which goes without saying.
         if let [first, second] = &versions[..]
-            && matches!(
-                (&first.object, &second.object),
-                (VersionedObject::Authenticator(_), VersionedObject::Order(_))
-            )
-            && (first.content.is_none()
-                || self
-                    .content(&first.object, first.previous)
-                    .is_ok_and(|old| old.is_none()))
+            && matches!(first.object, VersionedObject::Authenticator(_))
+            && matches!(second.object, VersionedObject::Order(_))
+            && self.creates_or_deletes(first)
         {
             versions.pop();
         }
-        let of = |version: &Version| {
+        let differences_of = |version: &Version| {
             let mut differences = self.differences(version, version.previous, role).unwrap_or_default();
-            for difference in differences.iter_mut().filter(|_| versions.len() > 1) {
-                difference.field = format!("{}: {}", object_name(&version.object), difference.field);
+            if versions.len() > 1 {
+                for difference in &mut differences {
+                    difference.field = format!("{}: {}", object_name(&version.object), difference.field);
+                }
             }
             differences
         };
-        versions.iter().flat_map(of).take(MAX_DIFFERENCES).collect()
+        versions.iter().flat_map(differences_of).take(MAX_DIFFERENCES).collect()
+    }
+
+    fn creates_or_deletes(&self, version: &Version) -> bool {
+        version.content.is_none() || matches!(self.content(&version.object, version.previous), Ok(None))
     }
 
     /// The versions of an object, newest first, with their differences from the revision `compare_to`, or from the version before.
@@ -173,10 +175,15 @@ impl Admin {
         compare_to: Option<u64>,
     ) -> Result<Vec<ObjectVersion>, AdminError> {
         let versions = self.store.versions(object);
-        if let (VersionedObject::Authenticator(key), []) = (object, &versions[..]) {
+        if versions.is_empty()
+            && let VersionedObject::Authenticator(key) = object
+        {
             self.authenticator_record(key)?;
         }
-        compare_to.map(|revision| self.content(object, revision)).transpose()?;
+        if let Some(revision) = compare_to {
+            // This fails if that version is no longer kept.
+            self.content(object, revision)?;
+        }
         let describe = |version: &Version| ObjectVersion {
             revision: version.revision,
             time: Some(timestamp(version.at)),
@@ -190,18 +197,22 @@ impl Admin {
     }
 
     /// An object at a revision; `None` if it did not exist. Revision 0 is the state before the first change.
-    fn content(&self, object: &VersionedObject, revision: u64) -> Result<Option<VersionContent>, AdminError> {
-        Ok(match (revision, object) {
-            (0, VersionedObject::Settings) => Some(VersionContent::Settings(ClusterSettings::default())),
-            (0, VersionedObject::Rules(_)) => Some(VersionContent::Rules(ChainRules::default())),
-            (0, _) => None,
-            _ => {
-                self.store
-                    .version(Some(object), revision)
-                    .ok_or_else(|| AdminError::not_found("version", &revision.to_string()))?
-                    .content
-            }
-        })
+    pub(super) fn content(
+        &self,
+        object: &VersionedObject,
+        revision: u64,
+    ) -> Result<Option<VersionContent>, AdminError> {
+        if revision == 0 {
+            return Ok(match object {
+                VersionedObject::Settings => Some(VersionContent::Settings(ClusterSettings::default())),
+                VersionedObject::Rules(_) => Some(VersionContent::Rules(ChainRules::default())),
+                VersionedObject::Authenticator(_) | VersionedObject::Order(_) => None,
+            });
+        }
+        match self.store.version(Some(object), revision) {
+            Some(version) => Ok(version.content),
+            None => Err(AdminError::not_found("version", &revision.to_string())),
+        }
     }
 
     /// `None` if the version `base` is no longer kept.
@@ -266,7 +277,7 @@ impl Admin {
             .await
     }
 
-    /// The same for the cluster settings.
+    /// Writes an old version of the cluster settings as a new one.
     pub async fn restore_settings(
         &self,
         call: &Call<op::UpdateSettings>,
@@ -285,35 +296,17 @@ impl Admin {
         self.ensure_linearizable().await?;
         let mut options = options.clone();
         let mut warnings = Vec::new();
-        let command = match (self.content(&object, revision)?.filter(|_| revision > 0), object) {
+        let content = if revision == 0 {
+            None
+        } else {
+            self.content(&object, revision)?
+        };
+        let command = match (content, object) {
             (Some(VersionContent::Authenticator(old)), _) => {
                 self.restore_authenticator(old, &mut options, &mut warnings)?
             }
-            (Some(VersionContent::Order(old)), VersionedObject::Order(chain)) => {
-                // Authenticators that were added since stay at the end.
-                let mut ids: Vec<_> = self
-                    .authenticators(Role::Viewer, &chain)
-                    .into_iter()
-                    .map(|view| view.record.key.id)
-                    .collect();
-                ids.sort_by_key(|id| old.iter().position(|old| old == id).unwrap_or(usize::MAX));
-                Command::from(command::ReorderAuthenticators {
-                    chain,
-                    ids,
-                    expected: None,
-                })
-            }
-            (Some(VersionContent::Rules(old)), VersionedObject::Rules(chain)) => {
-                let present = self.store.chain_rules(&chain);
-                let command = command::UpdateChainRules {
-                    chain,
-                    acl: Some(old.acl),
-                    allows_no_match: Some(old.allows_no_match),
-                    denies_forgotten: Some(old.denies_forgotten),
-                    client_id_prefix: Some(old.client_id_prefix),
-                };
-                Command::from(command.without_unchanged(&present))
-            }
+            (Some(VersionContent::Order(old)), VersionedObject::Order(chain)) => self.restore_order(chain, &old),
+            (Some(VersionContent::Rules(old)), VersionedObject::Rules(chain)) => self.restore_rules(chain, old),
             (Some(VersionContent::Settings(old)), _) => Command::from(command::UpdateSettings {
                 change: restoring_change(&old, &self.store.settings()).for_version(self.store.cluster_version()),
             }),
@@ -327,6 +320,33 @@ impl Admin {
         let revision = self.write(&options, command).await?.revision;
         warnings.extend(self.open_chain_warnings());
         Ok(RestoreResponse { revision, warnings })
+    }
+
+    fn restore_order(&self, chain: String, old: &[String]) -> Command {
+        // Authenticators that were added since stay at the end.
+        let mut ids: Vec<_> = self
+            .authenticators(Role::Viewer, &chain)
+            .into_iter()
+            .map(|view| view.record.key.id)
+            .collect();
+        ids.sort_by_key(|id| old.iter().position(|old| old == id).unwrap_or(usize::MAX));
+        Command::from(command::ReorderAuthenticators {
+            chain,
+            ids,
+            expected: None,
+        })
+    }
+
+    fn restore_rules(&self, chain: String, old: ChainRules) -> Command {
+        let present = self.store.chain_rules(&chain);
+        let command = command::UpdateChainRules {
+            chain,
+            acl: Some(old.acl),
+            allows_no_match: Some(old.allows_no_match),
+            denies_forgotten: Some(old.denies_forgotten),
+            client_id_prefix: Some(old.client_id_prefix),
+        };
+        Command::from(command.without_unchanged(&present))
     }
 
     /// Secrets and their receiver come back together.
@@ -349,7 +369,7 @@ impl Admin {
             );
             return Ok(command::CreateAuthenticator(Box::new(old)).into());
         };
-        if (&present.mechanism, &present.backend) != (&old.mechanism, &old.backend) {
+        if present.mechanism != old.mechanism || present.backend != old.backend {
             return Err(AdminError::Precondition(
                 "an authenticator of another type has this id now: delete it first".into(),
             ));
@@ -366,33 +386,31 @@ impl Admin {
     }
 }
 
-/// Leaves out empty values.
+/// Lists the values in nested objects by their paths. Leaves out empty values.
 fn flatten(path: &str, value: &Value) -> FieldValues {
+    if is_empty(value) {
+        return FieldValues::new();
+    }
     match value {
-        _ if is_empty(value) => FieldValues::new(),
         Value::Object(fields) => fields
             .iter()
             .flat_map(|(name, value)| flatten(format!("{path}.{name}").trim_start_matches('.'), value))
             .collect(),
-        _ => [(
-            path.to_owned(),
-            value.as_str().map_or_else(|| value.to_string(), str::to_owned),
-        )]
-        .into(),
+        Value::String(text) => FieldValues::from([(path.to_owned(), text.clone())]),
+        other => FieldValues::from([(path.to_owned(), other.to_string())]),
     }
 }
 
 /// Settings that most chains do not use are left out while they have their default.
 fn rule_values(rules: &ChainRules) -> serde_json::Value {
     let lines: Vec<_> = rules.acl.iter().map(ToString::to_string).collect();
-    let values = [
-        Some(("rules", lines.join(RULE_SEPARATOR))),
-        Some((
-            "no_match",
-            if rules.allows_no_match { "allow" } else { "deny" }.to_owned(),
-        )),
-        rules.denies_forgotten.then(|| ("forgotten", "deny".to_owned())),
-        (!rules.client_id_prefix.is_empty()).then(|| ("client_id_prefix", rules.client_id_prefix.clone())),
-    ];
-    values.into_iter().flatten().collect()
+    let no_match = if rules.allows_no_match { "allow" } else { "deny" };
+    let mut values = vec![("rules", lines.join(RULE_SEPARATOR)), ("no_match", no_match.to_owned())];
+    if rules.denies_forgotten {
+        values.push(("forgotten", "deny".to_owned()));
+    }
+    if !rules.client_id_prefix.is_empty() {
+        values.push(("client_id_prefix", rules.client_id_prefix.clone()));
+    }
+    values.into_iter().collect()
 }

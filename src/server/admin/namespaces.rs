@@ -9,7 +9,7 @@ use super::error::AdminError;
 use super::handle::{Admin, already_applied};
 
 impl Admin {
-    /// Those that the caller may see, with the number of their users, as this node has them.
+    /// The namespaces that the caller may see, with the number of their users, as this node has them.
     pub fn list_namespaces(&self, call: &Call<op::ListNamespaces>) -> Vec<(String, u64)> {
         self.store
             .namespaces()

@@ -41,7 +41,7 @@ impl Admin {
         self.authenticator_status(&call.target)
     }
 
-    /// Counts the users of all its namespaces.
+    /// Counts the users of an authenticator in all namespaces.
     pub fn get_user_count(&self, call: &Call<op::GetAuthenticator>) -> u64 {
         self.count_users(&call.target)
     }
@@ -63,7 +63,7 @@ impl Admin {
         self.versions(call.role, &object, compare_to)
     }
 
-    /// The same for the cluster settings.
+    /// The versions of the cluster settings, in the form of [`Self::list_versions`].
     pub async fn list_settings_versions(
         &self,
         call: &Call<op::GetSettings>,
@@ -101,8 +101,10 @@ impl Admin {
         self.collect_denials();
         let mut page = self.denials(&filter, size, token)?;
         if call.scope.namespace.is_some() {
-            // They describe the shared chain and its backends.
-            page.items.iter_mut().for_each(|denial| denial.steps = Arc::default());
+            // The steps describe the shared chain and its backends.
+            for denial in &mut page.items {
+                denial.steps = Arc::default();
+            }
         }
         Ok((page, self.denials_known_since()))
     }

@@ -17,61 +17,89 @@ impl Admin {
         &'a self,
         first: FirstAttempt,
         outcome: &'a Outcome,
-        mut command: Command,
+        command: Command,
         plain: &'a [Option<Secret>],
     ) -> BoxFuture<'a, Result<(), AdminError>> {
         Box::pin(async move {
-            let mut first = match (first, &command, &outcome.reply) {
-                // Each attempt has a new secret, and its caller refuses every repetition. All nodes repeat a bootstrap.
-                (
-                    _,
-                    Command::CreateOperator(_) | Command::RotateOperator { .. } | Command::BootstrapUsers { .. },
-                    _,
-                ) => {
-                    return Ok(());
-                }
-                (FirstAttempt::Known(first), ..) => self.store.decrypted(*first),
-                (
-                    FirstAttempt::Purged,
-                    Command::CreateUsers(command::CreateUsers { users }),
-                    Reply::User { key, user },
-                ) if users.len() == 1 && user.revision == outcome.revision => {
-                    let users = vec![(key.clone(), NewUser::from(user.as_ref().clone()))];
-                    command::CreateUsers { users }.into()
-                }
-                (FirstAttempt::Purged, _, Reply::Refused(_)) => return Ok(()),
-                (FirstAttempt::Purged, ..) if is_compared_by_store(&command) => return Ok(()),
-                (FirstAttempt::Purged, ..) => {
-                    let why = format!(
-                        "was already used at revision {}, and the log no longer shows for which values. Nothing was changed: use a new id",
-                        outcome.revision
-                    );
-                    return Err(AdminError::invalid("request_id", why));
-                }
+            // Each attempt has a new secret, and its caller refuses every repetition.
+            let has_new_secret = matches!(command, Command::CreateOperator(_) | Command::RotateOperator(_));
+            // All nodes repeat a bootstrap.
+            if has_new_secret || matches!(command, Command::BootstrapUsers(_)) {
+                return Ok(());
+            }
+
+            let first = match first {
+                FirstAttempt::Known(first) => Some(self.store.decrypted(*first)),
+                FirstAttempt::Purged => creation_from_reply(&command, outcome),
             };
-            let first_secrets = first.take_secrets();
-            let secrets = command.take_secrets();
-            let mut is_same = first == command;
-            for (at, (first, secret)) in first_secrets.iter().zip(&secrets).enumerate() {
-                if is_same && first != secret {
-                    is_same = match (StoredHash::parse(first), plain.get(at)) {
-                        (Ok(hash), Some(Some(password))) => {
-                            self.hasher.verify(&hash, password.expose()).await?.is_correct
-                        }
-                        _ => false,
-                    };
-                }
+            let Some(first) = first else {
+                return check_without_first_attempt(&command, outcome);
+            };
+            if !self.is_same_command(first, command, plain).await? {
+                return Err(Refusal::reused_request_id(outcome.revision).into());
             }
-            if is_same {
-                Ok(())
-            } else {
-                Err(Refusal::reused_request_id(outcome.revision).into())
-            }
+            Ok(())
         })
+    }
+
+    /// Two hashes count as the same if they are of the same password.
+    async fn is_same_command(
+        &self,
+        mut first: Command,
+        mut retry: Command,
+        plain: &[Option<Secret>],
+    ) -> Result<bool, AdminError> {
+        let first_secrets = first.take_secrets();
+        let retry_secrets = retry.take_secrets();
+        if first != retry {
+            return Ok(false);
+        }
+        for (at, (first_secret, retry_secret)) in first_secrets.iter().zip(&retry_secrets).enumerate() {
+            if first_secret == retry_secret {
+                continue;
+            }
+            let Some(Some(password)) = plain.get(at) else {
+                return Ok(false);
+            };
+            let Ok(hash) = StoredHash::parse(first_secret) else {
+                return Ok(false);
+            };
+            if !self.hasher.verify(&hash, password.expose()).await?.is_correct {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }
 
-/// Commands that have no values. Also imports: a large one purges the log, and must be able to resume. The store compares their names.
+/// Rebuilds the first attempt to create a single user from that user, if it has not changed since.
+fn creation_from_reply(retry: &Command, outcome: &Outcome) -> Option<Command> {
+    let Command::CreateUsers(creation) = retry else {
+        return None;
+    };
+    let Reply::User { key, user } = &outcome.reply else {
+        return None;
+    };
+    if creation.users.len() != 1 || user.revision != outcome.revision {
+        return None;
+    }
+    let users = vec![(key.clone(), NewUser::from(user.as_ref().clone()))];
+    Some(command::CreateUsers { users }.into())
+}
+
+/// Accepts a retry whose first attempt the log no longer has, if its values do not matter.
+fn check_without_first_attempt(retry: &Command, outcome: &Outcome) -> Result<(), AdminError> {
+    if matches!(outcome.reply, Reply::Refused(_)) || is_compared_by_store(retry) {
+        return Ok(());
+    }
+    let why = format!(
+        "was already used at revision {}, and the log no longer shows for which values. Nothing was changed: use a new id",
+        outcome.revision
+    );
+    Err(AdminError::invalid("request_id", why))
+}
+
+/// Whether a command has no values, or is an import. A large import purges the log and must be able to resume, so only its names count.
 const fn is_compared_by_store(command: &Command) -> bool {
     matches!(
         command,

@@ -92,10 +92,13 @@ impl Admin {
         patch: ChainRulesPatch,
     ) -> Result<Arc<ChainRules>, AdminError> {
         let mut violations = patch.check();
-        violations.extend((patch == ChainRulesPatch::default()).then(nothing_to_change));
+        if patch == ChainRulesPatch::default() {
+            violations.push(nothing_to_change());
+        }
         AdminError::unless_empty(violations)?;
         self.require_placeholders(patch.acl.as_deref().unwrap_or_default())
             .await?;
+
         let options = &call.options;
         let chain = call.target.name();
         let mut command = patch.into_command(chain);
@@ -119,7 +122,10 @@ impl Admin {
 
 /// Keeps the operator of a namespace from giving its users the topics of others.
 pub(crate) fn check_rules_inside(scope: &KeyScope, rules: &[AclRule]) -> Option<Violation> {
-    let namespace = scope.namespace.as_ref().filter(|_| !scope.any_topic)?;
+    if scope.any_topic {
+        return None;
+    }
+    let namespace = scope.namespace.as_ref()?;
     let at = rules
         .iter()
         .position(|rule| rule.allows() && !rule.is_inside(namespace))?;

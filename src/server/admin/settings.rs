@@ -1,5 +1,6 @@
 //! Settings of the `[admin]` section.
 
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,7 @@ pub struct Settings {
     /// Contains the API key of the first admin of a new cluster.
     pub first_key_file: PathBuf,
     /// How often the node writes which users have logged in, in seconds.
-    pub last_login_interval_s: std::num::NonZeroU32,
+    pub last_login_interval_s: NonZeroU32,
 }
 
 impl Default for Settings {
@@ -20,7 +21,7 @@ impl Default for Settings {
         Self {
             bootstrap_dir: PathBuf::new(),
             first_key_file: PathBuf::new(),
-            last_login_interval_s: std::num::NonZeroU32::MIN.saturating_add(299),
+            last_login_interval_s: NonZeroU32::new(300).unwrap_or(NonZeroU32::MIN),
         }
     }
 }

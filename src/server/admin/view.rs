@@ -60,7 +60,7 @@ impl ClusterView {
         Ok(Self { admin, caller })
     }
 
-    /// For pages that keep the account of a namespace within it. Its view has no authenticators, and no other users or denials.
+    /// The view for the account of a namespace. It has no authenticators, and no users or denials of other namespaces.
     pub fn of_namespace(admin: &Admin, caller: Caller) -> Result<Self, AdminError> {
         admin.call(op::ListDatabases, caller.clone(), ())?;
         Ok(Self {
@@ -79,7 +79,8 @@ impl ClusterView {
 
     /// The users of one namespace, or those without one.
     pub fn count_listed_users(&self, owner: &UserOwner) -> u64 {
-        self.own(owner).map_or(0, |owner| self.admin.store.users_of(&owner))
+        self.within_scope(owner)
+            .map_or(0, |owner| self.admin.store.users_of(&owner))
     }
 
     /// The users of one namespace, or without one those of the whole authenticator.
@@ -90,7 +91,8 @@ impl ClusterView {
         }
     }
 
-    fn own(&self, owner: &UserOwner) -> Result<UserOwner, AdminError> {
+    /// The owner within the namespace of the caller. Fails if the caller may not list its users.
+    fn within_scope(&self, owner: &UserOwner) -> Result<UserOwner, AdminError> {
         Ok(self
             .admin
             .call(op::ListUsers, self.caller.clone(), owner.clone())?
@@ -208,7 +210,7 @@ impl ClusterView {
 
     /// The user in the namespace with which a name begins, if logins read the name in this way.
     pub fn claimed_user(&self, owner: &UserOwner, name: &str) -> Option<UserKey> {
-        self.admin.claimed_user(&self.own(owner).ok()?, name)
+        self.admin.claimed_user(&self.within_scope(owner).ok()?, name)
     }
 
     /// The user that a login with this name finds.
@@ -221,14 +223,14 @@ impl ClusterView {
 
     /// Counting all users can take as long as reading them.
     pub async fn local_users(&self, mut request: UserListRequest, with_total: bool) -> Result<UserList, AdminError> {
-        request.owner = self.own(&request.owner)?;
+        request.owner = self.within_scope(&request.owner)?;
         self.admin.local_users(self.caller.role, request, with_total).await
     }
 
     pub fn local_user(&self, owner: &UserOwner, user_id: &str) -> Result<User, AdminError> {
         Ok(self
             .admin
-            .local_user(&self.own(owner)?, user_id)?
+            .local_user(&self.within_scope(owner)?, user_id)?
             .seen_by(self.caller.role))
     }
 
@@ -280,6 +282,9 @@ impl ClusterView {
     }
 
     fn only_for<T>(&self, policy: Policy, items: Vec<T>) -> Vec<T> {
-        policy.check(&self.caller).map_or(Vec::new(), |()| items)
+        match policy.check(&self.caller) {
+            Ok(()) => items,
+            Err(_) => Vec::new(),
+        }
     }
 }

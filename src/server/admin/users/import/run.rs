@@ -10,7 +10,8 @@ use portcullis_client::pb::v1::ImportUsersProgress;
 use portcullis_hash::{HashError, Lane};
 use portcullis_model::auth::{PasswordRecord, Secret, UserDirectory as _, UserRecord};
 use portcullis_store::{
-    Command, ImportCounts, MERGE_VERSION, NewUser, OnConflict, StatedFields, TypedOutcome, WriteResponse, command,
+    Command, ImportCounts, MERGE_VERSION, NewUser, OnConflict, Outcome, StatedFields, TypedOutcome, WriteResponse,
+    command,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::spawn_blocking;
@@ -138,7 +139,7 @@ impl Admin {
         file: ImportFile,
     ) -> Result<ImportMessages, AdminError> {
         audit_object(&options.owner, "");
-        options.is_before_finalising = self.store.cluster_version() < 2;
+        options.is_before_finalising = self.has_first_version();
         options.merges_on_this_node = options.merges && self.store.cluster_version() < MERGE_VERSION;
         options.prefixes = self.prefix_reader(&options.owner);
         let algorithms = Algorithms::new(&options, self.algorithm_of(&options.owner)?)?;
@@ -366,7 +367,8 @@ impl ImportTask {
             request_id: portcullis_store::import_request_id(&self.id, &format!("{first_row}+{row_count}")),
             ..self.author.clone()
         };
-        self.commit(&options, command, &plain).await.map(Some)
+        let outcome = self.commit(&options, command, &plain).await?;
+        Ok(Some(outcome.typed()))
     }
 
     /// Commits a batch, and waits for a new leader if there is none. The request id makes sure that it is applied once.
