@@ -16,6 +16,7 @@ mod operators;
 mod paging;
 mod reads;
 mod receipts;
+mod restore;
 mod retries;
 mod rule_sets;
 mod rules;

@@ -1,0 +1,133 @@
+//! Writes an old version of an authenticator, a chain or the cluster settings as a new one.
+
+use portcullis_backends::ParsedSettings;
+use portcullis_client::pb::v1::{ChainPart, RestoreResponse};
+use portcullis_model::auth::{AuthenticatorRecord, ChainRules};
+use portcullis_store::{AuthenticatorChange, Command, Role, VersionContent, VersionedObject, command};
+
+use super::access::{Call, op};
+use super::error::AdminError;
+use super::handle::{Admin, WriteOptions};
+use super::reads::chain_part;
+use crate::cluster_settings::restoring_change;
+
+impl Admin {
+    /// Writes an old version of a part of a chain as a new one.
+    pub async fn restore_version(
+        &self,
+        call: &Call<op::RestoreVersion>,
+        part: ChainPart,
+        revision: u64,
+    ) -> Result<RestoreResponse, AdminError> {
+        self.restore_object(&call.options, chain_part(&call.target, part)?, revision)
+            .await
+    }
+
+    /// Writes an old version of the cluster settings as a new one.
+    pub async fn restore_settings(
+        &self,
+        call: &Call<op::UpdateSettings>,
+        revision: u64,
+    ) -> Result<RestoreResponse, AdminError> {
+        self.restore_object(&call.options, VersionedObject::Settings, revision)
+            .await
+    }
+
+    async fn restore_object(
+        &self,
+        options: &WriteOptions,
+        object: VersionedObject,
+        revision: u64,
+    ) -> Result<RestoreResponse, AdminError> {
+        self.ensure_linearizable().await?;
+        let mut options = options.clone();
+        let mut warnings = Vec::new();
+        let content = if revision == 0 {
+            None
+        } else {
+            self.content(&object, revision)?
+        };
+        let command = match (content, object) {
+            (Some(VersionContent::Authenticator(old)), _) => {
+                self.restore_authenticator(old, &mut options, &mut warnings)?
+            }
+            (Some(VersionContent::Order(old)), VersionedObject::Order(chain)) => self.restore_order(chain, &old),
+            (Some(VersionContent::Rules(old)), VersionedObject::Rules(chain)) => self.restore_rules(chain, old),
+            (Some(VersionContent::Settings(old)), _) => Command::from(command::UpdateSettings {
+                change: restoring_change(&old, &self.store.settings()).for_version(self.store.cluster_version()),
+            }),
+            _ => {
+                return Err(AdminError::invalid(
+                    "revision",
+                    "must be that of a version, and not of a deletion",
+                ));
+            }
+        };
+        let revision = self.write(&options, command).await?.revision;
+        warnings.extend(self.open_chain_warnings());
+        Ok(RestoreResponse { revision, warnings })
+    }
+
+    fn restore_order(&self, chain: String, old: &[String]) -> Command {
+        // Authenticators that were added since stay at the end.
+        let mut ids: Vec<_> = self
+            .authenticators(Role::Viewer, &chain)
+            .into_iter()
+            .map(|view| view.record.key.id)
+            .collect();
+        ids.sort_by_key(|id| old.iter().position(|old| old == id).unwrap_or(usize::MAX));
+        Command::from(command::ReorderAuthenticators {
+            chain,
+            ids,
+            expected: None,
+        })
+    }
+
+    fn restore_rules(&self, chain: String, old: ChainRules) -> Command {
+        let present = self.store.chain_rules(&chain);
+        let command = command::UpdateChainRules {
+            chain,
+            acl: Some(old.acl),
+            allows_no_match: Some(old.allows_no_match),
+            denies_forgotten: Some(old.denies_forgotten),
+            client_id_prefix: Some(old.client_id_prefix),
+        };
+        Command::from(command.without_unchanged(&present))
+    }
+
+    /// Secrets and their receiver come back together.
+    fn restore_authenticator(
+        &self,
+        old: AuthenticatorRecord,
+        options: &mut WriteOptions,
+        warnings: &mut Vec<String>,
+    ) -> Result<Command, AdminError> {
+        let present = self.store.authenticator(&old.key);
+        let before = present.as_ref().map(ParsedSettings::stored);
+        let after = ParsedSettings::stored(&old);
+        self.check_references(options.by.name(), &old.key, before.as_ref(), &after)?;
+        self.check_hash_cost(&after)?;
+        AdminError::unless_empty(after.unfilled_secrets())?;
+        let Some(present) = present else {
+            warnings.push(
+                "The authenticator is now the last of its chain. Users that were deleted with it are not restored."
+                    .to_owned(),
+            );
+            return Ok(command::CreateAuthenticator(Box::new(old)).into());
+        };
+        if present.mechanism != old.mechanism || present.backend != old.backend {
+            return Err(AdminError::Precondition(
+                "an authenticator of another type has this id now: delete it first".into(),
+            ));
+        }
+        options.if_revision.get_or_insert(present.revision);
+        let change = AuthenticatorChange {
+            settings: Some(old.settings),
+            precondition: Some(old.precondition),
+            on_failure: Some(old.on_failure),
+            timeout: Some(old.timeout),
+            enabled: Some(old.enabled),
+        };
+        Ok(command::UpdateAuthenticator { key: old.key, change }.into())
+    }
+}
