@@ -4,7 +4,7 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use portcullis_model::fields::{Violation, check_dependent, section};
+use portcullis_model::fields::{DependentField, Violation, check_dependent, section};
 use reqwest::header::HeaderValue;
 use reqwest::{Proxy, Url};
 use schemars::JsonSchema;
@@ -40,8 +40,8 @@ impl ProxySettings {
         let has_user = !self.proxy_username.is_empty();
         let has_password = !self.proxy_password.is_empty();
         let fields = [
-            ("proxy_username", has_user, self.is_set() && (has_user || has_password)),
-            ("proxy_password", has_password, self.is_set() && has_password),
+            DependentField::required("proxy_username", has_user, self.is_set() && (has_user || has_password)),
+            DependentField::optional("proxy_password", has_password, self.is_set()),
         ];
         check_dependent("proxy", &fields, violations);
         if let Err(why) = self.address(ssl) {

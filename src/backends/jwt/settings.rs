@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use portcullis_model::auth::Secret;
 use portcullis_model::fields::{
-    BoundedDuration, Fields, KEEPS_SECRETS, Texts, Violation, check_dependent, ignored, marked, nested,
+    BoundedDuration, DependentField, Fields, KEEPS_SECRETS, Texts, Violation, check_dependent, ignored, marked, nested,
 };
 use portcullis_model::text;
 use portcullis_model::text::{MAX_KEY_BYTES, MAX_PEM_BYTES, PemKind};
@@ -153,15 +153,14 @@ impl Fields for JwtSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {
         self.claims.read_expected(violations);
         let key_set = &self.key_set;
-        let optional = |name, is_given, is_used: bool| (name, is_given, is_given && is_used);
         let fields = [
-            ("algorithm", self.algorithm.is_some(), !self.use_jwks),
-            ("endpoint", !key_set.endpoint.is_empty(), self.use_jwks),
-            optional("headers", !key_set.headers.is_empty(), self.use_jwks),
-            optional("refresh_interval", key_set.refresh_interval.is_some(), self.use_jwks),
-            optional("max_stale", key_set.max_stale.is_some(), self.use_jwks),
-            optional("ssl", key_set.ssl.is_some(), self.use_jwks),
-            optional("proxy", key_set.proxy.is_set(), self.use_jwks),
+            DependentField::required("algorithm", self.algorithm.is_some(), !self.use_jwks),
+            DependentField::required("endpoint", !key_set.endpoint.is_empty(), self.use_jwks),
+            DependentField::optional("headers", !key_set.headers.is_empty(), self.use_jwks),
+            DependentField::optional("refresh_interval", key_set.refresh_interval.is_some(), self.use_jwks),
+            DependentField::optional("max_stale", key_set.max_stale.is_some(), self.use_jwks),
+            DependentField::optional("ssl", key_set.ssl.is_some(), self.use_jwks),
+            DependentField::optional("proxy", key_set.proxy.is_set(), self.use_jwks),
         ];
         check_dependent("use_jwks", &fields, violations);
         key_set.proxy.check(&key_set.ssl(), violations);
@@ -175,9 +174,9 @@ impl Fields for JwtSettings {
         let is_hmac = algorithm == Some(KeyAlgorithm::HmacBased);
         let is_public = algorithm == Some(KeyAlgorithm::PublicKey);
         let fields = [
-            ("secret", !self.secret.is_empty(), is_hmac),
-            optional("secret_base64_encoded", self.secret_base64_encoded.is_some(), is_hmac),
-            ("public_key", !self.public_key.is_empty(), is_public),
+            DependentField::required("secret", !self.secret.is_empty(), is_hmac),
+            DependentField::optional("secret_base64_encoded", self.secret_base64_encoded.is_some(), is_hmac),
+            DependentField::required("public_key", !self.public_key.is_empty(), is_public),
         ];
         check_dependent(
             if self.use_jwks { "use_jwks" } else { "algorithm" },

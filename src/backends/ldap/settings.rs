@@ -1,7 +1,7 @@
 //! Settings of LDAP.
 
 use portcullis_model::fields::{
-    Fields, KEEPS_SECRETS, Violation, check_dependent, ignored, marked, nested, required, section,
+    DependentField, Fields, KEEPS_SECRETS, Violation, check_dependent, ignored, marked, nested, required, section,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -172,8 +172,8 @@ impl Fields for LdapMethod {
         }
         let password_attribute = self.password_attribute.as_deref().unwrap_or_default();
         let fields = [
-            ("password_attribute", !password_attribute.is_empty(), !is_bind),
-            ("bind_password", !self.bind_password.is_empty(), is_bind),
+            DependentField::required("password_attribute", !password_attribute.is_empty(), !is_bind),
+            DependentField::required("bind_password", !self.bind_password.is_empty(), is_bind),
         ];
         check_dependent("type", &fields, violations);
         for (field, name) in [
@@ -219,7 +219,7 @@ impl Fields for LdapSettings {
             if self.allow_legacy_hashes == Some(true) {
                 self.allow_legacy_hashes = None;
             }
-            let field = ("allow_legacy_hashes", self.allow_legacy_hashes.is_some(), false);
+            let field = DependentField::optional("allow_legacy_hashes", self.allow_legacy_hashes.is_some(), false);
             check_dependent("method.type", &[field], violations);
         }
         for (field, name) in [

@@ -1,7 +1,8 @@
 //! Settings of MongoDB.
 
 use portcullis_model::fields::{
-    BoundedDuration, Fields, KEEPS_SECRETS, Violation, check_dependent, ignored, marked, nested, required, section,
+    BoundedDuration, DependentField, Fields, KEEPS_SECRETS, Violation, check_dependent, ignored, marked, nested,
+    required, section,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -148,9 +149,9 @@ impl Fields for MongoSettings {
         let is_single = self.mongo_type == MongoType::Single;
         let is_set = self.mongo_type == MongoType::Rs;
         let fields = [
-            ("server", !self.server.host.is_empty(), is_single),
-            ("servers", !self.servers.is_empty(), !is_single),
-            ("replica_set_name", !self.replica_set_name.is_empty(), is_set),
+            DependentField::required("server", !self.server.host.is_empty(), is_single),
+            DependentField::required("servers", !self.servers.is_empty(), !is_single),
+            DependentField::required("replica_set_name", !self.replica_set_name.is_empty(), is_set),
         ];
         check_dependent("mongo_type", &fields, violations);
         if self.username.is_empty() && !self.password.is_empty() {

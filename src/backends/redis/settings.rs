@@ -1,6 +1,8 @@
 //! Settings of Redis.
 
-use portcullis_model::fields::{Fields, KEEPS_SECRETS, Violation, check_dependent, marked, nested, required, section};
+use portcullis_model::fields::{
+    DependentField, Fields, KEEPS_SECRETS, Violation, check_dependent, marked, nested, required, section,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -100,11 +102,11 @@ impl Fields for RedisSettings {
         let has_user = !self.sentinel_username.is_empty();
         let has_password = !self.sentinel_password.is_empty();
         let fields = [
-            ("server", !self.server.host.is_empty(), is_single),
-            ("servers", !self.servers.is_empty(), !is_single),
-            ("sentinel", !self.sentinel.is_empty(), is_sentinel),
-            ("sentinel_username", has_user, has_user && is_sentinel),
-            ("sentinel_password", has_password, has_password && is_sentinel),
+            DependentField::required("server", !self.server.host.is_empty(), is_single),
+            DependentField::required("servers", !self.servers.is_empty(), !is_single),
+            DependentField::required("sentinel", !self.sentinel.is_empty(), is_sentinel),
+            DependentField::optional("sentinel_username", has_user, is_sentinel),
+            DependentField::optional("sentinel_password", has_password, is_sentinel),
         ];
         check_dependent("redis_type", &fields, violations);
         if self.redis_type == RedisType::Cluster && self.database != 0 {

@@ -188,15 +188,45 @@ pub fn as_error<E: serde::de::Error>(violations: Vec<Violation>) -> E {
     E::custom(serde_json::to_string(&violations).unwrap_or_default())
 }
 
-/// Checks fields that another setting makes required or useless: their names, whether they are given, and whether they are needed.
-pub fn check_dependent(setting: &str, fields: &[(&str, bool, bool)], violations: &mut Vec<Violation>) {
-    for (name, is_given, is_needed) in fields {
-        let why = match (is_given, is_needed) {
-            (false, true) => "is required",
-            (true, false) => "has no effect",
-            _ => continue,
+/// A field that another setting makes required or useless.
+pub struct DependentField {
+    name: &'static str,
+    is_given: bool,
+    is_needed: bool,
+}
+
+impl DependentField {
+    /// The field must be given if it is used, and must not be given otherwise.
+    pub const fn required(name: &'static str, is_given: bool, is_used: bool) -> Self {
+        Self {
+            name,
+            is_given,
+            is_needed: is_used,
+        }
+    }
+
+    /// The field may be given only if it is used.
+    pub const fn optional(name: &'static str, is_given: bool, is_used: bool) -> Self {
+        Self {
+            name,
+            is_given,
+            is_needed: is_given && is_used,
+        }
+    }
+}
+
+/// Checks the fields that depend on `setting`.
+pub fn check_dependent(setting: &str, fields: &[DependentField], violations: &mut Vec<Violation>) {
+    for field in fields {
+        if field.is_given == field.is_needed {
+            continue;
+        }
+        let why = if field.is_needed {
+            "is required"
+        } else {
+            "has no effect"
         };
-        violations.push(Violation::new(*name, format!("{why} with this `{setting}`")));
+        violations.push(Violation::new(field.name, format!("{why} with this `{setting}`")));
     }
 }
 
