@@ -1,14 +1,16 @@
 //! The status of an authenticator on all nodes: one word, and a popover with each node.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
-use std::time::Duration;
 
 use maud::{Markup, html};
 use portcullis_model::auth::{AuthenticatorKey, Health, OnFailure, ProviderStatus, Timestamp};
 use portcullis_server::admin::{AuthenticatorStatus, AuthenticatorView, ClusterView, NodeAuthenticatorStatus};
 use portcullis_server::words;
 
-use crate::ui::{Button, Tone, backend_icon, format, link, node_count, node_name, node_names, pill, with_code};
+use crate::ui::{
+    Button, StatusText, Tone, backend_icon, format, link, node_count, node_name, node_names, pill, provider_status,
+    with_code,
+};
 use crate::urls;
 
 /// An authenticator with its status on all nodes.
@@ -17,13 +19,13 @@ pub(crate) struct AuthenticatorDetails {
     pub(crate) status: AuthenticatorStatus,
 }
 
-/// Worst first.
+/// The state of a backend in the whole cluster. The worst state sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum BackendState {
     Down,
-    /// It works on no node, although some reach it.
+    /// The backend works on no node, although some reach it.
     Failing,
-    /// It works on this many nodes. The others are silent, do not reach it, or its logins fail there.
+    /// The backend works on this many nodes. The others are silent, do not reach it, or its logins fail there.
     Partial(usize),
     Connecting,
     Ready,
@@ -32,45 +34,59 @@ pub(crate) enum BackendState {
 
 /// Nodes report a change at different times. So only a failure counts against a node. A silent node says nothing about the backend.
 fn state(is_enabled: bool, nodes: &[Option<ProviderStatus>]) -> BackendState {
+    if !is_enabled {
+        return BackendState::Off;
+    }
+
     let count = |status| nodes.iter().filter(|node| **node == status).count();
+    let connected = count(Some(ProviderStatus::Connected));
     let failing = count(Some(ProviderStatus::Failing));
-    let down = count(Some(ProviderStatus::Disconnected)) + failing;
+    let faulty = count(Some(ProviderStatus::Disconnected)) + failing;
     let silent = count(None);
-    match count(Some(ProviderStatus::Connected)) {
-        _ if !is_enabled => BackendState::Off,
-        0 if failing > 0 => BackendState::Failing,
-        0 if down > 0 => BackendState::Down,
-        0 => BackendState::Connecting,
-        _ if down > 0 => BackendState::Partial(nodes.len() - down - silent),
-        _ => BackendState::Ready,
+
+    if connected > 0 && faulty > 0 {
+        BackendState::Partial(nodes.len() - faulty - silent)
+    } else if connected > 0 {
+        BackendState::Ready
+    } else if failing > 0 {
+        BackendState::Failing
+    } else if faulty > 0 {
+        BackendState::Down
+    } else {
+        BackendState::Connecting
     }
 }
 
-fn health(node: &NodeAuthenticatorStatus) -> Option<&Health> {
-    node.health.as_ref().filter(|_| node.answered)
+/// The health that a node reports now. The last report of a silent node does not count.
+pub(crate) fn health(node: &NodeAuthenticatorStatus) -> Option<&Health> {
+    if node.answered { node.health.as_ref() } else { None }
 }
 
 /// The mark and the words for a backend on one node; `None` is a silent node.
-pub(crate) fn on_node(health: Option<&Health>) -> (Tone, String) {
-    let (tone, word) = match health.map(|health| health.status) {
-        Some(ProviderStatus::Connected) => (Tone::Ok, "Ready"),
-        Some(ProviderStatus::Disconnected) => (Tone::Error, "Down"),
-        Some(ProviderStatus::Failing) => (Tone::Error, "Failing"),
-        Some(ProviderStatus::Connecting) => (Tone::Off, "Connecting"),
-        Some(ProviderStatus::Disabled) => (Tone::Off, "Off"),
-        None => (Tone::Off, "No answer"),
+pub(crate) fn on_node(health: Option<&Health>) -> StatusText {
+    let Some(health) = health else {
+        return StatusText::new(Tone::Off, "No answer");
     };
-    (
-        tone,
-        health
-            .filter(|health| !health.error.is_empty())
-            .map_or_else(|| word.to_owned(), |health| words::cause(&health.error)),
-    )
+    let mut status = provider_status(health.status);
+    if !health.error.is_empty() {
+        status.text = words::cause(&health.error);
+    }
+    status
+}
+
+/// How long a node has had its status; empty if that is not known.
+fn status_age(node: &NodeAuthenticatorStatus, now: Timestamp) -> String {
+    match health(node) {
+        Some(health) if health.since != Timestamp::default() => {
+            format::minutes(format::time_between(health.since, now))
+        }
+        _ => String::new(),
+    }
 }
 
 /// One line of a list of nodes.
-pub(crate) fn node_line(node: u64, (tone, text): (Tone, String), time: &str) -> Markup {
-    html! { li { (pill(tone, &node_name(node))) " " span { (with_code(&text)) } " " span.muted { (time) } } }
+pub(crate) fn node_line(node: u64, status: StatusText, time: &str) -> Markup {
+    html! { li { (pill(status.tone, &node_name(node))) " " span { (with_code(&status.text)) } " " span.muted { (time) } } }
 }
 
 impl AuthenticatorDetails {
@@ -96,29 +112,23 @@ impl AuthenticatorDetails {
     }
 
     pub(crate) fn state(&self) -> BackendState {
-        state(
-            self.view.record.enabled,
-            &self
-                .status
-                .nodes
-                .iter()
-                .map(|node| Some(health(node)?.status))
-                .collect::<Vec<_>>(),
-        )
+        let nodes = self.status.nodes.iter();
+        let statuses: Vec<_> = nodes.map(|node| health(node).map(|health| health.status)).collect();
+        state(self.view.record.enabled, &statuses)
     }
 
-    fn status_word(&self) -> (Tone, String) {
+    fn status_word(&self) -> StatusText {
         match self.state() {
-            BackendState::Down => (Tone::Error, "Down".into()),
-            BackendState::Failing => (Tone::Error, "Failing".into()),
-            BackendState::Partial(ready) => (Tone::Warn, node_count(ready, self.status.nodes.len())),
-            BackendState::Connecting => (Tone::Off, "Connecting".into()),
-            BackendState::Ready => (Tone::Ok, "Ready".into()),
-            BackendState::Off => (Tone::Off, "Off".into()),
+            BackendState::Down => StatusText::new(Tone::Error, "Down"),
+            BackendState::Failing => StatusText::new(Tone::Error, "Failing"),
+            BackendState::Partial(ready) => StatusText::new(Tone::Warn, node_count(ready, self.status.nodes.len())),
+            BackendState::Connecting => StatusText::new(Tone::Off, "Connecting"),
+            BackendState::Ready => StatusText::new(Tone::Ok, "Ready"),
+            BackendState::Off => StatusText::new(Tone::Off, "Off"),
         }
     }
 
-    /// `Down on all nodes`.
+    /// The title of the popover: `Down on all nodes`.
     fn status_title(&self) -> String {
         let (word, status) = match self.state() {
             BackendState::Down => ("Down", ProviderStatus::Disconnected),
@@ -128,20 +138,20 @@ impl AuthenticatorDetails {
             BackendState::Off => return "Switched off".to_owned(),
         };
         let nodes = &self.status.nodes;
-        match nodes
+        let count = nodes
             .iter()
             .filter_map(health)
             .filter(|health| health.status == status)
-            .count()
-        {
-            count if count == nodes.len() => format!("{word} on all nodes"),
-            count => format!("{word} on {}", node_count(count, nodes.len())),
+            .count();
+        if count == nodes.len() {
+            format!("{word} on all nodes")
+        } else {
+            format!("{word} on {}", node_count(count, nodes.len()))
         }
     }
 
     pub(crate) fn pill(&self) -> Markup {
-        let (tone, word) = self.status_word();
-        pill(tone, &word)
+        self.status_word().pill()
     }
 
     /// The nodes on which the backend does not work.
@@ -154,7 +164,7 @@ impl AuthenticatorDetails {
         nodes.filter(|(_, health)| self.view.record.enabled && health.status.is_faulty())
     }
 
-    /// Where, since when and why it fails.
+    /// Where, since when and why the backend fails.
     pub(crate) fn problem(&self) -> Option<String> {
         let (_, first) = self.failures().min_by_key(|(_, health)| health.since)?;
         let nodes = node_names(self.failures().map(|(node, _)| node));
@@ -166,7 +176,7 @@ impl AuthenticatorDetails {
         Some(format!("{place}. {}.", words::cause(&first.error)))
     }
 
-    /// `Password · 41,204 users`.
+    /// The type and the source of users: `Password · 41,204 users`.
     pub(crate) fn summary(&self, admin: &ClusterView) -> String {
         let view = &self.view;
         let record = &self.view.record;
@@ -175,11 +185,13 @@ impl AuthenticatorDetails {
         } else {
             view.title
         };
-        let users = view
-            .keeps_users
-            .then(|| format::count_of(admin.count_users(self.key()), "user"));
-        let source = users.or_else(|| portcullis_backends::receivers(&record.settings).into_iter().next());
-        source.map_or_else(|| kind.to_owned(), |source| format!("{kind} · {source}"))
+        if view.keeps_users {
+            return format!("{kind} · {}", format::count_of(admin.count_users(self.key()), "user"));
+        }
+        match portcullis_backends::receivers(&record.settings).into_iter().next() {
+            Some(server) => format!("{kind} · {server}"),
+            None => kind.to_owned(),
+        }
     }
 
     /// The id of one of its live parts.
@@ -192,15 +204,14 @@ impl AuthenticatorDetails {
 
     pub(crate) fn status_popover(&self, now: Timestamp) -> Markup {
         let denies = self.view.record.on_failure == OnFailure::Deny;
-        let age = |health: &Health| format::minutes(Duration::from_millis(now.0.saturating_sub(health.since.0)));
         html! {
-            details.menu.nodes id=(self.part_id("status")) data-say={ (self.name()) ": " (self.status_word().1) } {
+            details.menu.nodes id=(self.part_id("status")) data-say={ (self.name()) ": " (self.status_word().text) } {
                 summary { (self.pill()) }
                 div.popover {
                     strong { (self.status_title()) }
                     ul.node-list role="list" {
                         @for node in &self.status.nodes {
-                            (node_line(node.node, on_node(health(node)), &health(node).filter(|health| health.since.0 > 0).map(age).unwrap_or_default()))
+                            (node_line(node.node, on_node(health(node)), &status_age(node, now)))
                         }
                     }
                     @if self.failures().next().is_some() {

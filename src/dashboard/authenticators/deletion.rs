@@ -5,7 +5,7 @@ use maud::html;
 use portcullis_model::auth::NoAuthenticator;
 use portcullis_server::admin::{EffectiveChain, op};
 
-use super::details::AuthenticatorDetails;
+use super::backend_status::AuthenticatorDetails;
 use crate::form::FormData;
 use crate::ui::format::count_of;
 use crate::ui::navigation::Section;
@@ -35,7 +35,6 @@ fn confirmation_page(session: &Session, authenticator: &AuthenticatorDetails, er
     let body = html! {
         (errors.summary())
         (banner(Tone::Error, &html! {
-
             "The settings of " (name) " and its counters are deleted on all nodes."
             @if users > 0 { " " strong { (count_of(users, "user")) } " will be deleted too. This cannot be undone." }
             @if let Some(effect) = effect_on_logins(session, authenticator) { " " strong { (effect) } }
@@ -60,7 +59,7 @@ fn confirmation_page(session: &Session, authenticator: &AuthenticatorDetails, er
     )
 }
 
-/// `None` if other authenticators of the chain still decide.
+/// What the deletion means for logins. `None` if other authenticators of the chain still decide.
 fn effect_on_logins(session: &Session, authenticator: &AuthenticatorDetails) -> Option<String> {
     let admin = session.admin();
     let key = authenticator.key();
@@ -97,10 +96,12 @@ pub(crate) async fn delete(
     if let Err(errors) = confirmed {
         return Ok(confirmation_page(&session, &authenticator, &errors));
     }
+
     let deleted = session.admin().delete_authenticator(&call).await?;
-    let text = match (authenticator.name(), deleted.users_deleted) {
-        (name, 0) => format!("{name} is deleted."),
-        (name, users) => format!("{name} is deleted, with {}.", count_of(users, "user")),
+    let name = authenticator.name();
+    let text = match deleted.users_deleted {
+        0 => format!("{name} is deleted."),
+        users => format!("{name} is deleted, with {}.", count_of(users, "user")),
     };
     Ok(Flash::new(text).redirect(&urls::chain(&key.chain)))
 }

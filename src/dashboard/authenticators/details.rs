@@ -5,9 +5,9 @@ use portcullis_model::auth::{AuthenticatorKey, ProviderStatus, TrustedAuthority,
 use portcullis_server::admin::{AdminError, ClusterView, op};
 use portcullis_server::words;
 
+use super::backend_status::AuthenticatorDetails;
 use super::switches::switch;
 use crate::app_state::AppState;
-pub(crate) use crate::authenticators::backend_status::AuthenticatorDetails;
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
 use crate::ui::{Button, Tone, banner, format, link_unless, menu, table, with_code};
@@ -23,6 +23,7 @@ pub(crate) enum Tab {
     Changes,
 }
 
+/// Each tab with the end of its path and its label.
 const TABS: [(Tab, &str, &str); 4] = [
     (Tab::Overview, "", "Overview"),
     (Tab::Users, "/users", "Users"),
@@ -51,12 +52,12 @@ fn authority_table(authorities: &[TrustedAuthority]) -> Markup {
 }
 
 impl Session {
-    /// Without the data that the operator's role must not see.
+    /// Loads an authenticator, without the data that the operator's role must not see.
     pub(crate) fn authenticator(&self, key: &AuthenticatorKey) -> Result<AuthenticatorDetails, AdminError> {
         load(self.admin(), key)
     }
 
-    /// The same for the authenticator of these users.
+    /// Loads the authenticator of these users.
     pub(crate) fn database(&self, owner: &UserOwner) -> Result<AuthenticatorDetails, AdminError> {
         self.authenticator(&owner.authenticator())
     }
@@ -71,7 +72,7 @@ pub(crate) fn live(app: &AppState, topic: &str) -> Result<LiveParts, Gone> {
 }
 
 impl AuthenticatorDetails {
-    /// Names contain no slashes.
+    /// The argument of the topic for live updates. The slash is unambiguous, because names contain none.
     pub(crate) fn topic(&self) -> String {
         format!("{}/{}", self.key().chain, self.key().id)
     }
@@ -114,16 +115,19 @@ impl AuthenticatorDetails {
         title: &'a str,
         body: &Markup,
     ) -> DashboardPage<'a> {
-        let own_page = session
-            .may(op::GetAuthenticator)
-            .then(|| (urls::authenticator(self.key(), ""), self.name().to_owned()));
+        let mut breadcrumbs = Vec::new();
+        if session.may(op::GetAuthenticator) {
+            breadcrumbs.push((urls::authenticator(self.key(), ""), self.name().to_owned()));
+        }
         let list = match owner.namespace() {
             "" => "Users".to_owned(),
             namespace => format!("Users of {namespace}"),
         };
+        breadcrumbs.push((urls::of_owner(owner, "/users"), list));
+
         DashboardPage::new(Section::Users, title, body.clone())
             .live(format!("status:{}", self.topic()), self.view.record.revision)
-            .breadcrumbs(own_page.into_iter().chain([(urls::of_owner(owner, "/users"), list)]))
+            .breadcrumbs(breadcrumbs)
     }
 
     /// The owner of its users that have no namespace.
@@ -142,11 +146,10 @@ impl AuthenticatorDetails {
         self.view.record.mechanism == "certificate"
     }
 
-    /// Creates one of its pages. Their controls depend only on the revision.
+    /// Creates a page of the authenticator. Its controls depend only on the revision.
     pub(crate) fn page<'a>(&self, session: &Session, tab: Tab, title: &'a str, body: &Markup) -> DashboardPage<'a> {
         let record = &self.view.record;
         let url = |page| urls::authenticator(self.key(), page);
-        let live = |page: DashboardPage<'a>| page.live(format!("status:{}", self.topic()), record.revision);
         if tab == Tab::Users {
             return self.user_page(session, &self.owner(), title, body);
         }
@@ -164,7 +167,8 @@ impl AuthenticatorDetails {
             (link_unless(&url("/purge"), "Clear cache…", why_disabled))
             (link_unless(&url("/delete"), "Delete…", why_disabled))
         };
-        live(DashboardPage::new(Section::Authenticators, title, body))
+        DashboardPage::new(Section::Authenticators, title, body)
+            .live(format!("status:{}", self.topic()), record.revision)
             .title_icon(self.icon())
             .breadcrumbs([(urls::chain(&record.key.chain), "Authenticators")])
             .lead(html! {

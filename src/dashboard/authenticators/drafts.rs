@@ -22,7 +22,7 @@ use crate::web::page_error::PageError;
 use crate::web::request::Session;
 
 const LIFETIME: Duration = Duration::from_secs(30 * 60);
-/// As JSON.
+/// The size limit of a draft as JSON.
 const MAX_BYTES: usize = 1 << 20;
 /// Many load balancers refuse a URL with more than 8 KiB.
 const MAX_URL_BYTES: usize = 7000;
@@ -30,8 +30,11 @@ const MAX_URL_BYTES: usize = 7000;
 pub(crate) const EDIT: &str = "edit";
 /// Separates the keys of drafts from those of SCRAM exchanges.
 const PURPOSE: &[u8] = b"portcullis draft 1";
-/// Key id and time.
-const HEADER_BYTES: usize = 4 + 8;
+/// The header holds the id of the key and the time.
+const HEADER_BYTES: usize = size_of::<u32>() + size_of::<u64>();
+const BROTLI_BUFFER_BYTES: usize = 4096;
+const BROTLI_QUALITY: u32 = 5;
+const BROTLI_WINDOW_BITS: u32 = 20;
 
 /// Settings that an operator has entered. They can hold secrets.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -66,9 +69,11 @@ fn seal(draft: &Draft, owner: &str, keys: &SharedKeys, now: Timestamp) -> Result
         let what = "the draft".to_owned();
         return Err(AdminError::TooLarge { what, limit: MAX_BYTES });
     }
-    let mut writer = brotli::CompressorWriter::new(Vec::new(), 4096, 5, 20);
+
+    let mut writer = brotli::CompressorWriter::new(Vec::new(), BROTLI_BUFFER_BYTES, BROTLI_QUALITY, BROTLI_WINDOW_BITS);
     writer.write_all(&json).map_err(|error| failed(&error.to_string()))?;
     let mut body = writer.into_inner();
+
     let newest = keys.sealing.first().ok_or_else(|| failed("there is no key"))?;
     let key = derive_key(newest.key.expose()).ok_or_else(|| failed("no key can be derived"))?;
     let mut sealed = [&newest.id.to_be_bytes()[..], &now.0.to_be_bytes()].concat();
@@ -85,6 +90,7 @@ fn open(sealed: &str, owner: &str, keys: &SharedKeys, now: Timestamp) -> Option<
     let (id, sealed_at) = header.split_first_chunk::<4>()?;
     let id = u32::from_be_bytes(*id);
     let sealed_at = u64::from_be_bytes(sealed_at.try_into().ok()?);
+
     let key = keys.sealing.iter().find(|key| key.id == id)?;
     let key = derive_key(key.key.expose())?;
     let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
@@ -96,8 +102,9 @@ fn open(sealed: &str, owner: &str, keys: &SharedKeys, now: Timestamp) -> Option<
     if u128::from(now.0.saturating_sub(sealed_at)) > LIFETIME.as_millis() {
         return None;
     }
+
     let mut json = Vec::new();
-    brotli::Decompressor::new(&*compressed, 4096)
+    brotli::Decompressor::new(&*compressed, BROTLI_BUFFER_BYTES)
         .read_to_end(&mut json)
         .ok()?;
     serde_json::from_slice(&json).ok()
@@ -110,14 +117,17 @@ fn derive_key(shared: &[u8]) -> Option<RandomizedNonceKey> {
     RandomizedNonceKey::new(&AES_256_GCM, &*key).ok()
 }
 
-/// Only the owner can open a draft.
+/// Binds a draft to its owner, so that no other operator can open it.
 fn associated_data(header: &[u8], owner: &str) -> Vec<u8> {
     [header, owner.as_bytes()].concat()
 }
 
 /// A URL with the draft, so that the page can be reloaded. `None` if the draft is too long.
 fn url_with_draft(url: &str, sealed: &str) -> Option<String> {
-    (sealed.len() <= MAX_URL_BYTES).then(|| urls::with(url, &[("draft", sealed)]))
+    if sealed.len() > MAX_URL_BYTES {
+        return None;
+    }
+    Some(urls::with(url, &[("draft", sealed)]))
 }
 
 /// Redirects to a page with the draft. `None` if the draft is too long for a URL. Then the caller must return the page itself.

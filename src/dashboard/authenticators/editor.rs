@@ -8,25 +8,25 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 use portcullis_backends::BackendInfo;
-use portcullis_model::auth::{AuthenticatorKey, OnFailure};
-use portcullis_server::admin::{AdminError, AuthenticatorDraft, EffectiveChain, NodeTest, Policy, op};
+use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord};
+use portcullis_server::admin::{AdminError, AuthenticatorDraft, Call, NodeTest, Policy, op};
 use portcullis_server::words;
 use portcullis_store::VersionedObject;
 use serde_json::Value;
 
-use super::backend_status::{node_line, on_node};
-use super::details::{AuthenticatorDetails, Tab};
-use super::drafts;
+use super::backend_status::{AuthenticatorDetails, node_line, on_node};
+use super::details::Tab;
 use super::drafts::Draft;
 use super::settings_form::{AuthenticatorForm, draft_patch, read_draft, stored_draft};
 use super::types::{chain_lead, is_in_use};
+use super::{drafts, warnings};
 use crate::app_state::AppState;
 use crate::changes::versions::difference_table;
 use crate::form::FormData;
 use crate::logins::try_login;
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
-use crate::ui::{Button, FormErrors, Tone, backend_icon, banner, format, hidden, link, node_names, with_code};
+use crate::ui::{Button, FormErrors, Tone, backend_icon, banner, format, hidden, link, with_code};
 use crate::urls;
 use crate::urls::ChainQuery;
 use crate::web::flash::Flash;
@@ -47,11 +47,43 @@ struct EditorState {
     draft: Draft,
     errors: FormErrors,
     tests: Vec<NodeTest>,
-    /// The operator must confirm these before the draft is saved.
+    /// The operator must confirm these warnings before the draft is saved.
     warnings: Vec<String>,
     /// What another operator has changed since the form was opened.
     conflict: Option<Markup>,
-    /// Set after an attempt with an unknown outcome.
+    /// The id of the last attempt to save, if its outcome is unknown.
+    request_id: Option<String>,
+}
+
+/// The button that has submitted the form.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum EditorAction {
+    Edit,
+    Test,
+    TryLogin,
+    Save,
+    SaveAnyway,
+    SaveSwitchedOff,
+}
+
+impl EditorAction {
+    fn read(input: &FormData) -> Self {
+        match input.text("action") {
+            drafts::EDIT => Self::Edit,
+            "test" => Self::Test,
+            "try" => Self::TryLogin,
+            "save-anyway" => Self::SaveAnyway,
+            "save-off" => Self::SaveSwitchedOff,
+            _ => Self::Save,
+        }
+    }
+}
+
+/// A submitted form.
+struct Submission {
+    state: EditorState,
+    /// Whether the operator has confirmed the warnings about this draft.
+    is_confirmed: bool,
     request_id: String,
 }
 
@@ -65,79 +97,62 @@ impl FromRequestParts<Arc<AppState>> for Editor {
     }
 }
 
-/// `GET`, also with a draft.
+/// Shows the form, with the draft in the query if there is one.
 pub(crate) async fn form(editor: Editor, Query(query): Query<FormData>) -> Result<Response, PageError> {
     editor.open(query.text("draft"))
 }
 
-/// `POST`.
+/// Tests, tries or saves the submitted form.
 pub(crate) async fn submit(editor: Editor, input: FormData) -> Result<Response, PageError> {
     let session = &editor.session;
-    let action = input.text("action");
     session.require(editor.operation())?;
-    if action == drafts::EDIT {
+    let action = EditorAction::read(&input);
+    if action == EditorAction::Edit {
         return editor.open(input.text("draft"));
     }
-    let before = session.open_draft(input.text("draft"));
-    let stored = editor.stored.as_ref().map(|stored| &stored.view.record);
-    let id = stored.map_or(input.text("id").trim(), |record| &record.key.id);
-    let (mut wanted, mut errors) = read_draft(&input, editor.kind, (&editor.chain, id), before.as_ref(), stored);
-    // After an unknown outcome, the other authenticator may be this one.
-    if id.is_empty() && input.text("request_id").is_empty() && editor.needs_name() {
-        errors.add("id", "is required, because this chain already has one of this type");
+
+    let Submission {
+        mut state,
+        is_confirmed,
+        request_id,
+    } = editor.read(&input, action);
+    if !state.errors.is_empty() {
+        return editor.show_again(&state);
     }
-    // A confirmation and a request id hold only for the draft that the page has shown.
-    let is_same = before.is_some_and(|before| before.wanted == wanted);
-    if action == "save-off" {
-        wanted.enabled = Some(false);
-    }
-    let base = stored.map(|record| input.number("revision").unwrap_or(record.revision));
-    let mut state = EditorState {
-        draft: Draft { wanted, base },
-        errors,
-        ..EditorState::default()
-    };
-    let request_id = Some(input.text("request_id")).filter(|id| is_same && !id.is_empty());
-    let request_id = request_id.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned);
-    let result = match action {
-        _ if !state.errors.is_empty() => Ok(None),
-        "test" => editor.test(&mut state).await.map(|()| None),
-        "try" => match session.admin().check_authenticator(state.draft.wanted.clone()) {
+
+    let error = match action {
+        EditorAction::Test => editor.test(&mut state).await.err(),
+        EditorAction::TryLogin => match session.admin().check_authenticator(state.draft.wanted.clone()) {
             Ok(()) => return Ok(try_login::go_to_form(session, &session.seal_draft(&state.draft)?)),
-            Err(error) => Err(error),
+            Err(error) => Some(error),
         },
-        _ => {
-            editor
-                .save(&mut state, request_id.clone(), is_same && action == "save-anyway")
-                .await
-        }
+        _ => match editor.save(&mut state, request_id.clone(), is_confirmed).await {
+            Ok(Some(saved)) => return Ok(saved),
+            Ok(None) => None,
+            Err(error) => Some(error),
+        },
     };
-    match result {
-        Ok(Some(saved)) => return Ok(saved),
-        Ok(None) => {}
-        Err(AdminError::RevisionMismatch { actual, .. }) => editor.show_conflict(&mut state, actual),
-        Err(AdminError::AlreadyExists { .. }) => state.errors.add("id", "is already used in this chain"),
-        Err(error) => {
-            state.errors = FormErrors::from(&error);
-            if matches!(error, AdminError::Unavailable { unknown: true, .. }) {
-                state.request_id = request_id;
-            }
-        }
+    if let Some(error) = error {
+        editor.show_error(&mut state, &error, request_id);
     }
-    Ok(editor.page(&state, &session.seal_draft(&state.draft)?))
+    editor.show_again(&state)
 }
 
 impl Editor {
     fn new(session: Session, path: &HashMap<String, String>, chain: String) -> Result<Self, PageError> {
-        let stored = path
-            .get("id")
-            .map(|id| {
-                session.authenticator(&AuthenticatorKey {
+        let stored = match path.get("id") {
+            Some(id) => {
+                let key = AuthenticatorKey {
                     chain: chain.clone(),
                     id: id.clone(),
-                })
-            })
-            .transpose()?;
+                };
+                Some(session.authenticator(&key)?)
+            }
+            None => {
+                session.require(op::CreateAuthenticator)?;
+                None
+            }
+        };
         let segment = |name| {
             path.get(name)
                 .filter(|text| *text != urls::NO_BACKEND)
@@ -145,9 +160,7 @@ impl Editor {
         };
         let kind = match &stored {
             Some(stored) => portcullis_backends::kind(&stored.view.record.mechanism, &stored.view.record.backend),
-            None => session
-                .require(op::CreateAuthenticator)
-                .map(|()| portcullis_backends::kind(segment("mechanism"), segment("backend")))?,
+            None => portcullis_backends::kind(segment("mechanism"), segment("backend")),
         };
         Ok(Self {
             kind: kind.ok_or_else(PageError::no_such_page)?,
@@ -155,6 +168,11 @@ impl Editor {
             chain,
             stored,
         })
+    }
+
+    /// The stored authenticator; `None` for a new one.
+    fn record(&self) -> Option<&AuthenticatorRecord> {
+        Some(&self.stored.as_ref()?.view.record)
     }
 
     /// The operation that saves the form.
@@ -180,44 +198,74 @@ impl Editor {
     }
 
     fn open(&self, sealed: &str) -> Result<Response, PageError> {
-        let draft = match (self.session.open_draft(sealed), &self.stored) {
-            (Some(draft), _) => draft,
-            (None, _) if !sealed.is_empty() => {
-                return Ok(Flash::warning("The draft has expired. Nothing was saved.").redirect(&self.url()));
-            }
-            (None, Some(stored)) => Draft {
-                wanted: stored_draft(&stored.view.record),
-                base: Some(stored.view.record.revision),
-            },
-            (None, None) => Draft {
-                wanted: self.initial_draft(),
-                base: None,
-            },
+        let draft = match self.session.open_draft(sealed) {
+            Some(draft) => draft,
+            None if sealed.is_empty() => self.initial_draft(),
+            None => return Ok(Flash::warning("The draft has expired. Nothing was saved.").redirect(&self.url())),
         };
-        Ok(self.page(
-            &EditorState {
-                draft,
+        let state = EditorState {
+            draft,
+            ..EditorState::default()
+        };
+        Ok(self.page(&state, sealed))
+    }
+
+    fn show_again(&self, state: &EditorState) -> Result<Response, PageError> {
+        Ok(self.page(state, &self.session.seal_draft(&state.draft)?))
+    }
+
+    fn read(&self, input: &FormData, action: EditorAction) -> Submission {
+        let shown = self.session.open_draft(input.text("draft"));
+        let stored = self.record();
+        let id = stored.map_or(input.text("id").trim(), |record| &record.key.id);
+        let earlier_request_id = input.text("request_id");
+        let mut errors = FormErrors::default();
+        let mut wanted = read_draft(input, self.kind, self.key(id), shown.as_ref(), stored, &mut errors);
+        // After an unknown outcome, the other authenticator may be this one.
+        if id.is_empty() && earlier_request_id.is_empty() && self.needs_name() {
+            errors.add("id", "is required, because this chain already has one of this type");
+        }
+
+        // A confirmation and a request id hold only for the draft that the page has shown.
+        let is_as_shown = shown.is_some_and(|shown| shown.wanted == wanted);
+        let request_id = if is_as_shown && !earlier_request_id.is_empty() {
+            earlier_request_id.to_owned()
+        } else {
+            uuid::Uuid::new_v4().to_string()
+        };
+
+        if action == EditorAction::SaveSwitchedOff {
+            wanted.enabled = Some(false);
+        }
+        let base = stored.map(|record| input.number("revision").unwrap_or(record.revision));
+        Submission {
+            state: EditorState {
+                draft: Draft { wanted, base },
+                errors,
                 ..EditorState::default()
             },
-            sealed,
-        ))
+            is_confirmed: is_as_shown && action == EditorAction::SaveAnyway,
+            request_id,
+        }
     }
 
     fn needs_name(&self) -> bool {
         self.stored.is_none() && is_in_use(self.session.admin(), &self.chain, self.kind)
     }
 
-    fn initial_draft(&self) -> AuthenticatorDraft {
-        AuthenticatorDraft {
-            settings: self
-                .kind
-                .schema
-                .get("x-initial")
-                .and_then(Value::as_object)
-                .cloned()
-                .unwrap_or_default(),
-            ..AuthenticatorDraft::default()
+    fn initial_draft(&self) -> Draft {
+        if let Some(record) = self.record() {
+            return Draft {
+                wanted: stored_draft(record),
+                base: Some(record.revision),
+            };
         }
+        let settings = self.kind.schema.get("x-initial").and_then(Value::as_object);
+        let wanted = AuthenticatorDraft {
+            settings: settings.cloned().unwrap_or_default(),
+            ..AuthenticatorDraft::default()
+        };
+        Draft { wanted, base: None }
     }
 
     async fn test(&self, state: &mut EditorState) -> Result<(), AdminError> {
@@ -227,112 +275,105 @@ impl Editor {
         Ok(())
     }
 
-    /// `None` if the operator must confirm first.
+    /// Saves the draft. Returns `None` if the operator must first see a conflict or confirm warnings.
     async fn save(
         &self,
         state: &mut EditorState,
         request_id: String,
         is_confirmed: bool,
     ) -> Result<Option<Response>, AdminError> {
-        let admin = self.session.admin();
-        let wanted = state.draft.wanted.clone();
-        let record = self.stored.as_ref().map(|stored| &stored.view.record);
-        if let Some(record) = record.filter(|record| Some(record.revision) > state.draft.base) {
+        let Some(record) = self.record() else {
+            if !is_confirmed && self.find_warnings(state).await? {
+                return Ok(None);
+            }
+            return self.create(state.draft.wanted.clone(), request_id).await.map(Some);
+        };
+        if Some(record.revision) > state.draft.base {
             self.show_conflict(state, record.revision);
             return Ok(None);
         }
-        let update = record
-            .map(|record| self.session.form_call(op::UpdateAuthenticator, record.key.clone()))
-            .transpose()?;
-        if let Some(call) = update
-            .as_ref()
-            .filter(|call| admin.is_unchanged_by(call, draft_patch(&wanted)))
+
+        let call = self.session.form_call(op::UpdateAuthenticator, record.key.clone())?;
+        if self
+            .session
+            .admin()
+            .is_unchanged_by(&call, draft_patch(&state.draft.wanted))
         {
             let flash = Flash::new("Nothing has changed, so nothing was saved.");
             return Ok(Some(flash.redirect(&urls::authenticator(call.target(), ""))));
         }
-        if !is_confirmed {
-            // Changes go on while the audit files refuse tests.
-            if record.map_or(wanted.enabled != Some(false), |record| record.enabled) && !admin.audit.refuses_calls() {
-                self.test(state).await?;
-            }
-            state.warnings = self.warnings(&wanted, &state.tests);
-            if !state.warnings.is_empty() {
-                return Ok(None);
-            }
+        if !is_confirmed && self.find_warnings(state).await? {
+            return Ok(None);
         }
-        let Some((before, call)) = record.zip(update) else {
-            let call = self.session.form_call(op::CreateAuthenticator, wanted.key())?;
-            let record = admin
-                .create_authenticator(&call.request_id(request_id), wanted)
-                .await?
-                .record;
-            let text = format!(
-                "{} is added{}.",
-                words::authenticator(&record.key.id),
-                if record.enabled { "" } else { " and switched off" }
-            );
-            return Ok(Some(Flash::new(text).redirect(&urls::chain(&self.chain))));
-        };
+
         let call = call.request_id(request_id).if_revision(state.draft.base);
-        let after = admin.update_authenticator(&call, draft_patch(&wanted)).await?.record;
-        let undo = format!("/changes/{}/restore/{}", after.revision, before.revision);
-        let flash = Flash::new(format!("{} is saved.", words::authenticator(&before.key.id))).with_undo(undo, &[]);
-        Ok(Some(flash.redirect(&urls::authenticator(&before.key, ""))))
+        self.update(&call, record, &state.draft.wanted).await.map(Some)
     }
 
-    fn warnings(&self, wanted: &AuthenticatorDraft, tests: &[NodeTest]) -> Vec<String> {
+    async fn create(&self, wanted: AuthenticatorDraft, request_id: String) -> Result<Response, AdminError> {
+        let call = self.session.form_call(op::CreateAuthenticator, wanted.key())?;
+        let call = call.request_id(request_id);
+        let record = self.session.admin().create_authenticator(&call, wanted).await?.record;
+
+        let name = words::authenticator(&record.key.id);
+        let switched_off = if record.enabled { "" } else { " and switched off" };
+        Ok(Flash::new(format!("{name} is added{switched_off}.")).redirect(&urls::chain(&self.chain)))
+    }
+
+    async fn update(
+        &self,
+        call: &Call<op::UpdateAuthenticator>,
+        before: &AuthenticatorRecord,
+        wanted: &AuthenticatorDraft,
+    ) -> Result<Response, AdminError> {
         let admin = self.session.admin();
-        let mut warnings = Vec::new();
-        let failed: Vec<_> = tests
-            .iter()
-            .filter(|test| test.has_failed())
-            .map(|test| test.node)
-            .collect();
-        if !failed.is_empty() {
-            let effect = match wanted.on_failure {
-                _ if admin.effective_chain_if_disabled(&self.key(&wanted.id)) != EffectiveChain::Own => {
-                    "no client can log in"
-                }
-                OnFailure::Deny => "clients that reach it are denied",
-                OnFailure::Next => "it is skipped",
-            };
-            warnings.push(format!(
-                "The test failed on {}. Until it works, {effect}.",
-                node_names(failed)
-            ));
+        let after = admin.update_authenticator(call, draft_patch(wanted)).await?.record;
+
+        let undo = format!("/changes/{}/restore/{}", after.revision, before.revision);
+        let flash = Flash::new(format!("{} is saved.", words::authenticator(&before.key.id))).with_undo(undo, &[]);
+        Ok(flash.redirect(&urls::authenticator(&before.key, "")))
+    }
+
+    /// Tests the draft, and puts its warnings into `state`. Returns whether there are any.
+    async fn find_warnings(&self, state: &mut EditorState) -> Result<bool, AdminError> {
+        let admin = self.session.admin();
+        let is_enabled = match self.record() {
+            Some(record) => record.enabled,
+            None => state.draft.wanted.enabled != Some(false),
+        };
+        // Changes go on while the audit files refuse tests.
+        if is_enabled && !admin.audit.refuses_calls() {
+            self.test(state).await?;
         }
-        let Some(stored) = &self.stored else { return warnings };
-        warnings.extend(
-            admin
-                .draft_warnings(wanted.clone())
-                .into_iter()
-                .filter(|warning| !stored.view.warnings.contains(warning)),
-        );
-        let users = admin.count_users(stored.key());
-        let before = stored_draft(&stored.view.record).settings;
-        let after = wanted.settings_with_defaults();
-        for (setting, effect) in [
-            (
-                "password_hash_algorithm",
-                "will keep their hash until the next login. Only a stronger hash replaces it.",
-            ),
-            (
-                "user_id_type",
-                "will be looked up by another identifier. Most will not be found.",
-            ),
-        ] {
-            if users > 0 && before.get(setting) != after.get(setting) {
-                warnings.push(format!("{} {effect}", format::count_of(users, "user")));
+
+        let wanted = &state.draft.wanted;
+        let key = self.key(&wanted.id);
+        state
+            .warnings
+            .extend(warnings::of_tests(admin, &key, wanted, &state.tests));
+        if let Some(stored) = &self.stored {
+            state.warnings.extend(warnings::of_change(admin, stored, wanted));
+        }
+        Ok(!state.warnings.is_empty())
+    }
+
+    fn show_error(&self, state: &mut EditorState, error: &AdminError, request_id: String) {
+        match error {
+            AdminError::RevisionMismatch { actual, .. } => self.show_conflict(state, *actual),
+            AdminError::AlreadyExists { .. } => state.errors.add("id", "is already used in this chain"),
+            AdminError::Unavailable { unknown: true, .. } => {
+                state.errors = FormErrors::from(error);
+                state.request_id = Some(request_id);
             }
+            _ => state.errors = FormErrors::from(error),
         }
-        warnings
     }
 
     /// The form keeps this operator's values. The next save replaces the revision `actual`.
     fn show_conflict(&self, state: &mut EditorState, actual: u64) {
         let object = VersionedObject::Authenticator(self.key(&state.draft.wanted.id));
-        let versions = self.session.admin().versions(&object, state.draft.base.replace(actual));
+        let opened_at = state.draft.base.replace(actual);
+        let versions = self.session.admin().versions(&object, opened_at);
         let theirs = versions.unwrap_or_default().into_iter().next().unwrap_or_default();
         let text = html! { "This authenticator has changed since you opened it. Save again to replace these changes with your form." };
         state.conflict = Some(html! {
@@ -342,7 +383,7 @@ impl Editor {
 
     fn page(&self, state: &EditorState, sealed: &str) -> Response {
         let session = &self.session;
-        let record = self.stored.as_ref().map(|stored| &stored.view.record);
+        let record = self.record();
         let why_disabled = session.why_disabled(self.operation());
         let button = |button: Button<'static>, action| button.value("action", action).disabled(why_disabled);
         let form = AuthenticatorForm {
@@ -367,7 +408,7 @@ impl Editor {
         let body = html! {
             @if let Some(conflict) = &state.conflict { (conflict) }
             form.editor method="post" action=(self.url()) data-guard {
-                (hidden("draft", sealed)) (hidden("request_id", &state.request_id)) (hidden("revision", &state.draft.base.unwrap_or(0).to_string()))
+                (hidden("draft", sealed)) (hidden("request_id", state.request_id.as_deref().unwrap_or_default())) (hidden("revision", &state.draft.base.unwrap_or(0).to_string()))
                 (form.render(&test))
                 div.actions {
                     (button(Button::primary(if record.is_some() { "Save settings" } else { "Create authenticator" }), "save"))
@@ -386,6 +427,7 @@ impl Editor {
                 }
             }
         };
+
         let title = format!("Add {}", self.kind.title);
         let page = match &self.stored {
             Some(stored) => stored.page(session, Tab::Settings, stored.name(), &body),

@@ -9,3 +9,4 @@ pub(crate) mod overview;
 pub(crate) mod settings_form;
 pub(crate) mod switches;
 pub(crate) mod types;
+mod warnings;

@@ -7,8 +7,8 @@ use portcullis_model::auth::{AuthenticatorKey, MetricsSnapshot};
 use portcullis_server::admin::{NodeResult, NodeTest, op};
 use portcullis_server::words;
 
-use super::backend_status::on_node;
-use super::details::{AuthenticatorDetails, Tab};
+use super::backend_status::{AuthenticatorDetails, health, on_node};
+use super::details::Tab;
 use super::settings_form::stored_draft;
 use crate::app_state::AppState;
 use crate::logins::chart;
@@ -95,17 +95,15 @@ fn node_rows(app: &AppState, step: &AuthenticatorDetails) -> Vec<Markup> {
             }
         }
     };
-    let nodes = step.status.nodes.iter().map(|node| {
-        let (tone, _) = on_node(node.health.as_ref().filter(|_| node.answered));
-        row(
-            Some(node.node),
-            pill(tone, &node_name(node.node)),
-            node.answered.then_some(&node.figures),
-        )
-    });
-    nodes
-        .chain([row(None, html! { "Cluster" }, Some(&step.status.total))])
-        .collect()
+
+    let mut rows = Vec::new();
+    for node in &step.status.nodes {
+        let name = pill(on_node(health(node)).tone, &node_name(node.node));
+        let metrics = if node.answered { Some(&node.figures) } else { None };
+        rows.push(row(Some(node.node), name, metrics));
+    }
+    rows.push(row(None, html! { "Cluster" }, Some(&step.status.total)));
+    rows
 }
 
 fn reasons(app: &AppState, key: &AuthenticatorKey, query: &ChartQuery) -> Markup {
@@ -141,6 +139,7 @@ pub(crate) async fn check_again(
     let step = session.authenticator(&key)?;
     let draft = stored_draft(&step.view.record);
     let tests = session.admin().test_authenticator(&call, draft).await?;
+
     let (failed, passed): (Vec<_>, Vec<_>) = tests
         .iter()
         .filter(|test| test.result.is_ok())

@@ -1,8 +1,10 @@
 //! The form of an authenticator: the settings of its backend, and those that all authenticators have.
 
+use std::time::Duration;
+
 use maud::{Markup, html};
 use portcullis_backends::BackendInfo;
-use portcullis_model::auth::{AuthenticatorRecord, OnFailure};
+use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure};
 use portcullis_model::text::with_line_feeds;
 use portcullis_server::admin::{AuthenticatorDraft, AuthenticatorPatch, DEFAULT_TIMEOUT};
 use serde_json::Value;
@@ -53,16 +55,16 @@ pub(crate) fn draft_patch(wanted: &AuthenticatorDraft) -> AuthenticatorPatch {
 }
 
 impl AuthenticatorForm<'_> {
-    /// The basic fields, `beside` them, and the folded rest.
+    /// Renders the basic fields with `beside` next to them, and the other fields folded.
     pub(crate) fn render(&self, beside: &Markup) -> Markup {
         let draft = self.draft;
         let schema = &self.kind.schema;
         let mut rest = form_fields(schema);
         let mut controls = control_names(&rest, &draft.settings);
-        let common: Vec<_> = ["on_failure", "timeout", "precondition"]
-            .into_iter()
-            .chain(self.stored.is_none().then_some("id"))
-            .collect();
+        let mut common = vec!["on_failure", "timeout", "precondition"];
+        if self.stored.is_none() {
+            common.push("id");
+        }
         controls.extend(common.iter().map(|name| (name.to_string(), name.to_string())));
         let errors = &self.errors.at_controls(&controls);
         let values = FormValues {
@@ -71,6 +73,7 @@ impl AuthenticatorForm<'_> {
             errors,
             is_read_only: self.is_read_only,
         };
+
         let basic = schema
             .get("x-basic")
             .and_then(Value::as_array)
@@ -78,21 +81,13 @@ impl AuthenticatorForm<'_> {
             .flatten()
             .filter_map(Value::as_str);
         let basic: Vec<_> = basic.filter_map(|path| take_field(&mut rest, path)).collect();
-        let has_folded_error = rest
-            .iter()
-            .map(|field| &*field.path)
-            .chain(common.into_iter().filter(|name| !self.needs_name || *name != "id"))
-            .any(|path| errors.affects(path));
-        let hint = format!(
-            "{}Timeout {} · {} while down",
-            if self.stored.is_none() { "Last step · " } else { "" },
-            format::duration(draft.timeout.unwrap_or(DEFAULT_TIMEOUT)),
-            if draft.on_failure == OnFailure::Deny {
-                "Denies logins"
-            } else {
-                "Skipped"
-            },
-        );
+        if self.needs_name {
+            // The name then stands among the basic fields.
+            common.retain(|name| *name != "id");
+        }
+        let has_folded_error =
+            rest.iter().any(|field| errors.affects(&field.path)) || common.iter().any(|name| errors.affects(name));
+
         let advanced = html! {
             (self.common_fields(errors)) (render_fields(&rest, &values))
             p.small.indent { a href=(help::url(self.kind)) { "Help for these settings" } }
@@ -106,8 +101,19 @@ impl AuthenticatorForm<'_> {
                 (render_fields(&basic, &values))
             }
             div.beside { (beside) (help::expected(self.kind)) }
-            (folded("Advanced", &hint, has_folded_error, &advanced))
+            (folded("Advanced", &self.advanced_hint(), has_folded_error, &advanced))
         }
+    }
+
+    /// A summary of the folded fields.
+    fn advanced_hint(&self) -> String {
+        let position = if self.stored.is_none() { "Last step · " } else { "" };
+        let timeout = format::duration(self.draft.timeout.unwrap_or(DEFAULT_TIMEOUT));
+        let on_failure = match self.draft.on_failure {
+            OnFailure::Deny => "Denies logins",
+            OnFailure::Next => "Skipped",
+        };
+        format!("{position}Timeout {timeout} · {on_failure} while down")
     }
 
     fn name_field<'f>(&'f self, errors: &'f FormErrors) -> Field<'f> {
@@ -118,9 +124,8 @@ impl AuthenticatorForm<'_> {
     }
 
     fn common_fields(&self, errors: &FormErrors) -> Markup {
-        let (draft, field) = (self.draft, |name, label| {
-            Field::new(name, label).errors(errors).disabled(self.is_read_only)
-        });
+        let draft = self.draft;
+        let field = |name, label| Field::new(name, label).errors(errors).disabled(self.is_read_only);
         let on_failure = if draft.on_failure == OnFailure::Deny {
             "deny"
         } else {
@@ -145,46 +150,57 @@ impl AuthenticatorForm<'_> {
 pub(crate) fn read_draft(
     input: &FormData,
     kind: &BackendInfo,
-    (chain, id): (&str, &str),
+    key: AuthenticatorKey,
     before: Option<&Draft>,
     stored: Option<&AuthenticatorRecord>,
-) -> (AuthenticatorDraft, FormErrors) {
+    errors: &mut FormErrors,
+) -> AuthenticatorDraft {
     let fields = form_fields(&kind.schema);
-    let mut errors = FormErrors::default();
+
     if before.is_none() && !input.text("draft").is_empty() {
-        require_draft_secrets(&fields, input, &mut errors);
+        require_draft_secrets(&fields, input, errors);
     }
-    let settings = read_settings(&fields, input, &initial_settings(before, stored), &mut errors);
-    let timeout = input.text("timeout").trim();
-    let timeout = match (timeout, portcullis_model::fields::parse_duration(timeout)) {
-        ("", _) => None,
-        (_, Ok(time)) => Some(time),
-        (_, Err(why)) => {
-            errors.add_with_input("timeout", why, timeout);
-            None
-        }
-    };
-    let precondition = with_line_feeds(input.text("precondition"));
-    let unchanged = stored.filter(|stored| with_line_feeds(&stored.precondition) == precondition);
-    let draft = AuthenticatorDraft {
-        chain: chain.to_owned(),
-        id: id.to_owned(),
+    let settings = read_settings(&fields, input, &initial_settings(before, stored), errors);
+
+    AuthenticatorDraft {
+        chain: key.chain,
+        id: key.id,
         mechanism: kind.mechanism.to_owned(),
         backend: kind.backend.to_owned(),
         enabled: input.has("off").then_some(false),
         settings,
-        precondition: unchanged
-            .map_or(precondition.trim(), |stored| &stored.precondition)
-            .to_owned(),
+        precondition: read_precondition(input, stored),
         on_failure: match input.text("on_failure") {
             "next" => OnFailure::Next,
             "deny" => OnFailure::Deny,
             _ => OnFailure::default(),
         },
-        timeout,
+        timeout: read_timeout(input, errors),
         faults: Vec::new(),
-    };
-    (draft, errors)
+    }
+}
+
+fn read_timeout(input: &FormData, errors: &mut FormErrors) -> Option<Duration> {
+    let text = input.text("timeout").trim();
+    if text.is_empty() {
+        return None;
+    }
+    match portcullis_model::fields::parse_duration(text) {
+        Ok(timeout) => Some(timeout),
+        Err(why) => {
+            errors.add_with_input("timeout", why, text);
+            None
+        }
+    }
+}
+
+/// A precondition that the operator has not changed keeps its exact text, although browsers change line ends.
+fn read_precondition(input: &FormData, stored: Option<&AuthenticatorRecord>) -> String {
+    let typed = with_line_feeds(input.text("precondition"));
+    match stored {
+        Some(stored) if with_line_feeds(&stored.precondition) == typed => stored.precondition.clone(),
+        _ => typed.trim().to_owned(),
+    }
 }
 
 #[cfg(test)]

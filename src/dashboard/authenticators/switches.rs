@@ -36,9 +36,9 @@ pub(crate) async fn set_enabled(
     let call = session.call(op::UpdateAuthenticator, key.clone())?;
     let authenticator = session.authenticator(&key)?;
     let name = authenticator.name();
-    let (enabled, text, undo) = match input.text("enabled") {
-        "true" => (true, format!("{name} is enabled."), "false"),
-        "false" => (false, format!("{name} is disabled."), "true"),
+    let enabled = match input.text("enabled") {
+        "true" => true,
+        "false" => false,
         _ => return Err(PageError::invalid_request("The field `enabled` must be true or false.")),
     };
     if !enabled
@@ -48,7 +48,14 @@ pub(crate) async fn set_enabled(
         return Ok(confirm_disabling(&session, &key, name, result));
     }
     session.admin().set_authenticator_enabled(&call, enabled).await?;
-    // Returns to the page with the switch, so that a second click undoes the first.
+
+    let text = if enabled {
+        format!("{name} is enabled.")
+    } else {
+        format!("{name} is disabled.")
+    };
+    let undo = if enabled { "false" } else { "true" };
+    // The browser returns to the page with the switch, so that a second click undoes the first.
     let own_pages = ["", "/settings", "/changes"].map(|page| urls::authenticator(&key, page));
     let page = own_pages.into_iter().find(|page| *page == session.context.page_url);
     Ok(Flash::new(text)
@@ -59,13 +66,12 @@ pub(crate) async fn set_enabled(
 /// Result of every login after disabling this authenticator. `None` if other authenticators remain, or none is enabled now.
 fn result_without(session: &Session, key: &AuthenticatorKey) -> Option<NoAuthenticator> {
     let admin = session.admin();
-    match (
-        admin.effective_chain(&key.chain),
-        admin.effective_chain_if_disabled(key),
-    ) {
-        (EffectiveChain::Empty(_), _) => None,
-        (_, EffectiveChain::Empty(result)) => Some(result),
-        _ => None,
+    if matches!(admin.effective_chain(&key.chain), EffectiveChain::Empty(_)) {
+        return None;
+    }
+    match admin.effective_chain_if_disabled(key) {
+        EffectiveChain::Empty(result) => Some(result),
+        EffectiveChain::Own | EffectiveChain::Global => None,
     }
 }
 

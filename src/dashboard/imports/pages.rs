@@ -21,7 +21,8 @@ use tokio::io::{AsyncSeekExt as _, AsyncWriteExt as _};
 
 use super::{choices, preview};
 use crate::app_state::AppState;
-use crate::authenticators::details::{AuthenticatorDetails, Tab};
+use crate::authenticators::backend_status::AuthenticatorDetails;
+use crate::authenticators::details::Tab;
 use crate::form::FormData;
 use crate::ui::format::{bytes, count, count_of};
 use crate::ui::{Button, FormErrors, Tone, banner, folded, link, node_name, table, with_code};

@@ -10,7 +10,7 @@ use portcullis_server::admin::{AdminError, NewPassword, User, UserDraft, UserPat
 use super::list::hash_name;
 use super::rotation::{generate_field, password_page, pin_field};
 use super::{attribute_lines, status};
-use crate::authenticators::details::AuthenticatorDetails;
+use crate::authenticators::backend_status::AuthenticatorDetails;
 use crate::form::FormData;
 use crate::rules::groups::warn_of_groups_without_rules;
 use crate::rules::permissions::{read_rules, rule_lines, rules_field};

@@ -7,7 +7,7 @@ use portcullis_model::fields::parse_duration;
 use portcullis_server::admin::{User, UserRotation, op};
 
 use super::editor::read_password;
-use crate::authenticators::details::AuthenticatorDetails;
+use crate::authenticators::backend_status::AuthenticatorDetails;
 use crate::form::FormData;
 use crate::ui::{
     Button, Field, FormErrors, Tone, banner, checkbox, copyable, link, password, radio_buttons, select, text,

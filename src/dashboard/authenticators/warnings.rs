@@ -1,0 +1,67 @@
+//! The warnings that an operator must confirm before a draft is saved.
+
+use portcullis_model::auth::{AuthenticatorKey, OnFailure};
+use portcullis_server::admin::{AuthenticatorDraft, ClusterView, EffectiveChain, NodeTest};
+
+use super::backend_status::AuthenticatorDetails;
+use super::settings_form::stored_draft;
+use crate::ui::{format, node_names};
+
+/// What it means for logins if the test of the draft has failed on a node.
+pub(super) fn of_tests(
+    admin: &ClusterView,
+    key: &AuthenticatorKey,
+    wanted: &AuthenticatorDraft,
+    tests: &[NodeTest],
+) -> Option<String> {
+    let failed: Vec<_> = tests
+        .iter()
+        .filter(|test| test.has_failed())
+        .map(|test| test.node)
+        .collect();
+    if failed.is_empty() {
+        return None;
+    }
+
+    let is_only_step = admin.effective_chain_if_disabled(key) != EffectiveChain::Own;
+    let effect = if is_only_step {
+        "no client can log in"
+    } else if wanted.on_failure == OnFailure::Deny {
+        "clients that reach it are denied"
+    } else {
+        "it is skipped"
+    };
+    Some(format!(
+        "The test failed on {}. Until it works, {effect}.",
+        node_names(failed)
+    ))
+}
+
+/// The warnings that the stored settings do not have, and the effects of the draft on stored users.
+pub(super) fn of_change(
+    admin: &ClusterView,
+    stored: &AuthenticatorDetails,
+    wanted: &AuthenticatorDraft,
+) -> Vec<String> {
+    let mut warnings = admin.draft_warnings(wanted.clone());
+    warnings.retain(|warning| !stored.view.warnings.contains(warning));
+
+    let users = admin.count_users(stored.key());
+    let before = stored_draft(&stored.view.record).settings;
+    let after = wanted.settings_with_defaults();
+    for (setting, effect) in [
+        (
+            "password_hash_algorithm",
+            "will keep their hash until the next login. Only a stronger hash replaces it.",
+        ),
+        (
+            "user_id_type",
+            "will be looked up by another identifier. Most will not be found.",
+        ),
+    ] {
+        if users > 0 && before.get(setting) != after.get(setting) {
+            warnings.push(format!("{} {effect}", format::count_of(users, "user")));
+        }
+    }
+    warnings
+}
