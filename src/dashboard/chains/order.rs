@@ -14,7 +14,7 @@ use crate::web::flash::Flash;
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
 
-/// Ids contain no spaces.
+/// Separates the ids in a field. Ids contain no spaces.
 const SEPARATOR: &str = " ";
 
 /// The form for the buttons of all rows. `was` is the order that the page shows.
@@ -41,6 +41,7 @@ pub(crate) async fn reorder(session: Session, input: FormData) -> Result<Respons
     let order = order.filter(|order| is_permutation(order, &shown));
     let order =
         order.ok_or_else(|| PageError::invalid_request("This is not an order of the chain's authenticators."))?;
+
     let reordered = session
         .admin()
         .reorder_authenticators(&call, Some(shown), order.clone());
@@ -74,8 +75,11 @@ fn conflict_page(session: &Session, input: &FormData, order: &[String]) -> Respo
     let rows = session.admin().chain_status(chain).into_iter();
     let current: Vec<_> = rows.map(|(view, _)| view.record.key.id).collect();
     // A move applies to the current order. A complete order only fits if the authenticators are the same.
-    let requested =
-        apply_move(input.text("move"), &current).or_else(|| is_permutation(order, &current).then(|| order.to_vec()));
+    let mut requested = apply_move(input.text("move"), &current);
+    if requested.is_none() && is_permutation(order, &current) {
+        requested = Some(order.to_vec());
+    }
+
     let apply = requested.map(|requested| {
         html! {
             form method="post" action="/authenticators/order" {

@@ -13,15 +13,23 @@ pub(crate) struct StepCounts {
     pub(crate) denies_on_failure: bool,
 }
 
+impl StepCounts {
+    fn errors(&self) -> u64 {
+        let [.., errors] = self.counts;
+        errors
+    }
+}
+
 /// One share for each step, and a last one for the logins that no step decides. `is_open`: the chain allows those.
 pub(crate) fn shares(steps: &[StepCounts], chain: LoginCounts, is_open: bool) -> Vec<Share> {
     let [all_allowed, _, not_found, all_errors] = chain;
-    let errors_of = |StepCounts {
-                         counts: [.., errors], ..
-                     }: &StepCounts| *errors;
-    let ending = steps.iter().filter(|step| step.denies_on_failure).map(errors_of);
+    let ending = steps
+        .iter()
+        .filter(|step| step.denies_on_failure)
+        .map(StepCounts::errors);
     let mut errors_left = all_errors.saturating_sub(ending.sum());
     let mut allowed_left = all_allowed;
+
     let mut rows = Vec::new();
     for step in steps {
         let [allowed, denied, _, mut errors] = step.counts;
@@ -38,14 +46,17 @@ pub(crate) fn shares(steps: &[StepCounts], chain: LoginCounts, is_open: bool) ->
     rows
 }
 
-/// Turns counts into parts of [`WHOLE`]. None disappears, and the largest takes what rounding leaves.
+/// Turns counts into parts of [`WHOLE`]. No count is rounded to zero, and the largest takes what rounding leaves.
 fn round(counts: &mut [u64]) {
     let total: u64 = counts.iter().sum();
+    if total == 0 {
+        return;
+    }
     for count in counts.iter_mut().filter(|count| **count > 0) {
         *count = ((*count * WHOLE + total / 2) / total).max(1);
     }
     let sum: u64 = counts.iter().sum();
-    if let Some(largest) = counts.iter_mut().max().filter(|_| total > 0) {
+    if let Some(largest) = counts.iter_mut().max() {
         *largest = (*largest + WHOLE).saturating_sub(sum);
     }
 }

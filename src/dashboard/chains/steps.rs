@@ -23,15 +23,22 @@ use crate::urls::ChainQuery;
 use crate::web::live::{Gone, LiveParts};
 use crate::web::request::Session;
 
+/// The shares count the logins of this time.
 const SHARE_MS: u64 = 5 * 60_000;
 
 /// The parts of the page that change.
 struct ChainParts {
     rate: Markup,
-    /// Note, status and share of each step.
-    steps: Vec<[Markup; 3]>,
+    steps: Vec<StepParts>,
     /// The share of logins that no step decides.
     rest: Markup,
+}
+
+/// The parts of a row that change.
+struct StepParts {
+    note: Markup,
+    status: Markup,
+    share: Markup,
 }
 
 impl ChainParts {
@@ -52,29 +59,33 @@ impl ChainParts {
         let is_open = steps.iter().all(|step| !step.view.record.enabled);
         let mut shares = shares(&asked.collect::<Vec<_>>(), counts(&whole), is_open);
         let rest = shares.pop().unwrap_or_default();
+
         let mut start = 0;
-        let mut blocker = None;
+        let mut blocker: Option<&str> = None;
         let mut parts = Vec::new();
         for (step, own) in steps.iter().zip(shares) {
             let record = &step.view.record;
             // Clients with another method pass the step that is down.
-            let blocked_by = blocker.filter(|_| record.enabled && step.status.total.rate == 0.0);
+            let gets_no_logins = record.enabled && step.status.total.rate == 0.0;
+            let blocked_by = if gets_no_logins { blocker } else { None };
             let note = html! {
                 span.small.muted.cut.blocked[blocked_by.is_some()] id=(step.part_id("note")) {
                     @if let Some(name) = blocked_by { "Not reached: " (name) " is down" } @else { (step.summary(&app.admin)) }
                 }
             };
-            parts.push([
+            parts.push(StepParts {
                 note,
-                step.status_popover(now),
-                share(&step.part_id("share"), start, own),
-            ]);
+                status: step.status_popover(now),
+                share: share(&step.part_id("share"), start, own),
+            });
+
             start += own.iter().sum::<u64>();
-            blocker = blocker.or((denies(step)
-                && record.precondition.is_empty()
-                && step.state() == BackendState::Down)
-                .then(|| step.name()));
+            let ends_every_login = denies(step) && record.precondition.is_empty() && step.state() == BackendState::Down;
+            if blocker.is_none() && ends_every_login {
+                blocker = Some(step.name());
+            }
         }
+
         let rate = format::number(app.history().of(&whole).rates(None).iter().sum());
         Self {
             rate: html! { strong id="rate" { (rate) " logins/s" } },
@@ -85,12 +96,11 @@ impl ChainParts {
 }
 
 /// A bar that begins at `start`, and its numbers: allowed, denied, errors.
-fn share(id: &str, start: u64, counts @ [allowed, denied, _]: Share) -> Markup {
+fn share(id: &str, start: u64, counts: Share) -> Markup {
+    let [allowed, denied, _] = counts;
+    let has_logins = counts.iter().any(|count| *count > 0);
     let percent = |part: u64| format::percent(part as f64, WHOLE as f64);
-    let parts = ["allowed", "denied", "errors"]
-        .into_iter()
-        .zip(counts)
-        .filter(|_| counts.iter().any(|count| *count > 0));
+    let parts = ["allowed", "denied", "errors"].into_iter().zip(counts);
     html! {
         div.share id=(id) {
             svg aria-hidden="true" {
@@ -98,8 +108,10 @@ fn share(id: &str, start: u64, counts @ [allowed, denied, _]: Share) -> Markup {
                     @if count > 0 { rect class=(class) x=(percent(start + before)) width=(percent(count)) height="100%" rx="2" {} }
                 }
             }
-            @for (class, count) in parts {
-                span class=(if count > 0 { class } else { "muted" }) { (percent(count)) span.unseen { " " (class) } }
+            @if has_logins {
+                @for (class, count) in parts {
+                    span class=(if count > 0 { class } else { "muted" }) { (percent(count)) span.unseen { " " (class) } }
+                }
             }
         }
     }
@@ -111,7 +123,7 @@ pub(crate) fn live(app: &AppState, chain: &str) -> Result<LiveParts, Gone> {
 
     let mut fragments = Vec::new();
     for step in parts.steps {
-        fragments.extend(step);
+        fragments.extend([step.note, step.status, step.share]);
     }
     fragments.extend([parts.rate, parts.rest]);
     Ok(LiveParts {
@@ -124,7 +136,9 @@ pub(crate) fn live(app: &AppState, chain: &str) -> Result<LiveParts, Gone> {
 fn state_hash(admin: &ClusterView, steps: &[AuthenticatorDetails]) -> u64 {
     let mut hash = DefaultHasher::new();
     admin.chains().hash(&mut hash);
-    steps.iter().for_each(|step| step.view.record.revision.hash(&mut hash));
+    for step in steps {
+        step.view.record.revision.hash(&mut hash);
+    }
     hash.finish()
 }
 
@@ -197,7 +211,7 @@ pub(crate) fn list_page(session: &Session, chain: &str, notice: Markup) -> Respo
 
 fn row(
     step: &AuthenticatorDetails,
-    [note, status, share]: &[Markup; 3],
+    parts: &StepParts,
     index: usize,
     count: usize,
     why_disabled: Option<&str>,
@@ -221,9 +235,9 @@ fn row(
                 disabled[why_disabled.is_some()] title=[why_disabled] { (icon("grip")) }
             span.place { (index + 1) }
             (step.icon())
-            div.about { a.name.cut href=(url("")) { (name) } (note) }
-            div.health { (status) }
-            (share)
+            div.about { a.name.cut href=(url("")) { (name) } (parts.note) }
+            div.health { (parts.status) }
+            (parts.share)
             div.controls { (switch(step, why_disabled)) (menu(name, &items)) }
         }
     }
