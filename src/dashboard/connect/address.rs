@@ -32,7 +32,11 @@ impl AdapterAddress {
         let is_plain = authority
             .chars()
             .all(|letter| letter.is_ascii_alphanumeric() || ".-_:[]".contains(letter));
-        let uri: Uri = url.parse().ok().filter(|_| is_plain && (has_tls || scheme == "http"))?;
+        if !is_plain || !["http", "https"].contains(&scheme) {
+            return None;
+        }
+
+        let uri: Uri = url.parse().ok()?;
         let host = uri.host().filter(|host| !host.is_empty())?;
         let port = match authority.strip_prefix(host)? {
             "" if has_tls => 443,
@@ -72,7 +76,7 @@ impl fmt::Display for AdapterAddress {
 /// The open ports for adapters.
 #[derive(Debug, Default)]
 pub(super) struct AdapterPorts {
-    /// That of this node first. Empty if every node has its port off.
+    /// The address of this node comes first. The list is empty if every node has its port off.
     pub(super) addresses: Vec<AdapterAddress>,
     /// Whether no node takes connections from other machines.
     pub(super) is_local: bool,
@@ -91,7 +95,7 @@ impl AdapterPorts {
         Self::new(urls, browser_host)
     }
 
-    /// For each node: the URL at which its adapters listen, and the address of its API.
+    /// `nodes` yields the URL at which the adapters of each node listen, with the address of its API.
     fn new<'a>(nodes: impl Iterator<Item = (&'a str, &'a str)>, browser_host: &str) -> Self {
         let open: Vec<_> = nodes
             .filter_map(|(url, api)| Some((AdapterAddress::parse(url)?, api)))
@@ -105,13 +109,7 @@ impl AdapterPorts {
                 continue;
             }
             if address.is_unspecified() {
-                let mut known: Vec<_> = [api, browser_host]
-                    .iter()
-                    .filter_map(|host| AdapterAddress::parse(&format!("http://{host}")))
-                    .collect();
-                known.retain(|other| !other.is_unspecified());
-                known.sort_by_key(AdapterAddress::is_loopback);
-                address.host = known.into_iter().next().unwrap_or_default().host;
+                address.host = reachable_host(api, browser_host);
             }
             if !ports.addresses.contains(&address) {
                 ports.addresses.push(address);
@@ -119,6 +117,17 @@ impl AdapterPorts {
         }
         ports
     }
+}
+
+/// A host for a port that listens on all addresses: that of the API, or else the one that the browser uses. Loopback is the last choice.
+fn reachable_host(api: &str, browser_host: &str) -> String {
+    let mut known: Vec<_> = [api, browser_host]
+        .iter()
+        .filter_map(|host| AdapterAddress::parse(&format!("http://{host}")))
+        .collect();
+    known.retain(|other| !other.is_unspecified());
+    known.sort_by_key(AdapterAddress::is_loopback);
+    known.into_iter().next().unwrap_or_default().host
 }
 
 #[cfg(test)]

@@ -25,11 +25,8 @@ pub(super) fn status(app: &AppState, broker: &str) -> Markup {
         .flat_map(|node| node.activity().first_logins.into_iter().map(|login| (node.id, login)));
     let mut logins: Vec<_> = logins.filter(|(_, login)| login.broker == broker).collect();
     logins.sort_by_key(|(_, login)| login.at);
-    let Some((node, login)) = logins
-        .iter()
-        .find(|(_, login)| login.denial.is_none())
-        .or(logins.last())
-    else {
+    let first_allowed = logins.iter().find(|(_, login)| login.denial.is_none());
+    let Some((node, login)) = first_allowed.or(logins.last()) else {
         return html! {
             div.tight id="first-login" {
                 p { (pill(Tone::Off, "Waiting for the first login.")) }
@@ -37,6 +34,7 @@ pub(super) fn status(app: &AppState, broker: &str) -> Markup {
             }
         };
     };
+
     let client = if login.client.is_empty() {
         "A client"
     } else {

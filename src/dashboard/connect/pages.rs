@@ -27,7 +27,7 @@ const PORT_IS_OFF: &str = "No node has opened the port for brokers. Set `adapter
 const PORT_IS_LOCAL: &str = "The port for brokers listens only on loopback, so the program must run on the machine of a node. \
     For other machines, set `adapters.listen` and `adapters.tls`.";
 
-/// No program has a key for logins yet, and NATS has sent none.
+/// Whether no program has a key for logins yet, and NATS has sent none.
 fn has_no_broker(admin: &ClusterView) -> bool {
     admin.operators().iter().all(|key| key.role != Role::Client)
         && admin
@@ -37,7 +37,7 @@ fn has_no_broker(admin: &ClusterView) -> bool {
             .all(|node| node.activity().first_logins.is_empty())
 }
 
-/// For the overview of a new cluster.
+/// Invites the operator to connect a broker, on the overview of a new cluster.
 pub(crate) fn offer(session: &Session) -> Markup {
     html! {
         @if session.may(op::CreateKey) && has_no_broker(session.admin()) {
@@ -119,6 +119,7 @@ impl<'a> Guide<'a> {
             .into_iter()
             .chain((2..).map(|number: u32| format!("{slug}-{number}")));
         let name = names.find(|name| !admin.has_key_named(name)).unwrap_or_default();
+
         let mut urls: Vec<_> = self
             .ports
             .addresses
@@ -126,28 +127,38 @@ impl<'a> Guide<'a> {
             .take(self.program.max_addresses())
             .map(ToString::to_string)
             .collect();
-        urls.extend(urls.is_empty().then(|| AdapterAddress::default().to_string()));
+        if urls.is_empty() {
+            urls.push(AdapterAddress::default().to_string());
+        }
         let address = urls.join(" ");
+
         let mut pairs = vec![("key_name", &*name), ("address", &address)];
-        // With other brokers, a new rule would also apply to their clients.
-        pairs.extend(has_no_broker(admin).then_some(("first_rule", "on")));
+        // If there are other brokers, a new rule would also apply to their clients.
+        if has_no_broker(admin) {
+            pairs.push(("first_rule", "on"));
+        }
         FormData::new(&pairs)
     }
 
     fn addresses(&self, form: &FormData) -> Result<Vec<AdapterAddress>, AdminError> {
         let urls = form.text("address").split([' ', ',']).filter(|url| !url.is_empty());
-        let (addresses, max): (Option<Vec<_>>, _) =
-            (urls.map(AdapterAddress::parse).collect(), self.program.max_addresses());
-        addresses
-            .filter(|addresses| (1..=max).contains(&addresses.len()))
-            .ok_or_else(|| {
-                let count = if max == 1 {
-                    "one URL".to_owned()
-                } else {
-                    format!("1 to {max} URLs")
-                };
-                AdminError::invalid("address", format!("must be {count} such as `https://node1:7603`"))
-            })
+        let addresses: Option<Vec<_>> = urls.map(AdapterAddress::parse).collect();
+        let max = self.program.max_addresses();
+        if let Some(addresses) = addresses
+            && (1..=max).contains(&addresses.len())
+        {
+            return Ok(addresses);
+        }
+
+        let count = if max == 1 {
+            "one URL".to_owned()
+        } else {
+            format!("1 to {max} URLs")
+        };
+        Err(AdminError::invalid(
+            "address",
+            format!("must be {count} such as `https://node1:7603`"),
+        ))
     }
 
     async fn create_key(&self, form: &FormData) -> Result<NewOperator, AdminError> {
@@ -157,30 +168,46 @@ impl<'a> Guide<'a> {
         self.addresses(form)?;
         let scope = KeyScope {
             adapter: self.program.adapter,
-            chain: Some(form.text("chain").to_owned()).filter(|chain| !chain.is_empty()),
+            chain: form.filled("chain").map(str::to_owned),
             expires_at: Some(admin.default_expiry(&call)),
             ..KeyScope::default()
         };
-        // Before the key, which only a successful response can show.
+        // The rule is added first, because only a successful response can show the key.
         if form.has("first_rule") {
-            admin.ensure_linearizable().await?;
-            if self.denies_all_topics(&chain) {
-                let rules = self.session.form_call(op::UpdateRules, ChainName(chain.clone()))?;
-                let rules = rules.if_revision(Some(admin.chain_rules(&chain)?.revision));
-                admin
-                    .update_chain_rules(
-                        &rules,
-                        ChainRulesPatch {
-                            acl: Some(FIRST_RULE.parse::<AclRule>().into_iter().collect()),
-                            ..ChainRulesPatch::default()
-                        },
-                    )
-                    .await?;
-            }
+            self.add_first_rule(&chain).await?;
         }
         admin
             .create_operator(&call, form.text("key_name").trim(), Role::Client, scope, None)
             .await
+    }
+
+    /// Gives each user its own topics, if the chain still denies all topics.
+    async fn add_first_rule(&self, chain: &str) -> Result<(), AdminError> {
+        let admin = self.session.admin();
+        admin.ensure_linearizable().await?;
+        if !self.denies_all_topics(chain) {
+            return Ok(());
+        }
+
+        let call = self.session.form_call(op::UpdateRules, ChainName(chain.to_owned()))?;
+        let call = call.if_revision(Some(admin.chain_rules(chain)?.revision));
+        let patch = ChainRulesPatch {
+            acl: Some(FIRST_RULE.parse::<AclRule>().into_iter().collect()),
+            ..ChainRulesPatch::default()
+        };
+        admin.update_chain_rules(&call, patch).await?;
+        Ok(())
+    }
+
+    /// Why a program on another machine cannot reach the nodes.
+    fn port_problem(&self) -> Option<&'static str> {
+        if self.ports.addresses.is_empty() {
+            Some(PORT_IS_OFF)
+        } else if self.ports.is_local {
+            Some(PORT_IS_LOCAL)
+        } else {
+            None
+        }
     }
 
     /// What clients need before they can log in and publish. Links open a new tab, because this page can show a key.
@@ -237,17 +264,14 @@ impl<'a> Guide<'a> {
         }
     }
 
-    /// `broker`: whose first login to show; empty before there is a key. `key`: only in the response that has created it.
+    /// The page shows the first login of `broker`, which is empty before there is a key. `key` is set only in the response
+    /// that has created it.
     fn page(&self, form: &FormData, errors: &FormErrors, broker: &str, key: Option<&str>) -> Response {
         let program = self.program;
         let addresses = self.addresses(form).unwrap_or_default();
         let lines = program.lines(&addresses, key.unwrap_or(KEY_PLACEHOLDER));
         let needs_key = program.adapter.is_some();
-        let problem = self.ports.is_local.then_some(if self.ports.addresses.is_empty() {
-            PORT_IS_OFF
-        } else {
-            PORT_IS_LOCAL
-        });
+        let problem = self.port_problem();
         let body = html! {
             (errors.summary())
             ol.guide role="list" {
@@ -296,10 +320,12 @@ pub(crate) async fn form(
     Query(query): Query<FormData>,
 ) -> Result<Response, PageError> {
     let guide = Guide::new(&session, &slug, &headers)?;
-    let broker = guide
-        .program
-        .adapter
-        .map_or(guide.program.listener(), |_| query.text("key"));
+    let needs_key = guide.program.adapter.is_some();
+    let broker = if needs_key {
+        query.text("key")
+    } else {
+        guide.program.listener()
+    };
     Ok(guide.page(&guide.initial_form(), &FormErrors::default(), broker, None))
 }
 
@@ -312,7 +338,10 @@ pub(crate) async fn create_key(
 ) -> Result<Response, PageError> {
     session.require(op::CreateKey)?;
     let guide = Guide::new(&session, &slug, &headers)?;
-    guide.program.adapter.ok_or_else(PageError::no_such_page)?;
+    if guide.program.adapter.is_none() {
+        return Err(PageError::no_such_page());
+    }
+
     Ok(match guide.create_key(&input).await {
         Ok(NewOperator { operator, api_key }) => guide.page(
             &input,

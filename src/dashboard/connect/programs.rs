@@ -18,7 +18,9 @@ pub(super) struct Program {
     pub(super) steps: &'static [&'static str],
 }
 
-const IS_PROXY: &str = "Basic authentication and bearer tokens";
+/// Our plugin for Mosquitto is the only program that takes several addresses.
+const MAX_MOSQUITTO_ADDRESSES: usize = 8;
+const PROXY_SUMMARY: &str = "Basic authentication and bearer tokens";
 
 pub(super) static PROGRAMS: [Program; 11] = [
     Program {
@@ -70,25 +72,25 @@ pub(super) static PROGRAMS: [Program; 11] = [
     Program {
         name: "nginx",
         adapter: Some(Adapter::ForwardAuth),
-        summary: IS_PROXY,
+        summary: PROXY_SUMMARY,
         steps: &["Add to a `server` block. Replace `127.0.0.1:8080` with your application, and reload nginx."],
     },
     Program {
         name: "Caddy",
         adapter: Some(Adapter::ForwardAuth),
-        summary: IS_PROXY,
+        summary: PROXY_SUMMARY,
         steps: &["Add to a site block. Replace `127.0.0.1:8080` with your application, and reload Caddy."],
     },
     Program {
         name: "Traefik",
         adapter: Some(Adapter::ForwardAuth),
-        summary: IS_PROXY,
+        summary: PROXY_SUMMARY,
         steps: &["Add this middleware to your routers. Traefik can log the address with its key, so protect its log."],
     },
     Program {
         name: "Envoy",
         adapter: Some(Adapter::Envoy),
-        summary: IS_PROXY,
+        summary: PROXY_SUMMARY,
         steps: &[
             "Add to `clusters`.",
             "Add to `http_filters`, before the router, and restart Envoy.",
@@ -109,7 +111,7 @@ impl Program {
         PROGRAMS.iter().find(|program| program.slug() == slug)
     }
 
-    /// Its name in URLs.
+    /// The name of the program in URLs.
     pub(super) fn slug(&self) -> String {
         self.name.to_lowercase()
     }
@@ -119,7 +121,7 @@ impl Program {
         self.adapter.map_or("nats", Adapter::name)
     }
 
-    /// Whether it asks about topics.
+    /// Whether the program asks about topics.
     pub(super) fn is_broker(&self) -> bool {
         !matches!(
             self.adapter,
@@ -128,10 +130,14 @@ impl Program {
     }
 
     pub(super) fn max_addresses(&self) -> usize {
-        if self.adapter == Some(Adapter::Mosquitto) { 8 } else { 1 }
+        if self.adapter == Some(Adapter::Mosquitto) {
+            MAX_MOSQUITTO_ADDRESSES
+        } else {
+            1
+        }
     }
 
-    /// What else it needs if the port has TLS.
+    /// What else the program needs if the port has TLS.
     pub(super) fn tls_advice(&self) -> &'static str {
         match self.adapter {
             Some(Adapter::Mosquitto) => {
@@ -155,8 +161,11 @@ impl Program {
             .skip(1)
             .step_by(2)
             .take(self.steps.len());
-        blocks
-            .filter_map(|block| Some(fill_in(block.split_once('\n')?.1, addresses).replace(KEY_PLACEHOLDER, key)))
+        let without_language = blocks
+            .filter_map(|block| block.split_once('\n'))
+            .map(|(_, lines)| lines);
+        without_language
+            .map(|lines| fill_in(lines, addresses).replace(KEY_PLACEHOLDER, key))
             .collect()
     }
 }

@@ -9,7 +9,7 @@ use super::objects::read_object;
 use crate::ui::FormErrors;
 use crate::web::page_error::PageError;
 
-/// Names and values of all controls. Not `Debug`, because they may be secret.
+/// Names and values of all controls. The type is not `Debug`, because they may be secret.
 #[derive(Clone, Default, serde::Deserialize)]
 #[serde(transparent)]
 pub(crate) struct FormData(Vec<(String, String)>);
@@ -24,6 +24,12 @@ impl FormData {
     pub(crate) fn text(&self, name: &str) -> &str {
         let found = self.0.iter().find(|(other, _)| other == name);
         found.map_or("", |(_, value)| value.as_str())
+    }
+
+    /// The value of a control, unless it is missing or empty.
+    pub(crate) fn filled(&self, name: &str) -> Option<&str> {
+        let text = self.text(name);
+        if text.is_empty() { None } else { Some(text) }
     }
 
     /// The values of all controls with this name.
