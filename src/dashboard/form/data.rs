@@ -73,7 +73,7 @@ impl<S: Send + Sync> FromRequest<S> for FormData {
 pub(crate) fn read_named_lines(text: &str, field: &str, errors: &mut FormErrors) -> BTreeMap<String, String> {
     let texts = read_object(text)
         .and_then(|object| serde_json::from_value(object).map_err(|_| "must have only texts as values".to_owned()));
-    texts.map_err(|why| errors.add(field, why)).unwrap_or_default()
+    errors.check(field, texts).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ pub(crate) struct FormField {
     pub(crate) is_required: bool,
     /// The bounds of a number or a duration: `1 to 1,024`.
     pub(crate) bounds: Option<String>,
-    /// The title under which it is folded with others; empty if it is not.
+    /// The title under which the field is folded with others; empty if it is not.
     pub(crate) section: String,
     /// The values that other fields must have, as JSON for the page's script.
     pub(crate) condition: Option<String>,
@@ -30,7 +30,7 @@ pub(crate) struct FormField {
 pub(crate) enum FieldKind {
     Text,
     Lines,
-    /// Never shown. Keys have several lines.
+    /// A text that pages never show. Keys have several lines.
     Secret {
         has_lines: bool,
     },
@@ -44,7 +44,7 @@ pub(crate) enum FieldKind {
     Choice(Vec<(String, String)>),
     /// A JSON object, or lines with `name: value`.
     Map,
-    /// The same with secret values, except those with these names.
+    /// A map whose values are secret, except those that `public` names.
     SecretMap {
         public: Vec<String>,
     },
@@ -122,10 +122,14 @@ fn field(name: &str, parent: &str, schema: &Value, is_required: bool) -> Option<
 fn bounds(schema: &Value) -> Option<String> {
     let number = |pointer: &str| schema.pointer(pointer).and_then(Value::as_u64);
     let duration = |millis| format::duration(Duration::from_millis(millis));
-    let (min, max) = match number("/x-milliseconds/0").zip(number("/x-milliseconds/1")) {
-        Some((min, max)) => (duration(min), duration(max)),
-        None => (format::count(number("/minimum")?), format::count(number("/maximum")?)),
-    };
+    if let Some(min) = number("/x-milliseconds/0")
+        && let Some(max) = number("/x-milliseconds/1")
+    {
+        return Some(format!("{} to {}", duration(min), duration(max)));
+    }
+
+    let min = format::count(number("/minimum")?);
+    let max = format::count(number("/maximum")?);
     Some(format!("{min} to {max}"))
 }
 
@@ -137,9 +141,12 @@ fn label(schema: &Value, value: &str) -> String {
 fn kind(schema: &Value, path: &str) -> Option<FieldKind> {
     let list = |name: &str| schema.get(name).and_then(Value::as_array);
     if let Some(words) = list("enum") {
-        let absent = schema.get("x-labels").and_then(|labels| labels.get("")).map(|_| "");
-        let values = absent.into_iter().chain(words.iter().filter_map(Value::as_str));
-        let choices = values.map(|value| (value.to_owned(), label(schema, value)));
+        let mut values: Vec<_> = words.iter().filter_map(Value::as_str).collect();
+        let can_be_absent = schema.get("x-labels").is_some_and(|labels| labels.get("").is_some());
+        if can_be_absent {
+            values.insert(0, "");
+        }
+        let choices = values.into_iter().map(|value| (value.to_owned(), label(schema, value)));
         return Some(FieldKind::Choice(choices.collect()));
     }
     if let Some(alternatives) = list("oneOf") {

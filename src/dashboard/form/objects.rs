@@ -24,7 +24,7 @@ fn has_bare_placeholder(text: &str) -> bool {
         .any(|value| value.trim_start().starts_with("${"))
 }
 
-/// Reads either form. Lines that can mean several things are refused.
+/// Reads JSON or lines. Lines that can mean several things are refused.
 pub(super) fn read_object(text: &str) -> Result<Value, String> {
     let start = text.trim_start_matches('\u{feff}').trim_start();
     if start.starts_with(['{', '[', '/', '#']) {
@@ -82,9 +82,12 @@ pub(super) fn as_json(value: &Value) -> String {
 pub(super) fn as_lines(object: &Value) -> String {
     let line = |(name, value): (&String, &Value)| format!("{name}: {}", value.as_str().unwrap_or_default());
     let lines: Vec<_> = object.as_object().into_iter().flatten().map(line).collect();
-    Some(lines.join("\n"))
-        .filter(|text| read_object(text).as_ref() == Ok(object))
-        .unwrap_or_else(|| as_json(object))
+    let text = lines.join("\n");
+    if read_object(&text).as_ref() == Ok(object) {
+        text
+    } else {
+        as_json(object)
+    }
 }
 
 #[cfg(test)]

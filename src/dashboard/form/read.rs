@@ -76,16 +76,16 @@ impl SettingsReader<'_> {
 
     fn value(&mut self, field: &FormField, control: &str, before: Option<&Value>) -> Option<Value> {
         let text = self.input.text(control).replace("\r\n", "\n");
-        let trimmed = text.trim();
-        let is_shown = |value: &Value| {
-            let shown = shown_text(value, &field.kind);
-            // Browsers change line ends, and remove them in fields with one line.
-            text == with_line_feeds(&shown) || field.kind == FieldKind::Text && text == shown.replace(['\r', '\n'], "")
-        };
+
         match &field.kind {
             FieldKind::Flag => {
                 let is_on = self.input.has(control);
-                (is_on != (field.default == Value::Bool(true))).then_some(Value::Bool(is_on))
+                let is_on_by_default = field.default == Value::Bool(true);
+                if is_on == is_on_by_default {
+                    None
+                } else {
+                    Some(Value::Bool(is_on))
+                }
             }
             FieldKind::Secret { .. } => self.secret(&text, control, before),
             FieldKind::Group(fields) => {
@@ -99,21 +99,37 @@ impl SettingsReader<'_> {
                 object.extend(self.object(&chosen.fields, &format!("{control}.{}", chosen.name), &Map::new()));
                 Some(Value::Object(object))
             }
-            // Some defaults are allowed only with other settings, so they must not count as given.
-            _ if is_shown(&field.default) => None,
-            _ if self.input.has(control) && before.is_some_and(is_shown) => before.cloned(),
-            // An empty name of a column or a claim means that there is none.
-            FieldKind::Text if self.input.has(control) && field.default.is_string() => Some(trimmed.into()),
-            _ if trimmed.is_empty() => None,
-            FieldKind::Text | FieldKind::Choice(_) => Some(trimmed.into()),
+            _ => self.typed_value(field, control, &text, before),
+        }
+    }
+
+    /// Reads a field whose control has shown its value as text.
+    fn typed_value(&mut self, field: &FormField, control: &str, text: &str, before: Option<&Value>) -> Option<Value> {
+        let is_sent = self.input.has(control);
+        let trimmed = text.trim();
+        // Some defaults are allowed only with other settings, so they must not count as given.
+        if is_text_of(&field.default, &field.kind, text) {
+            return None;
+        }
+        if is_sent && before.is_some_and(|before| is_text_of(before, &field.kind, text)) {
+            return before.cloned();
+        }
+        // An empty name of a column or a claim means that there is none.
+        let may_be_empty = is_sent && field.kind == FieldKind::Text && field.default.is_string();
+        if trimmed.is_empty() && !may_be_empty {
+            return None;
+        }
+
+        match &field.kind {
             FieldKind::Lines => Some(text.trim_end_matches('\n').into()),
             FieldKind::Number | FieldKind::Duration => {
                 Some(number(trimmed).map_or_else(|| trimmed.into(), Value::Number))
             }
             FieldKind::List => Some(list(trimmed)),
-            FieldKind::Map => self.valid(field, &text, read_object(&text)),
-            FieldKind::SecretMap { .. } => Some(self.secret_map(field, &text, object_or_empty(before))),
-            FieldKind::Json => self.valid(field, &text, read_json(&text)),
+            FieldKind::Map => self.valid(field, text, read_object(text)),
+            FieldKind::SecretMap { .. } => Some(self.secret_map(field, text, object_or_empty(before))),
+            FieldKind::Json => self.valid(field, text, read_json(text)),
+            _ => Some(trimmed.into()),
         }
     }
 
@@ -121,9 +137,10 @@ impl SettingsReader<'_> {
         if !text.is_empty() {
             return Some(text.trim_end_matches('\n').into());
         }
-        before
-            .filter(|_| !self.input.has(&format!("{control}.remove")))
-            .cloned()
+        if self.input.has(&format!("{control}.remove")) {
+            return None;
+        }
+        before.cloned()
     }
 
     /// `before` has the values that the form has hidden.
@@ -135,7 +152,9 @@ impl SettingsReader<'_> {
             Value::Object(before.clone().into_iter().chain(valid).collect())
         });
         for (name, value) in map.as_object_mut().into_iter().flatten() {
-            if let Some(kept) = before.get(name).filter(|_| *value == HIDDEN) {
+            if let Some(kept) = before.get(name)
+                && *value == HIDDEN
+            {
                 value.clone_from(kept);
             }
         }
@@ -144,9 +163,21 @@ impl SettingsReader<'_> {
 
     /// Invalid text is shown again.
     fn valid(&mut self, field: &FormField, text: &str, read: Result<Value, String>) -> Option<Value> {
-        read.map_err(|why| self.errors.add_with_input(&field.path, why, text))
-            .ok()
+        match read {
+            Ok(value) => Some(value),
+            Err(why) => {
+                self.errors.add_with_input(&field.path, why, text);
+                None
+            }
+        }
     }
+}
+
+/// Whether a browser sends `text` for an untouched control with this value.
+fn is_text_of(value: &Value, kind: &FieldKind, text: &str) -> bool {
+    let shown = shown_text(value, kind);
+    // Browsers change line ends, and remove them in fields with one line.
+    text == with_line_feeds(&shown) || (*kind == FieldKind::Text && text == shown.replace(['\r', '\n'], ""))
 }
 
 fn object_or_empty(value: Option<&Value>) -> Map<String, Value> {

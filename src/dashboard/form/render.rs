@@ -53,16 +53,12 @@ pub(crate) fn render_fields(fields: &[FormField], values: &FormValues<'_>) -> Ma
             current: values.settings.get(first),
             stored: values.stored.get(first),
         };
-        render_field(
-            field,
-            field.path.rsplit_once('.').unwrap_or_default().0,
-            names.fold(value, FieldValue::child),
-            values,
-        )
+        let (parent, _) = field.path.rsplit_once('.').unwrap_or_default();
+        render_field(field, parent, names.fold(value, FieldValue::child), values)
     })
 }
 
-/// Single fields first, then the folded groups and sections.
+/// Renders single fields first, then the folded groups and sections.
 fn with_sections(fields: &[FormField], errors: &FormErrors, render: &dyn Fn(&FormField) -> Markup) -> Markup {
     let mut sections: Vec<(&str, Vec<&FormField>)> = Vec::new();
     for field in fields.iter().filter(|field| !field.section.is_empty()) {
@@ -160,23 +156,19 @@ pub(crate) fn shown_text(value: &Value, kind: &FieldKind) -> String {
             texts.join(if has_lines { "\n\n" } else { "\n" })
         }
         (FieldKind::SecretMap { public }, Value::Object(map)) => {
-            let mask = |(name, value): (&String, &Value)| {
-                (
-                    name.clone(),
-                    if public.contains(name) {
-                        value.clone()
-                    } else {
-                        Value::from(HIDDEN)
-                    },
-                )
-            };
-            as_lines(&Value::Object(map.iter().map(mask).collect()))
+            let mut masked = map.clone();
+            for (name, value) in &mut masked {
+                if !public.contains(name) {
+                    *value = Value::from(HIDDEN);
+                }
+            }
+            as_lines(&Value::Object(masked))
         }
         (FieldKind::SecretMap { .. }, _) => String::new(),
-        (FieldKind::Duration, Value::Number(seconds)) => seconds.as_u64().map_or_else(
-            || format!("{seconds}s"),
-            |seconds| format::duration(Duration::from_secs(seconds)),
-        ),
+        (FieldKind::Duration, Value::Number(seconds)) => match seconds.as_u64() {
+            Some(whole) => format::duration(Duration::from_secs(whole)),
+            None => format!("{seconds}s"),
+        },
         (FieldKind::Map | FieldKind::Json, value) => as_json(value),
         (_, Value::String(text)) => text.clone(),
         (_, value) => value.to_string(),
@@ -223,7 +215,7 @@ fn one_of(list: Field<'_>, alternatives: &[Alternative], value: &Value, values: 
                 @let parent = format!("{}.{name}", list.name);
                 @let parameters = html! {
                     @for field in fields {
-                        @let current = value.get(&field.name).filter(|_| list.value == name);
+                        @let current = if list.value == name { value.get(&field.name) } else { None };
                         (render_field(field, &parent, FieldValue { current, stored: None }, values))
                     }
                 };

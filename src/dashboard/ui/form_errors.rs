@@ -54,6 +54,17 @@ impl FormErrors {
         });
     }
 
+    /// Returns the value that was read from a field, or else adds the error to that field.
+    pub(crate) fn check<T>(&mut self, field: &str, read: Result<T, impl ToString>) -> Option<T> {
+        match read {
+            Ok(value) => Some(value),
+            Err(why) => {
+                self.add(field, why.to_string());
+                None
+            }
+        }
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.fields.is_empty() && self.general.is_empty()
     }
