@@ -34,7 +34,7 @@ const LIVE_PAGES: live::LivePages = &[
     ("status", authenticators::details::live),
     ("cluster", cluster::live),
     ("connect", connect::live),
-    ("import", imports::pages::live),
+    ("import", imports::progress::live),
 ];
 
 /// A form can hold a bundle of certificates, and the encrypted draft with the same bundle. Uploads have their own limit.
@@ -171,7 +171,7 @@ fn authenticator_routes() -> Routes {
 
 fn user_routes(app: &AppState) -> Routes {
     let max_bytes = usize::try_from(app.settings.max_upload_bytes).unwrap_or(usize::MAX);
-    let upload = post(imports::pages::upload).layer(DefaultBodyLimit::max(max_bytes));
+    let upload = post(imports::upload::submit).layer(DefaultBodyLimit::max(max_bytes));
     Router::new()
         .route(
             "/authenticators/{id}/export",
@@ -179,23 +179,23 @@ fn user_routes(app: &AppState) -> Routes {
         )
         .route(
             "/authenticators/{id}/users/import",
-            get(imports::pages::new).merge(upload),
+            get(imports::upload::form).merge(upload),
         )
         .route(
             "/authenticators/{id}/users/import/template.csv",
-            get(imports::pages::template),
+            get(imports::upload::template),
         )
         .route(
             "/authenticators/{id}/users/imports/{import}",
-            get(imports::pages::show).post(imports::pages::repeat),
+            get(imports::progress::show).post(imports::progress::repeat),
         )
         .route(
             "/authenticators/{id}/users/imports/{import}/stop",
-            post(imports::pages::stop),
+            post(imports::progress::stop),
         )
         .route(
             "/authenticators/{id}/users/imports/{import}/rejected.csv",
-            get(imports::pages::download_rejected),
+            get(imports::rejected::download),
         )
 }
 

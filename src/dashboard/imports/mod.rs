@@ -1,5 +1,7 @@
 //! Imports users from an uploaded file.
 
 mod choices;
-pub(crate) mod pages;
 mod preview;
+pub(crate) mod progress;
+pub(crate) mod rejected;
+pub(crate) mod upload;

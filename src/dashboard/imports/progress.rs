@@ -1,0 +1,234 @@
+//! The page of one import: its progress and result. It also stops and repeats the import.
+
+use axum::extract::Path;
+use axum::response::Response;
+use maud::{Markup, html};
+use portcullis_client::pb::v1::ImportPreview;
+use portcullis_cluster::ImportState;
+use portcullis_model::auth::UserOwner;
+use portcullis_server::admin::{ImportOptions, NodeImport, op};
+use portcullis_server::words::capitalized;
+use serde::Deserialize;
+
+use super::rejected::rejected_rows;
+use super::upload::check;
+use super::{choices, preview};
+use crate::app_state::AppState;
+use crate::authenticators::details::Tab;
+use crate::form::FormData;
+use crate::ui::format::{count, count_of};
+use crate::ui::{Button, FormErrors, Tone, banner, link, node_name, with_code};
+use crate::urls;
+use crate::urls::DatabaseInUrl;
+use crate::web::flash::{Flash, redirect};
+use crate::web::live::{Gone, LiveParts};
+use crate::web::page_error::PageError;
+use crate::web::request::Session;
+
+const EXPIRED: &str =
+    "No node knows this import. Its node has restarted or run other imports since. Stored users are kept.";
+const NOT_KEPT: &str =
+    "The file is not kept any more: it was imported, is too large, or has waited too long. Choose it again.";
+
+#[derive(Deserialize)]
+pub(crate) struct ImportPath {
+    pub(super) import: String,
+}
+
+/// `POST …/imports/{import}`: imports or checks the same file again.
+pub(crate) async fn repeat(
+    session: Session,
+    DatabaseInUrl(key): DatabaseInUrl,
+    Path(ImportPath { import }): Path<ImportPath>,
+    input: FormData,
+) -> Result<Response, PageError> {
+    let call = session.call(op::ImportUsers, key.clone())?;
+    let import = find(&session, &key, &import)?;
+    if !is_kept(&session, &import) {
+        return Err(PageError::expired(NOT_KEPT));
+    }
+    let options = choices::read(&key, &input);
+    let mut errors = check(&session, &options)?;
+    if errors.is_empty() {
+        match session
+            .admin()
+            .repeat_import(&call, &import, &session.operator.session_id, &options)
+            .await
+        {
+            Ok(id) => return Ok(redirect(&import_url(&key, &id, ""))),
+            Err(error) => errors = FormErrors::general(format!("The import did not start: {error}.")),
+        }
+    }
+    result_page(&session, &key, &import, &options, &errors).await
+}
+
+fn is_kept(session: &Session, import: &NodeImport) -> bool {
+    import.report.kept_for == session.operator.session_id && import.report.state() != ImportState::Running
+}
+
+pub(super) fn import_url(owner: &UserOwner, import: &str, page: &str) -> String {
+    urls::of_owner(owner, &format!("/users/imports/{import}{page}"))
+}
+
+pub(super) fn find(session: &Session, owner: &UserOwner, id: &str) -> Result<NodeImport, PageError> {
+    let import = session.admin().find_import(id);
+    let is_owned = |import: &NodeImport| {
+        (&*import.report.chain, &*import.report.authenticator) == (owner.chain(), owner.stored_id())
+    };
+    import.filter(is_owned).ok_or_else(|| PageError::expired(EXPIRED))
+}
+
+/// `GET /authenticators/{id}/users/imports/{import}`.
+pub(crate) async fn show(
+    session: Session,
+    DatabaseInUrl(key): DatabaseInUrl,
+    Path(ImportPath { import }): Path<ImportPath>,
+) -> Result<Response, PageError> {
+    let import = find(&session, &key, &import)?;
+    let mut options = import.choices();
+    if let Some(preview) = bare_hashes(&import).filter(|_| options.algorithm.is_empty()) {
+        options.algorithm = choices::proposed_algorithm(preview);
+    }
+    result_page(&session, &key, &import, &options, &FormErrors::default()).await
+}
+
+/// The preview, if the file has hashes that do not name their algorithm.
+fn bare_hashes(import: &NodeImport) -> Option<&ImportPreview> {
+    import
+        .report
+        .preview
+        .as_ref()
+        .filter(|preview| preview.bare_hash_length > 0)
+}
+
+/// Whether the import has ended at hashes that the database cannot read without their algorithm.
+fn needs_algorithm(import: &NodeImport) -> bool {
+    import.report.needs_algorithm && !import.report.kept_for.is_empty()
+}
+
+/// `options` and `errors` are those of the form that repeats the import.
+async fn result_page(
+    session: &Session,
+    key: &UserOwner,
+    import: &NodeImport,
+    options: &ImportOptions,
+    errors: &FormErrors,
+) -> Result<Response, PageError> {
+    let authenticator = session.database(key)?;
+    let owner = &authenticator.owner();
+    let report = &import.report;
+    let rows = match report.failed + report.duplicates {
+        0 => Vec::new(),
+        // The page says that the node does not answer.
+        _ => session.admin().import_bad_rows(import).await.unwrap_or_default(),
+    };
+    let is_running = report.state() == ImportState::Running;
+    let why_disabled = session.why_disabled(op::ImportUsers);
+    let body = html! {
+        @if is_running { noscript { meta http-equiv="refresh" content="2"; } }
+        (errors.summary())
+        (progress(import))
+        @if let Some(preview) = report.preview.as_ref().filter(|_| !is_running) { (preview::first_rows(preview)) }
+        @if is_running {
+            form.actions method="post" action=(import_url(owner, &report.id, "/stop")) { (Button::new("Stop import").disabled(why_disabled)) }
+        } @else if is_kept(session, import) {
+            form.form method="post" action=(import_url(owner, &report.id, "")) {
+                @if bare_hashes(import).is_some() { (choices::algorithm_fields(&options.algorithm, errors)) }
+                @if report.failed > 0 || options.password_type.is_some() { (choices::password_field(options)) }
+                (choices::conflict_fields(options, report.failed > 0))
+                div.foot {
+                    (Button::primary("Import now").disabled(why_disabled))
+                    (Button::new("Check again").value("check_only", "on").disabled(why_disabled))
+                    (link(&urls::of_owner(owner, "/users/import"), "Choose another file"))
+                }
+            }
+        } @else {
+            p {
+                (link(&urls::of_owner(owner, "/users"), "Users")) " "
+                (link(&urls::of_owner(owner, "/users/import"), "Import a file"))
+            }
+        }
+        (rejected_rows(owner, &report.id, &rows))
+    };
+    let title = format!(
+        "{} of {}",
+        if report.dry_run { "Check" } else { "Import" },
+        report.file_name
+    );
+    let page = authenticator
+        .page(session, Tab::Users, &title, &body)
+        .refused(!errors.is_empty());
+    let page = page.live(format!("import:{}", report.id), report.state.unsigned_abs().into());
+    Ok(session.page(page))
+}
+
+/// Live updates, and the state of the import. When the state changes, the page is reloaded.
+pub(crate) fn live(app: &AppState, id: &str) -> Result<LiveParts, Gone> {
+    let import = app.admin.find_import(id).ok_or(Gone { message: EXPIRED })?;
+    Ok(LiveParts {
+        fragments: vec![progress(&import)],
+        state_hash: import.report.state.unsigned_abs().into(),
+    })
+}
+
+fn progress(import: &NodeImport) -> Markup {
+    let report = &import.report;
+    let node = node_name(import.node);
+    let valid = report.created + report.replaced + report.unchanged + report.skipped;
+    let total = valid + report.failed + report.withheld;
+    let expected = report.expected_rows.max(total);
+    let rejected = count_of(report.failed, "invalid row");
+    let (tone, result) = match (valid, report.failed) {
+        (_, failed) if report.dry_run => {
+            let valid = count_of(valid, "row");
+            let failed_rows = count(failed);
+            let tone = if failed == 0 { Tone::Ok } else { Tone::Warn };
+            let result = format!("{valid} can be stored, {failed_rows} cannot. Nothing was stored.");
+            (tone, result)
+        }
+        (0, 0) => (Tone::Ok, "The file has no rows. Nothing was stored.".to_owned()),
+        (_, 0) => (Tone::Ok, "The import is done.".to_owned()),
+        (0, _) => (Tone::Error, format!("Nothing was stored: {rejected} rejected.")),
+        (_, _) => (Tone::Warn, format!("The import is done. {rejected} rejected.")),
+    };
+    html! {
+        div.stack id="import" {
+            @match report.state() {
+                ImportState::Running if import.answered => { progress max=(expected.max(1)) value=(total) aria-label="Import" {} }
+                ImportState::Running => {
+                    (banner(Tone::Warn, &html! { "This import runs on " (node) ", which does not answer. If the node does not recover, import the file again." }, None))
+                }
+                ImportState::Done => (banner(tone, &html! { (result) }, None)),
+                ImportState::Stopped => (banner(Tone::Warn, &html! { "The import was stopped. Stored users are kept." }, None)),
+                ImportState::Failed if needs_algorithm(import) => {
+                    (banner(Tone::Info, &html! { "The hashes in this file do not say how they were made. Choose their algorithm and salt position." }, None))
+                }
+                ImportState::Failed => (banner(Tone::Error, &html! { "The import failed: " (with_code(&report.error)) "." }, None)),
+            }
+            @if total > 0 || report.state() != ImportState::Failed { p {
+                (count(total)) @if report.state() == ImportState::Running { " of about " (count(expected)) } " rows · "
+                (count(report.created)) (if report.dry_run { " to add · " } else { " added · " }) (count(report.replaced)) (if report.dry_run { " to replace · " } else { " replaced · " })
+                (count(report.unchanged)) " unchanged · " (count(report.skipped)) " skipped · "
+                (count(report.failed)) " rejected"
+                @if report.withheld > 0 { " · " (count(report.withheld)) " valid but not stored" }
+            } }
+            (preview::losses(report))
+            @if report.duplicates > 0 {
+                (banner(Tone::Warn, &html! { (count_of(report.duplicates, "row")) " replaced by a later row for the same user." }, None))
+            }
+            @for warning in &report.warnings { (banner(Tone::Warn, &with_code(&capitalized(&format!("{}.", warning.trim_end_matches('.')))), None)) }
+        }
+    }
+}
+
+/// `POST …/imports/{import}/stop`.
+pub(crate) async fn stop(
+    session: Session,
+    DatabaseInUrl(key): DatabaseInUrl,
+    Path(ImportPath { import }): Path<ImportPath>,
+) -> Result<Response, PageError> {
+    let call = session.call(op::ImportUsers, key.clone())?;
+    let import = find(&session, &key, &import)?;
+    session.admin().stop_import(&call, &import).await?;
+    Ok(Flash::new("The import is stopping.").redirect(&import_url(&key, &import.report.id, "")))
+}

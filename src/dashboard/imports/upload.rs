@@ -1,0 +1,216 @@
+//! The form that starts an import: its templates, and the upload of the file.
+
+use std::io;
+
+use axum::Extension;
+use axum::extract::multipart::{Field as UploadedField, MultipartError};
+use axum::extract::{Multipart, Query};
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use maud::html;
+use portcullis_cluster::net::BodyDeadline;
+use portcullis_server::admin::{AdminError, ImportFormat, ImportOptions, PasswordType, RowEstimate, Upload, op};
+use serde::Deserialize;
+use tokio::io::{AsyncSeekExt as _, AsyncWriteExt as _};
+
+use super::choices;
+use super::progress::import_url;
+use crate::authenticators::backend_status::AuthenticatorDetails;
+use crate::authenticators::details::Tab;
+use crate::form::FormData;
+use crate::ui::format::bytes;
+use crate::ui::{Button, FormErrors, folded, link};
+use crate::urls;
+use crate::urls::DatabaseInUrl;
+use crate::web::flash::redirect;
+use crate::web::page_error::PageError;
+use crate::web::request::Session;
+
+const MAX_FILE_NAME: usize = 200;
+/// Fields of the form beside the file, and the bytes of each.
+const MAX_FIELDS: usize = 32;
+const MAX_FIELD_BYTES: usize = 1 << 10;
+
+/// `GET /authenticators/{id}/users/import`.
+pub(crate) async fn form(session: Session, DatabaseInUrl(key): DatabaseInUrl) -> Result<Response, PageError> {
+    session.require(op::ImportUsers)?;
+    let authenticator = session.database(&key)?;
+    let options = ImportOptions {
+        all_or_nothing: true,
+        merges: true,
+        ..ImportOptions::default()
+    };
+    Ok(form_page(&session, &authenticator, &options, &FormErrors::default()))
+}
+
+fn form_page(
+    session: &Session,
+    authenticator: &AuthenticatorDetails,
+    options: &ImportOptions,
+    errors: &FormErrors,
+) -> Response {
+    let owner = &authenticator.owner();
+    let why_disabled = session.why_disabled(op::ImportUsers);
+    let template = |kind: &str| {
+        let url = urls::of_owner(owner, "/users/import/template.csv");
+        urls::with(&url, &[("kind", kind)])
+    };
+    let body = html! {
+        (errors.summary())
+        form.form method="post" action=(urls::of_owner(owner, "/users/import")) enctype="multipart/form-data" {
+            div.field {
+                label for="f-file" { "File" }
+                input type="file" id="f-file" name="file" required aria-describedby="f-file-help" aria-invalid=[errors.field("file").map(|_| "true")];
+                div.help id="f-file-help" {
+                    "CSV, Excel (xlsx) or JSON, or the users of Mosquitto, VerneMQ, RabbitMQ, EMQX or htpasswd. At most "
+                    (bytes(session.context.app.settings.max_upload_bytes)) ". Templates: "
+                    a href=(template("plain")) { "with passwords" } " · " a href=(template("hash")) { "with hashes" }
+                }
+                @if let Some(error) = errors.field("file") { div.error { "✕ File " (error) } }
+            }
+            (choices::password_field(options))
+            (choices::conflict_fields(options, false))
+            (folded("Hash algorithm", "for hashes that do not name it", !options.algorithm.is_empty(), &choices::algorithm_fields(&options.algorithm, errors)))
+            div.foot {
+                (Button::primary("Import users").disabled(why_disabled))
+                (Button::new("Check only").value("check_only", "on").disabled(why_disabled))
+                (link(&urls::of_owner(owner, "/users"), "Cancel"))
+            }
+        }
+        p.muted.small {
+            "“Check only” shows how the file is read, and stores nothing. An import continues if you leave its page."
+        }
+    };
+    let title = format!("Import users into {}", authenticator.name());
+    let page = authenticator.page(session, Tab::Users, &title, &body);
+    session.page(page.refused(!errors.is_empty()))
+}
+
+#[derive(Default, Deserialize)]
+pub(crate) struct TemplateQuery {
+    #[serde(default)]
+    kind: String,
+}
+
+/// `GET /authenticators/{id}/users/import/template.csv`.
+pub(crate) async fn template(
+    session: Session,
+    DatabaseInUrl(key): DatabaseInUrl,
+    Query(template): Query<TemplateQuery>,
+) -> Result<Response, PageError> {
+    let admin = session.admin();
+    let passwords = password_type(&template.kind);
+    let template = admin.import_template(Some(&key), ImportFormat::Csv, passwords)?;
+    Ok(csv_file(&template.file_name, template.data.into()))
+}
+
+pub(super) fn csv_file(name: &str, data: Vec<u8>) -> Response {
+    let headers = [
+        (CONTENT_TYPE, "text/csv; charset=utf-8".to_owned()),
+        (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")),
+    ];
+    (headers, data).into_response()
+}
+
+fn password_type(name: &str) -> PasswordType {
+    if name == "plain" {
+        PasswordType::Plain
+    } else {
+        PasswordType::Hash
+    }
+}
+
+/// `POST /authenticators/{id}/users/import`.
+pub(crate) async fn submit(
+    session: Session,
+    DatabaseInUrl(key): DatabaseInUrl,
+    Extension(deadline): Extension<BodyDeadline>,
+    mut form: Multipart,
+) -> Result<Response, PageError> {
+    let call = session.call(op::ImportUsers, key.clone())?;
+    let authenticator = session.database(&key)?;
+    let owner = &authenticator.owner();
+    let admin = session.admin();
+    // Before the file is received, so that the number of uploaded files is limited.
+    let permit = admin
+        .reserve_import()
+        .map_err(|why| PageError::too_many(format!("The upload was refused: {why}.")))?;
+    deadline.extend_for_upload();
+    let mut file = None;
+    let mut fields = Vec::new();
+    while let Some(mut part) = form.next_field().await.map_err(invalid_upload)? {
+        let name = part.name().unwrap_or_default().to_owned();
+        if name == "file" {
+            file = receive(part, &session.operator.session_id).await?;
+            continue;
+        }
+        let mut value = Vec::new();
+        while let Some(piece) = part.chunk().await.map_err(invalid_upload)? {
+            value.extend_from_slice(&piece);
+            if value.len() > MAX_FIELD_BYTES {
+                return Err(PageError::invalid_request("A field of the form is too long."));
+            }
+        }
+        fields.push((name, String::from_utf8_lossy(&value).into_owned()));
+        fields.truncate(MAX_FIELDS);
+    }
+    let fields: Vec<_> = fields
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_str()))
+        .collect();
+    let mut options = choices::read(owner, &FormData::new(&fields));
+    let mut errors = check(&session, &options)?;
+    if file.is_none() {
+        errors.add("file", "is required");
+    }
+    let Some(file) = file.filter(|_| errors.is_empty()) else {
+        return Ok(form_page(&session, &authenticator, &options, &errors));
+    };
+    options.format = ImportFormat::of_file(&file.name);
+    let import = admin.import_in_background(&call, permit, options, file).await?;
+    Ok(redirect(&import_url(owner, &import, "")))
+}
+
+pub(super) fn check(session: &Session, options: &ImportOptions) -> Result<FormErrors, PageError> {
+    match session.admin().check_import(options) {
+        Ok(()) => Ok(FormErrors::default()),
+        Err(error @ AdminError::Invalid(_)) => Ok(FormErrors::from(&error).at_controls(&choices::CONTROLS)),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Saves the file without a name in the temporary folder: it is deleted when the import ends.
+async fn receive(mut field: UploadedField<'_>, session: &str) -> Result<Option<Upload>, PageError> {
+    let name: String = field
+        .file_name()
+        .unwrap_or_default()
+        .chars()
+        .take(MAX_FILE_NAME)
+        .collect();
+    let mut file = tokio::fs::File::from_std(tempfile::tempfile().map_err(not_saved)?);
+    let mut estimate = RowEstimate::default();
+    while let Some(piece) = field.chunk().await.map_err(invalid_upload)? {
+        estimate.add(&piece);
+        file.write_all(&piece).await.map_err(not_saved)?;
+    }
+    file.rewind().await.map_err(not_saved)?;
+    let file = file.into_std().await;
+    let rows = estimate.rows().unwrap_or(0);
+    let session = session.to_owned();
+    Ok(Some(Upload {
+        name,
+        rows,
+        file,
+        session,
+    })
+    .filter(|upload| !upload.name.is_empty()))
+}
+
+fn invalid_upload(error: MultipartError) -> PageError {
+    PageError::invalid_request(error.body_text())
+}
+
+fn not_saved(error: io::Error) -> PageError {
+    tracing::error!(%error, "uploaded file not saved");
+    PageError::disk_full("This node cannot save the file. See its log.")
+}
