@@ -41,23 +41,6 @@ pub(super) const CONTROLS: [(&str, &str); 5] = [
 ];
 
 pub(super) fn read(owner: &UserOwner, input: &FormData) -> ImportOptions {
-    // What is no number stays text, so that it gets the error of its field.
-    let number = |name| match input.text(name).trim() {
-        "" => Value::Null,
-        digits => digits.parse::<u64>().map_or_else(|_| digits.into(), Value::from),
-    };
-    let choice = |name| Some(input.text(name)).filter(|value| !value.is_empty());
-    let mut algorithm = match input.text("algorithm") {
-        "" => Value::Null,
-        "pbkdf2" => json!({
-            "name": "pbkdf2", "mac_fun": choice("hash_function"),
-            "iterations": number("iterations"), "dk_length": number("key_length"),
-        }),
-        name => json!({"name": name, "salt_position": choice("salt_position")}),
-    };
-    if let Some(parameters) = algorithm.as_object_mut() {
-        parameters.retain(|_, value| !value.is_null());
-    }
     ImportOptions {
         owner: owner.clone(),
         password_type: match input.text("passwords") {
@@ -72,13 +55,30 @@ pub(super) fn read(owner: &UserOwner, input: &FormData) -> ImportOptions {
         merges: !matches!(input.text("on_conflict"), "skip" | "replace"),
         all_or_nothing: input.has("all_or_nothing"),
         dry_run: input.has("check_only"),
-        algorithm: if algorithm.is_null() {
-            String::new()
-        } else {
-            algorithm.to_string()
-        },
+        algorithm: read_algorithm(input),
         ..ImportOptions::default()
     }
+}
+
+/// The chosen algorithm as JSON; empty if that of the database applies.
+fn read_algorithm(input: &FormData) -> String {
+    // An invalid number stays text, so that it gets the error of its field.
+    let number = |name| match input.text(name).trim() {
+        "" => Value::Null,
+        digits => digits.parse::<u64>().map_or_else(|_| digits.into(), Value::from),
+    };
+    let mut algorithm = match input.text("algorithm") {
+        "" => return String::new(),
+        "pbkdf2" => json!({
+            "name": "pbkdf2", "mac_fun": input.filled("hash_function"),
+            "iterations": number("iterations"), "dk_length": number("key_length"),
+        }),
+        name => json!({"name": name, "salt_position": input.filled("salt_position")}),
+    };
+    if let Some(parameters) = algorithm.as_object_mut() {
+        parameters.retain(|_, value| !value.is_null());
+    }
+    algorithm.to_string()
 }
 
 /// The algorithm that the form proposes for hashes that name none: the one that has read them, or else one of their length.
@@ -88,6 +88,8 @@ pub(super) fn proposed_algorithm(preview: &ImportPreview) -> String {
     if preview.rows.iter().any(|row| row.hash.starts_with(name)) && label(&ALGORITHMS, name).is_some() {
         return preview.algorithm.clone();
     }
+
+    // The length counts hexadecimal digits.
     let name = match preview.bare_hash_length {
         32 => "md5",
         40 => "sha",
@@ -111,7 +113,7 @@ fn parameter(algorithm: &str, name: &str) -> String {
     }
 }
 
-/// Such as "SHA-256, salt before the password". `None` if the algorithm reads no hashes that do not name it.
+/// The algorithm in words, such as "SHA-256, salt before the password". `None` if the algorithm reads no hashes that do not name it.
 pub(super) fn describe(algorithm: &str) -> Option<String> {
     let get = |name| parameter(algorithm, name);
     let name = label(&ALGORITHMS, &get("name"))?;
@@ -128,8 +130,11 @@ pub(super) fn describe(algorithm: &str) -> Option<String> {
 }
 
 pub(super) fn algorithm_fields(algorithm: &str, errors: &FormErrors) -> Markup {
-    let [name, position, function, iterations, length] =
-        ["name", "salt_position", "mac_fun", "iterations", "dk_length"].map(|name| parameter(algorithm, name));
+    let name = parameter(algorithm, "name");
+    let position = parameter(algorithm, "salt_position");
+    let function = parameter(algorithm, "mac_fun");
+    let iterations = parameter(algorithm, "iterations");
+    let length = parameter(algorithm, "dk_length");
     let field = |name, label, value| Field::new(name, label).value(value).errors(errors);
     let position_help = "With the wrong position, the import succeeds and logins fail.";
     html! {
@@ -157,8 +162,15 @@ pub(super) fn password_field(options: &ImportOptions) -> Markup {
     radio_buttons(Field::new("passwords", "The file contains").value(value), &choices)
 }
 
-pub(super) fn conflict_fields(options: &ImportOptions, has_bad_rows: bool) -> Markup {
-    let help = if has_bad_rows {
+/// What is known so far about the rows of a file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum FileRows {
+    NoneInvalid,
+    SomeInvalid,
+}
+
+pub(super) fn conflict_fields(options: &ImportOptions, rows: FileRows) -> Markup {
+    let help = if rows == FileRows::SomeInvalid {
         "This file has invalid rows. Clear this to store the valid ones."
     } else {
         "Store nothing if a row is invalid."

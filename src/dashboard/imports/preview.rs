@@ -25,7 +25,11 @@ pub(super) fn first_rows(preview: &ImportPreview) -> Markup {
     }
     let yes_no = |flag: bool| html! { @if flag { "Yes" } @else { span.muted { "No" } } };
     let number = |number: u32| html! { td.num.muted[number == 0] { (count(number.into())) } };
-    let algorithm = describe(&preview.algorithm).filter(|_| preview.bare_hash_length > 0);
+    let algorithm = if preview.bare_hash_length > 0 {
+        describe(&preview.algorithm)
+    } else {
+        None
+    };
     html! {
         div.stack id="preview" {
             h2 { "First rows" }

@@ -4,12 +4,13 @@ use axum::extract::Path;
 use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_client::pb::v1::ImportPreview;
-use portcullis_cluster::ImportState;
+use portcullis_cluster::{ImportReport, ImportState};
 use portcullis_model::auth::UserOwner;
 use portcullis_server::admin::{ImportOptions, NodeImport, op};
 use portcullis_server::words::capitalized;
 use serde::Deserialize;
 
+use super::choices::FileRows;
 use super::rejected::rejected_rows;
 use super::upload::check;
 use super::{choices, preview};
@@ -17,7 +18,7 @@ use crate::app_state::AppState;
 use crate::authenticators::details::Tab;
 use crate::form::FormData;
 use crate::ui::format::{count, count_of};
-use crate::ui::{Button, FormErrors, Tone, banner, link, node_name, with_code};
+use crate::ui::{Button, FormErrors, StatusText, Tone, banner, link, node_name, with_code};
 use crate::urls;
 use crate::urls::DatabaseInUrl;
 use crate::web::flash::{Flash, redirect};
@@ -62,6 +63,7 @@ pub(crate) async fn repeat(
     result_page(&session, &key, &import, &options, &errors).await
 }
 
+/// Whether the node keeps the file of an ended import for this session.
 fn is_kept(session: &Session, import: &NodeImport) -> bool {
     import.report.kept_for == session.operator.session_id && import.report.state() != ImportState::Running
 }
@@ -72,9 +74,8 @@ pub(super) fn import_url(owner: &UserOwner, import: &str, page: &str) -> String 
 
 pub(super) fn find(session: &Session, owner: &UserOwner, id: &str) -> Result<NodeImport, PageError> {
     let import = session.admin().find_import(id);
-    let is_owned = |import: &NodeImport| {
-        (&*import.report.chain, &*import.report.authenticator) == (owner.chain(), owner.stored_id())
-    };
+    let is_owned =
+        |import: &NodeImport| import.report.chain == owner.chain() && import.report.authenticator == owner.stored_id();
     import.filter(is_owned).ok_or_else(|| PageError::expired(EXPIRED))
 }
 
@@ -86,7 +87,9 @@ pub(crate) async fn show(
 ) -> Result<Response, PageError> {
     let import = find(&session, &key, &import)?;
     let mut options = import.choices();
-    if let Some(preview) = bare_hashes(&import).filter(|_| options.algorithm.is_empty()) {
+    if let Some(preview) = bare_hashes(&import)
+        && options.algorithm.is_empty()
+    {
         options.algorithm = choices::proposed_algorithm(preview);
     }
     result_page(&session, &key, &import, &options, &FormErrors::default()).await
@@ -119,8 +122,13 @@ async fn result_page(
     let report = &import.report;
     let rows = match report.failed + report.duplicates {
         0 => Vec::new(),
-        // The page says that the node does not answer.
+        // If the node does not answer, the page says so beside the progress.
         _ => session.admin().import_bad_rows(import).await.unwrap_or_default(),
+    };
+    let file_rows = if report.failed > 0 {
+        FileRows::SomeInvalid
+    } else {
+        FileRows::NoneInvalid
     };
     let is_running = report.state() == ImportState::Running;
     let why_disabled = session.why_disabled(op::ImportUsers);
@@ -128,14 +136,16 @@ async fn result_page(
         @if is_running { noscript { meta http-equiv="refresh" content="2"; } }
         (errors.summary())
         (progress(import))
-        @if let Some(preview) = report.preview.as_ref().filter(|_| !is_running) { (preview::first_rows(preview)) }
+        @if !is_running {
+            @if let Some(preview) = &report.preview { (preview::first_rows(preview)) }
+        }
         @if is_running {
             form.actions method="post" action=(import_url(owner, &report.id, "/stop")) { (Button::new("Stop import").disabled(why_disabled)) }
         } @else if is_kept(session, import) {
             form.form method="post" action=(import_url(owner, &report.id, "")) {
                 @if bare_hashes(import).is_some() { (choices::algorithm_fields(&options.algorithm, errors)) }
                 @if report.failed > 0 || options.password_type.is_some() { (choices::password_field(options)) }
-                (choices::conflict_fields(options, report.failed > 0))
+                (choices::conflict_fields(options, file_rows))
                 div.foot {
                     (Button::primary("Import now").disabled(why_disabled))
                     (Button::new("Check again").value("check_only", "on").disabled(why_disabled))
@@ -171,26 +181,37 @@ pub(crate) fn live(app: &AppState, id: &str) -> Result<LiveParts, Gone> {
     })
 }
 
+/// What the page says when the import is done.
+fn final_result(report: &ImportReport, valid_rows: u64) -> StatusText {
+    if report.dry_run {
+        let valid = count_of(valid_rows, "row");
+        let failed = count(report.failed);
+        let tone = if report.failed == 0 { Tone::Ok } else { Tone::Warn };
+        return StatusText::new(
+            tone,
+            format!("{valid} can be stored, {failed} cannot. Nothing was stored."),
+        );
+    }
+
+    let rejected = count_of(report.failed, "invalid row");
+    if report.failed == 0 && valid_rows == 0 {
+        StatusText::new(Tone::Ok, "The file has no rows. Nothing was stored.")
+    } else if report.failed == 0 {
+        StatusText::new(Tone::Ok, "The import is done.")
+    } else if valid_rows == 0 {
+        StatusText::new(Tone::Error, format!("Nothing was stored: {rejected} rejected."))
+    } else {
+        StatusText::new(Tone::Warn, format!("The import is done. {rejected} rejected."))
+    }
+}
+
 fn progress(import: &NodeImport) -> Markup {
     let report = &import.report;
     let node = node_name(import.node);
     let valid = report.created + report.replaced + report.unchanged + report.skipped;
     let total = valid + report.failed + report.withheld;
     let expected = report.expected_rows.max(total);
-    let rejected = count_of(report.failed, "invalid row");
-    let (tone, result) = match (valid, report.failed) {
-        (_, failed) if report.dry_run => {
-            let valid = count_of(valid, "row");
-            let failed_rows = count(failed);
-            let tone = if failed == 0 { Tone::Ok } else { Tone::Warn };
-            let result = format!("{valid} can be stored, {failed_rows} cannot. Nothing was stored.");
-            (tone, result)
-        }
-        (0, 0) => (Tone::Ok, "The file has no rows. Nothing was stored.".to_owned()),
-        (_, 0) => (Tone::Ok, "The import is done.".to_owned()),
-        (0, _) => (Tone::Error, format!("Nothing was stored: {rejected} rejected.")),
-        (_, _) => (Tone::Warn, format!("The import is done. {rejected} rejected.")),
-    };
+    let result = final_result(report, valid);
     html! {
         div.stack id="import" {
             @match report.state() {
@@ -198,7 +219,7 @@ fn progress(import: &NodeImport) -> Markup {
                 ImportState::Running => {
                     (banner(Tone::Warn, &html! { "This import runs on " (node) ", which does not answer. If the node does not recover, import the file again." }, None))
                 }
-                ImportState::Done => (banner(tone, &html! { (result) }, None)),
+                ImportState::Done => (banner(result.tone, &html! { (result.text) }, None)),
                 ImportState::Stopped => (banner(Tone::Warn, &html! { "The import was stopped. Stored users are kept." }, None)),
                 ImportState::Failed if needs_algorithm(import) => {
                     (banner(Tone::Info, &html! { "The hashes in this file do not say how they were made. Choose their algorithm and salt position." }, None))

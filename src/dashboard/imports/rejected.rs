@@ -15,6 +15,7 @@ use crate::web::request::Session;
 
 /// Rejected rows on the page. The download has more.
 const MAX_SHOWN_ROWS: usize = 100;
+const REASON_COLUMN: usize = 3;
 
 pub(super) fn rejected_rows(owner: &UserOwner, import: &str, rows: &[u8]) -> Markup {
     let mut shown = parse_rows(rows).take(MAX_SHOWN_ROWS).peekable();
@@ -26,7 +27,7 @@ pub(super) fn rejected_rows(owner: &UserOwner, import: &str, rows: &[u8]) -> Mar
             h2 { "Rejected and replaced rows" }
             p { a href=(import_url(owner, import, "/rejected.csv")) { "Download all rows" } " (without passwords)" }
             (table("Rejected and replaced rows", &["Line", "User", "Column", "Reason"], &html! {
-                @for row in shown { tr { @for (column, cell) in row.iter().enumerate() { td { @if column == 3 { (with_code(cell)) } @else { (cell) } } } } }
+                @for row in shown { tr { @for (column, cell) in row.iter().enumerate() { td { @if column == REASON_COLUMN { (with_code(cell)) } @else { (cell) } } } } }
             }))
         }
     }

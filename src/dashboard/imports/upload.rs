@@ -14,6 +14,7 @@ use serde::Deserialize;
 use tokio::io::{AsyncSeekExt as _, AsyncWriteExt as _};
 
 use super::choices;
+use super::choices::FileRows;
 use super::progress::import_url;
 use crate::authenticators::backend_status::AuthenticatorDetails;
 use crate::authenticators::details::Tab;
@@ -27,7 +28,7 @@ use crate::web::page_error::PageError;
 use crate::web::request::Session;
 
 const MAX_FILE_NAME: usize = 200;
-/// Fields of the form beside the file, and the bytes of each.
+/// The limits for the other fields of the form: their number, and the size of each.
 const MAX_FIELDS: usize = 32;
 const MAX_FIELD_BYTES: usize = 1 << 10;
 
@@ -69,7 +70,7 @@ fn form_page(
                 @if let Some(error) = errors.field("file") { div.error { "✕ File " (error) } }
             }
             (choices::password_field(options))
-            (choices::conflict_fields(options, false))
+            (choices::conflict_fields(options, FileRows::NoneInvalid))
             (folded("Hash algorithm", "for hashes that do not name it", !options.algorithm.is_empty(), &choices::algorithm_fields(&options.algorithm, errors)))
             div.foot {
                 (Button::primary("Import users").disabled(why_disabled))
@@ -125,47 +126,29 @@ pub(crate) async fn submit(
     session: Session,
     DatabaseInUrl(key): DatabaseInUrl,
     Extension(deadline): Extension<BodyDeadline>,
-    mut form: Multipart,
+    form: Multipart,
 ) -> Result<Response, PageError> {
     let call = session.call(op::ImportUsers, key.clone())?;
     let authenticator = session.database(&key)?;
     let owner = &authenticator.owner();
     let admin = session.admin();
-    // Before the file is received, so that the number of uploaded files is limited.
+    // The permit is taken before the file is received, so that the number of uploaded files is limited.
     let permit = admin
         .reserve_import()
         .map_err(|why| PageError::too_many(format!("The upload was refused: {why}.")))?;
     deadline.extend_for_upload();
-    let mut file = None;
-    let mut fields = Vec::new();
-    while let Some(mut part) = form.next_field().await.map_err(invalid_upload)? {
-        let name = part.name().unwrap_or_default().to_owned();
-        if name == "file" {
-            file = receive(part, &session.operator.session_id).await?;
-            continue;
-        }
-        let mut value = Vec::new();
-        while let Some(piece) = part.chunk().await.map_err(invalid_upload)? {
-            value.extend_from_slice(&piece);
-            if value.len() > MAX_FIELD_BYTES {
-                return Err(PageError::invalid_request("A field of the form is too long."));
-            }
-        }
-        fields.push((name, String::from_utf8_lossy(&value).into_owned()));
-        fields.truncate(MAX_FIELDS);
-    }
-    let fields: Vec<_> = fields
-        .iter()
-        .map(|(name, value)| (name.as_str(), value.as_str()))
-        .collect();
-    let mut options = choices::read(owner, &FormData::new(&fields));
+    let UploadForm { file, fields } = receive_form(form, &session.operator.session_id).await?;
+
+    let mut options = choices::read(owner, &fields);
     let mut errors = check(&session, &options)?;
-    if file.is_none() {
+    let Some(file) = file else {
         errors.add("file", "is required");
-    }
-    let Some(file) = file.filter(|_| errors.is_empty()) else {
         return Ok(form_page(&session, &authenticator, &options, &errors));
     };
+    if !errors.is_empty() {
+        return Ok(form_page(&session, &authenticator, &options, &errors));
+    }
+
     options.format = ImportFormat::of_file(&file.name);
     let import = admin.import_in_background(&call, permit, options, file).await?;
     Ok(redirect(&import_url(owner, &import, "")))
@@ -179,8 +162,50 @@ pub(super) fn check(session: &Session, options: &ImportOptions) -> Result<FormEr
     }
 }
 
+/// The received form.
+struct UploadForm {
+    /// `None` if the operator has chosen no file.
+    file: Option<Upload>,
+    fields: FormData,
+}
+
+async fn receive_form(mut form: Multipart, session_id: &str) -> Result<UploadForm, PageError> {
+    let mut file = None;
+    let mut fields = Vec::new();
+    while let Some(part) = form.next_field().await.map_err(invalid_upload)? {
+        let name = part.name().unwrap_or_default().to_owned();
+        if name == "file" {
+            file = receive_file(part, session_id).await?;
+        } else {
+            let value = receive_text(part).await?;
+            fields.push((name, value));
+            fields.truncate(MAX_FIELDS);
+        }
+    }
+
+    let fields: Vec<_> = fields
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_str()))
+        .collect();
+    Ok(UploadForm {
+        file,
+        fields: FormData::new(&fields),
+    })
+}
+
+async fn receive_text(mut part: UploadedField<'_>) -> Result<String, PageError> {
+    let mut value = Vec::new();
+    while let Some(piece) = part.chunk().await.map_err(invalid_upload)? {
+        value.extend_from_slice(&piece);
+        if value.len() > MAX_FIELD_BYTES {
+            return Err(PageError::invalid_request("A field of the form is too long."));
+        }
+    }
+    Ok(String::from_utf8_lossy(&value).into_owned())
+}
+
 /// Saves the file without a name in the temporary folder: it is deleted when the import ends.
-async fn receive(mut field: UploadedField<'_>, session: &str) -> Result<Option<Upload>, PageError> {
+async fn receive_file(mut field: UploadedField<'_>, session: &str) -> Result<Option<Upload>, PageError> {
     let name: String = field
         .file_name()
         .unwrap_or_default()
@@ -194,16 +219,17 @@ async fn receive(mut field: UploadedField<'_>, session: &str) -> Result<Option<U
         file.write_all(&piece).await.map_err(not_saved)?;
     }
     file.rewind().await.map_err(not_saved)?;
+    if name.is_empty() {
+        return Ok(None);
+    }
+
     let file = file.into_std().await;
-    let rows = estimate.rows().unwrap_or(0);
-    let session = session.to_owned();
     Ok(Some(Upload {
         name,
-        rows,
+        rows: estimate.rows().unwrap_or(0),
         file,
-        session,
-    })
-    .filter(|upload| !upload.name.is_empty()))
+        session: session.to_owned(),
+    }))
 }
 
 fn invalid_upload(error: MultipartError) -> PageError {
