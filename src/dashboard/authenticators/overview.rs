@@ -39,7 +39,7 @@ pub(crate) async fn page(
                 p.small.muted { "Logins since the node started or the counters were reset, and their present rate." }
             }
             section {
-                div.section-head { h2 { "Why logins were denied" } span.small.muted { "Last " (query.range().1) } }
+                div.section-head { h2 { "Why logins were denied" } span.small.muted { "Last " (query.range().label) } }
                 (reasons(app, &key, &query))
             }
         }
@@ -110,7 +110,7 @@ fn reasons(app: &AppState, key: &AuthenticatorKey, query: &ChartQuery) -> Markup
     let mut reasons = app
         .history()
         .of(key)
-        .between(app.clock.now().0.saturating_sub(query.range().2 * 60_000), u64::MAX)
+        .between(app.clock.now().0.saturating_sub(query.range().length_ms), u64::MAX)
         .reasons;
     reasons.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
     let most = reasons.first().map_or(0, |(_, count)| *count);

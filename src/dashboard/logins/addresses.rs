@@ -1,7 +1,5 @@
 //! The addresses that have sent too many wrong passwords.
 
-use std::time::Duration;
-
 use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_backends::LimitedAddress;
@@ -73,7 +71,7 @@ fn row(session: &Session, limited: &LimitedAddress) -> Markup {
     let denials = urls::with("/denials", &[("client", address.trim_end_matches(":/64"))]);
     let status = match limited.until {
         Some(end) => {
-            let wait = Duration::from_millis(end.0.saturating_sub(now.0));
+            let wait = format::time_between(now, end);
             pill(Tone::Warn, &format!("Wait {}", format::wait(wait)))
         }
         None => pill(Tone::Ok, "Can log in now"),
@@ -119,6 +117,7 @@ pub(crate) async fn exempt(session: Session, input: FormData) -> Result<Response
     if address.is_empty() {
         return Err(PageError::invalid_request("Choose an address."));
     }
+
     let settings = session.admin().settings().settings;
     let earlier = settings.exempt_network_names();
     let networks = read_exempt_networks(earlier.iter().map(String::as_str).chain([address]));

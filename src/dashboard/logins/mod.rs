@@ -6,4 +6,5 @@ pub(crate) mod denial;
 pub(crate) mod denials;
 pub(crate) mod history;
 pub(crate) mod login_result;
+mod plot;
 pub(crate) mod try_login;
