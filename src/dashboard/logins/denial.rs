@@ -22,35 +22,15 @@ pub(crate) async fn page(session: Session, Path(id): Path<String>) -> Result<Res
     let admin = session.admin();
     let now = session.now();
     admin.collect_denials();
-    let found = admin
-        .denials(
-            &DenialFilter {
-                id,
-                ..DenialFilter::default()
-            },
-            1,
-            "",
-        )?
-        .items
-        .pop();
+    let filter = DenialFilter {
+        id,
+        ..DenialFilter::default()
+    };
+    let found = admin.denials(&filter, 1, "")?.items.pop();
     let denial = found.ok_or_else(|| PageError::expired("This denial is no longer kept."))?;
     let login = &denial.login;
     let chain = admin.authenticators(&denial.login.step.chain);
-    let users = chain
-        .iter()
-        .filter(|view| view.keeps_users && login.has_real_names)
-        .filter_map(|view| {
-            let names = [&login.username, &login.client_id];
-            let owner = UserOwner::new(&view.record.key, &login.namespace);
-            let (name, user) = names
-                .into_iter()
-                .find_map(|name| Some((name, admin.user_of_login(&owner, name).ok()?)))?;
-            Some((
-                urls::user(&user.key.owner(), &user.key.user_id, ""),
-                name,
-                words::authenticator(&view.record.key.id),
-            ))
-        });
+
     let body = html! {
         div.columns.wide {
             div id="answer" { (steps(&denial, &chain)) }
@@ -64,7 +44,7 @@ pub(crate) async fn page(session: Session, Path(id): Path<String>) -> Result<Res
                 ] {
                     @if !value.is_empty() { dt { (name) } dd { (value) } }
                 }
-                @for (url, name, database) in users { dt { "User" } dd { a href=(url) { (name) } " in " (database) } }
+                @for view in &chain { (user_link(&session, login, view)) }
             }
         }
     };
@@ -81,6 +61,22 @@ pub(crate) async fn page(session: Session, Path(id): Path<String>) -> Result<Res
             .lead(html! { "As recorded at the last denial. The password is not kept." })
             .actions(actions),
     ))
+}
+
+/// A link to the user of the login; empty unless this authenticator stores such a user.
+fn user_link(session: &Session, login: &DeniedLogin, view: &AuthenticatorView) -> Markup {
+    if !view.keeps_users || !login.has_real_names {
+        return html! {};
+    }
+    let owner = UserOwner::new(&view.record.key, &login.namespace);
+    for name in [&login.username, &login.client_id] {
+        if let Ok(user) = session.admin().user_of_login(&owner, name) {
+            let url = urls::user(&user.key.owner(), &user.key.user_id, "");
+            let database = words::authenticator(&view.record.key.id);
+            return html! { dt { "User" } dd { a href=(url) { (name) } " in " (database) } };
+        }
+    }
+    html! {}
 }
 
 fn steps(denial: &ClusterDenial, chain: &[AuthenticatorView]) -> Markup {

@@ -22,7 +22,7 @@ use crate::web::page_error::PageError;
 use crate::web::request::Session;
 
 const PAGE_SIZE: i32 = 50;
-/// These only explain why a step was skipped, or why a topic was denied.
+/// These reasons only explain why a step was skipped, or why a topic was denied.
 const NO_DENIAL: [Reason; 5] = [
     Reason::PreconditionFalse,
     Reason::Disabled,
@@ -61,6 +61,7 @@ impl DenialQuery {
             .chain(reasons.iter().map(|(words, name)| (*name, &**words)))
             .collect();
         let reason = self.reasons().first().map_or("", |reason| reason.name());
+
         let views = session.admin().authenticators("");
         let ids = views
             .iter()
@@ -167,42 +168,10 @@ pub(crate) async fn page(
     let url = urls::with(&urls::with("/denials", &own), &range.query());
     let is_filtered = url != "/denials";
     let (list, errors) = match range.read(now) {
-        Ok(TimeLimits { since, until }) => {
-            let filter = DenialFilter {
-                since,
-                until,
-                client: query.client.clone(),
-                reasons: query.reasons(),
-                authenticator: query.step.clone(),
-                chain: query.chain.clone(),
-                ..DenialFilter::default()
-            };
-            admin.collect_denials();
-            let found = admin.denials(&filter, PAGE_SIZE, &query.after)?;
-            let columns = [
-                "Last denial",
-                "Client",
-                "Reason",
-                "Authenticator",
-                "Client ID",
-                "Address",
-                "Nodes",
-                "Actions",
-            ];
-            let list = html! {
-                @if !found.items.is_empty() {
-                    div.folding id="denials" { (table("Denials", &columns, &html! { @for denial in &found.items { (row(denial, now, session.may(op::ChangeBans))) } })) }
-                } @else if is_filtered {
-                    (empty_state("No matching denials", "Change or clear the filter.", &html! {}))
-                } @else {
-                    (empty_state("No denials", "Denied logins appear here, with the steps that led to them.", &html! {}))
-                }
-                @if !found.next_page_token.is_empty() { p { (link(&urls::with(&url, &[("after", &found.next_page_token)]), "Older")) } }
-            };
-            (list, FormErrors::default())
-        }
+        Ok(limits) => (denial_list(&session, &query, limits, &url, now)?, FormErrors::default()),
         Err(errors) => (html! {}, errors),
     };
+
     let lead = html! { span { "The last 1,000 denied clients, since " (format::moment(now, admin.denials_known_since())) ". The logs of the nodes have older ones." } };
     let body = html! { (addresses::warning(&session)) (query.filters(&session, &range, &errors, is_filtered)) (list) };
     let actions = html! {
@@ -215,4 +184,49 @@ pub(crate) async fn page(
             .actions(actions)
             .refused(!errors.is_empty()),
     ))
+}
+
+/// One page of the list. `url` is the address of its first page, with the filter.
+fn denial_list(
+    session: &Session,
+    query: &DenialQuery,
+    limits: TimeLimits,
+    url: &str,
+    now: Timestamp,
+) -> Result<Markup, PageError> {
+    let admin = session.admin();
+    let is_filtered = url != "/denials";
+    let filter = DenialFilter {
+        since: limits.since,
+        until: limits.until,
+        client: query.client.clone(),
+        reasons: query.reasons(),
+        authenticator: query.step.clone(),
+        chain: query.chain.clone(),
+        ..DenialFilter::default()
+    };
+    admin.collect_denials();
+    let found = admin.denials(&filter, PAGE_SIZE, &query.after)?;
+
+    let columns = [
+        "Last denial",
+        "Client",
+        "Reason",
+        "Authenticator",
+        "Client ID",
+        "Address",
+        "Nodes",
+        "Actions",
+    ];
+    let list = html! {
+        @if !found.items.is_empty() {
+            div.folding id="denials" { (table("Denials", &columns, &html! { @for denial in &found.items { (row(denial, now, session.may(op::ChangeBans))) } })) }
+        } @else if is_filtered {
+            (empty_state("No matching denials", "Change or clear the filter.", &html! {}))
+        } @else {
+            (empty_state("No denials", "Denied logins appear here, with the steps that led to them.", &html! {}))
+        }
+        @if !found.next_page_token.is_empty() { p { (link(&urls::with(url, &[("after", &found.next_page_token)]), "Older")) } }
+    };
+    Ok(list)
 }

@@ -15,7 +15,7 @@ pub(crate) const BUCKET_MS: u64 = 15_000;
 const KEPT: Duration = Duration::from_secs(24 * 3600);
 /// Samples, one a second, from which the present rates are computed.
 const RATE_SAMPLES: usize = 6;
-/// A busy one takes about 0.7 MB.
+/// A busy series takes about 0.7 MB.
 const MAX_SERIES: usize = 128;
 
 /// [`LoginCounts`] per second.
@@ -36,18 +36,20 @@ impl Sample {
             *sum += after.saturating_sub(before);
         }
         for &(reason, count) in &after.reasons {
-            let count = count.saturating_sub(
-                before
-                    .reasons
-                    .iter()
-                    .find(|(other, _)| *other == reason)
-                    .map_or(0, |(_, count)| *count),
-            );
+            let added = count.saturating_sub(before.count_of(reason));
+            if added == 0 {
+                continue;
+            }
             match self.reasons.iter_mut().find(|(other, _)| *other == reason) {
-                Some((_, sum)) => *sum += count,
-                None => self.reasons.extend((count > 0).then_some((reason, count))),
+                Some((_, sum)) => *sum += added,
+                None => self.reasons.push((reason, added)),
             }
         }
+    }
+
+    fn count_of(&self, reason: Reason) -> u64 {
+        let found = self.reasons.iter().find(|(other, _)| *other == reason);
+        found.map_or(0, |(_, count)| *count)
     }
 
     fn per_second(&self, millis: u64) -> LoginRates {
@@ -64,7 +66,7 @@ pub(crate) const fn counts(metrics: &MetricsSnapshot) -> LoginCounts {
 pub(crate) struct Series {
     /// The latest samples of each answering node.
     nodes: BTreeMap<u64, VecDeque<Sample>>,
-    /// Oldest first; none for times without logins.
+    /// The logins of all nodes, oldest first. A time without logins has no bucket.
     buckets: VecDeque<Sample>,
     /// The time of the first sample. Earlier logins are not known.
     since: Option<Timestamp>,
@@ -99,9 +101,10 @@ impl Series {
         for (first, last) in chosen.filter_map(|(_, samples)| samples.front().zip(samples.back())) {
             let mut added = Sample::default();
             added.add(first, last);
-            sums.iter_mut()
-                .zip(added.per_second(last.at.0 - first.at.0))
-                .for_each(|(sum, rate)| *sum += rate);
+            let rates = added.per_second(last.at.0 - first.at.0);
+            for (sum, rate) in sums.iter_mut().zip(rates) {
+                *sum += rate;
+            }
         }
         sums
     }
@@ -121,9 +124,9 @@ impl Series {
             at: Timestamp(start),
             ..Sample::default()
         };
-        buckets
-            .take_while(|bucket| bucket.at.0 < end)
-            .for_each(|bucket| sum.add(&Sample::default(), bucket));
+        for bucket in buckets.take_while(|bucket| bucket.at.0 < end) {
+            sum.add(&Sample::default(), bucket);
+        }
         sum
     }
 }
@@ -139,6 +142,7 @@ pub(crate) struct History {
     pub(crate) backends_down: usize,
 }
 
+/// The key that stands for a whole chain. With an empty name, it stands for the cluster.
 pub(crate) fn whole_chain(chain: &str) -> AuthenticatorKey {
     AuthenticatorKey {
         chain: chain.to_owned(),
@@ -154,43 +158,55 @@ impl History {
     fn record(&mut self, now: Timestamp, nodes: &[NodeStatus]) {
         let mut reported = BTreeSet::new();
         let mut is_down = BTreeMap::new();
-        for (node, report) in nodes
-            .iter()
-            .filter(|node| node.answered)
-            .filter_map(|node| Some((node, node.report.as_ref()?)))
-        {
-            let activity = node.activity();
-            let all = array::from_fn(|result| activity.chains.values().filter_map(|counts| counts.get(result)).sum());
-            let mut samples = BTreeMap::from([(whole_chain(""), (all, Vec::new()))]);
+        for node in nodes.iter().filter(|node| node.answered) {
+            let Some(report) = &node.report else { continue };
             for step in &node.authenticators {
-                let chain = activity.chains.get(&step.key.chain).copied().unwrap_or_default();
-                samples.insert(whole_chain(&step.key.chain), (chain, Vec::new()));
-                samples.insert(step.key.clone(), (counts(&step.metrics), step.metrics.reasons.clone()));
                 *is_down.entry(&step.key).or_insert(true) &= step.health.status.is_faulty();
             }
-            for (key, (counts, reasons)) in samples.into_iter().take(MAX_SERIES) {
-                let sample = Sample {
-                    at: Timestamp(report.uptime_ms),
-                    counts,
-                    reasons,
-                };
+            let samples = samples_of(node, Timestamp(report.uptime_ms));
+            for (key, sample) in samples.into_iter().take(MAX_SERIES) {
                 self.series.entry(key.clone()).or_default().record(now, node.id, sample);
                 reported.insert((key, node.id));
             }
         }
+
         self.series.retain(|key, series| {
             series.nodes.retain(|node, _| reported.contains(&(key.clone(), *node)));
-            while series
-                .buckets
-                .pop_front_if(|bucket| bucket.at.plus(KEPT) < now)
-                .is_some()
-            {}
+            while series.buckets.front().is_some_and(|oldest| oldest.at.plus(KEPT) < now) {
+                series.buckets.pop_front();
+            }
             !series.nodes.is_empty()
         });
+
         let is_ready = |node: &NodeStatus| node.answered && node.report.as_ref().is_some_and(|report| report.ready);
         self.nodes_down = nodes.iter().filter(|node| !is_ready(node)).count();
         self.backends_down = is_down.values().filter(|is_down| **is_down).count();
     }
+}
+
+/// The counters in the report of a node: in total, for each chain and for each authenticator.
+fn samples_of(node: &NodeStatus, at: Timestamp) -> BTreeMap<AuthenticatorKey, Sample> {
+    let activity = node.activity();
+    let without_reasons = |counts| Sample {
+        at,
+        counts,
+        reasons: Vec::new(),
+    };
+    let total: LoginCounts =
+        array::from_fn(|result| activity.chains.values().filter_map(|counts| counts.get(result)).sum());
+
+    let mut samples = BTreeMap::from([(whole_chain(""), without_reasons(total))]);
+    for step in &node.authenticators {
+        let of_chain = activity.chains.get(&step.key.chain).copied().unwrap_or_default();
+        samples.insert(whole_chain(&step.key.chain), without_reasons(of_chain));
+        let of_step = Sample {
+            at,
+            counts: counts(&step.metrics),
+            reasons: step.metrics.reasons.clone(),
+        };
+        samples.insert(step.key.clone(), of_step);
+    }
+    samples
 }
 
 /// Reads the reports every second until the node stops.

@@ -10,33 +10,17 @@ use crate::urls;
 
 /// The nodes are tabs, made of radio buttons so that they need no script. `chain` has the stored steps.
 pub(crate) fn render(tests: &[NodeLoginTest], chain: &[AuthenticatorView]) -> Markup {
-    let verdicts = |test: &NodeLoginTest| {
-        let result = test.result.as_ref().ok()?;
-        Some((
-            result.outcome.as_ref().err().copied(),
-            result
-                .steps
-                .iter()
-                .map(|step| (step.verdict, step.reason))
-                .collect::<Vec<_>>(),
-        ))
-    };
     let (answered, silent): (Vec<_>, Vec<_>) = tests.iter().partition(|test| test.result.is_ok());
-    let usual = answered.iter().rev().max_by_key(|test| {
-        answered
-            .iter()
-            .filter(|other| verdicts(other) == verdicts(test))
-            .count()
-    });
+    // The usual result is the one that most nodes have. In a tie, the first node wins.
+    let usual = answered
+        .iter()
+        .rev()
+        .max_by_key(|test| answered.iter().filter(|other| agree(other, test)).count());
     let Some(usual) = usual.copied().or(tests.first()) else {
         return html! {};
     };
     let names = |tests: &[&NodeLoginTest]| node_names(tests.iter().map(|test| test.node));
-    let differing: Vec<_> = answered
-        .iter()
-        .copied()
-        .filter(|test| verdicts(test) != verdicts(usual))
-        .collect();
+    let differing: Vec<_> = answered.iter().copied().filter(|test| !agree(test, usual)).collect();
     html! {
         section id="result" aria-label="Result" tabindex="-1" data-focus {
             @for test in tests {
@@ -58,23 +42,39 @@ pub(crate) fn render(tests: &[NodeLoginTest], chain: &[AuthenticatorView]) -> Ma
     }
 }
 
-fn panel(result: &LoginTestResult, chain: &[AuthenticatorView]) -> Markup {
+/// Whether both nodes have answered, with the same verdicts and reasons.
+fn agree(one: &NodeLoginTest, other: &NodeLoginTest) -> bool {
+    let Ok(one) = &one.result else { return false };
+    let Ok(other) = &other.result else { return false };
+    let answer = |step: &LoginStep| (step.verdict, step.reason);
+    one.outcome.as_ref().err() == other.outcome.as_ref().err()
+        && one.steps.iter().map(answer).eq(other.steps.iter().map(answer))
+}
+
+/// Which step has allowed the login, or why it was denied.
+fn explanation(result: &LoginTestResult) -> String {
+    let reason = match &result.outcome {
+        Ok(_) if result.authenticator.is_empty() => return "No authenticator is on".to_owned(),
+        Ok(_) => return format!("By {}", words::authenticator(&result.authenticator)),
+        Err(reason) => *reason,
+    };
     let cause = result
         .steps
         .iter()
         .rfind(|step| matches!(step.verdict, StepVerdict::Denied | StepVerdict::Failed));
-    let (verdict, why) = match (&result.outcome, cause) {
-        (Ok(_), _) if result.authenticator.is_empty() => (StepVerdict::Allowed, "No authenticator is on".to_owned()),
-        (Ok(_), _) => (
-            StepVerdict::Allowed,
-            format!("By {}", words::authenticator(&result.authenticator)),
-        ),
-        (Err(reason), Some(step)) => (
-            StepVerdict::Denied,
-            words::reason_of_step(step.reason.unwrap_or(*reason), &step.authenticator, Some(&step.detail)),
-        ),
-        (Err(reason), None) => (StepVerdict::Denied, words::reason(*reason)),
+    match cause {
+        Some(step) => words::reason_of_step(step.reason.unwrap_or(reason), &step.authenticator, Some(&step.detail)),
+        None => words::reason(reason),
+    }
+}
+
+fn panel(result: &LoginTestResult, chain: &[AuthenticatorView]) -> Markup {
+    let verdict = if result.outcome.is_ok() {
+        StepVerdict::Allowed
+    } else {
+        StepVerdict::Denied
     };
+    let why = explanation(result);
     html! {
         div.head {
             div.verdict { h2 { (verdict_pill(verdict)) } " " p { (why) "." } }
@@ -93,6 +93,11 @@ fn panel(result: &LoginTestResult, chain: &[AuthenticatorView]) -> Markup {
 fn step_row(number: u32, step: &LoginStep, view: Option<&AuthenticatorView>) -> Markup {
     let name = words::authenticator(&step.authenticator);
     let record = view.map(|view| &view.record);
+    let failed_record = if step.verdict == StepVerdict::Failed {
+        record
+    } else {
+        None
+    };
     let phases = [
         ("queue", step.times.queued),
         ("backend", step.times.backend),
@@ -110,7 +115,7 @@ fn step_row(number: u32, step: &LoginStep, view: Option<&AuthenticatorView>) -> 
             div.why {
                 @if let Some(reason) = step.reason { (words::reason_of_step(reason, "", Some(&step.detail))) ". " }
                 @if !step.detail.is_empty() { span.muted { (with_code(&words::cause(&step.detail))) "." } }
-                @if let Some(record) = record.filter(|_| step.verdict == StepVerdict::Failed) {
+                @if let Some(record) = failed_record {
                     div.actions {
                         (link(&urls::authenticator(&record.key, ""), &format!("Open {name}")))
                         @if record.on_failure == OnFailure::Deny { a.button.editors href=(urls::authenticator(&record.key, "/skip")) { "Skip while down" } }

@@ -68,7 +68,7 @@ fn read_test(input: &FormData, errors: &mut FormErrors) -> LoginTest {
 }
 
 fn read_access(input: &FormData) -> Option<Access> {
-    let topic = Some(input.text("topic")).filter(|topic| !topic.is_empty())?;
+    let topic = input.filled("topic")?;
     let action = if input.text("access") == "subscribe" {
         Action::Subscribe
     } else {
@@ -107,6 +107,7 @@ pub(crate) async fn submit(session: Session, input: FormData) -> Result<Response
     if !sealed.is_empty() {
         session.require(op::TestAuthenticator)?;
     }
+
     let draft = session.open_draft(sealed);
     let mut errors = FormErrors::default();
     let test = read_test(&input, &mut errors);
@@ -122,6 +123,7 @@ pub(crate) async fn submit(session: Session, input: FormData) -> Result<Response
     if !errors.is_empty() {
         return Ok(test_page(&session, &input, draft.as_ref(), &errors, &[]));
     }
+
     let node = match input.text("node") {
         "all" => None,
         node => Some(node.parse().unwrap_or(session.health.node)),
@@ -143,7 +145,7 @@ pub(crate) async fn submit(session: Session, input: FormData) -> Result<Response
     })
 }
 
-/// With links to the form of the draft and to a test without it.
+/// Says that the test uses a draft, with links to its form and to a test without it.
 fn draft_banner(draft: &Draft, sealed: &str) -> Markup {
     let wanted = &draft.wanted;
     let name = match wanted.id.as_str() {
@@ -195,6 +197,7 @@ fn test_page(
         .or(chains.iter().find(|name| *name == listener(form)))
         .map_or(GLOBAL_CHAIN, String::as_str);
     let steps = session.admin().authenticators(chain);
+
     let has_more = MORE_FIELDS
         .iter()
         .chain(&["way"])
@@ -262,21 +265,13 @@ fn without_password(
     steps: &[AuthenticatorView],
     results: &[NodeLoginTest],
 ) -> Vec<NodeLoginTest> {
-    let has_user = |id: &str| {
-        let view = steps.iter().find(|view| view.keeps_users && view.record.key.id == id)?;
-        let settings: Value = serde_json::from_str(&view.record.settings).ok()?;
-        let is_client_id = settings.get("user_id_type").is_some_and(|kind| kind == "clientid");
-        let name = form.text(if is_client_id { "client_id" } else { "username" });
-        let owner = view.record.key.clone().into();
-        (!name.is_empty()).then(|| session.admin().user_of_login(&owner, name).is_ok())
-    };
     let explain = |mut result: LoginTestResult| {
         if result.outcome == Err(Reason::UnknownUser) {
             result.outcome = Err(Reason::MissingCredential);
         }
         for step in &mut result.steps {
             if step.reason == Some(Reason::MissingCredential)
-                && let Some(exists) = has_user(&step.authenticator)
+                && let Some(exists) = has_user(session, form, steps, &step.authenticator)
             {
                 step.detail = if exists { "The user exists" } else { "No such user" }.into();
             }
@@ -288,6 +283,19 @@ fn without_password(
         result: test.result.clone().map(explain),
     });
     explained.collect()
+}
+
+/// Whether the step `id` has the user of the form. `None` if the step stores no users, or the form names none.
+fn has_user(session: &Session, form: &FormData, steps: &[AuthenticatorView], id: &str) -> Option<bool> {
+    let view = steps.iter().find(|view| view.keeps_users && view.record.key.id == id)?;
+    let settings: Value = serde_json::from_str(&view.record.settings).ok()?;
+    let is_client_id = settings.get("user_id_type").is_some_and(|kind| kind == "clientid");
+    let name = form.text(if is_client_id { "client_id" } else { "username" });
+    if name.is_empty() {
+        return None;
+    }
+    let owner = view.record.key.clone().into();
+    Some(session.admin().user_of_login(&owner, name).is_ok())
 }
 
 fn node_choice(session: &Session, selected: &str) -> Markup {
@@ -323,6 +331,7 @@ fn render_permission(session: &Session, form: &FormData, chain: &str, results: &
         .admin()
         .rules_after_test(&key, &client, identity)
         .decide(&access, client.names());
+
     let shared = |kind| format!("Rule of the {kind} {}: ", permission.source_name);
     let why = match permission.source {
         PermissionSource::UserStatus => "The user is disabled or has expired.",
