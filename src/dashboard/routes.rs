@@ -22,7 +22,9 @@ use crate::web::flash::redirect;
 use crate::web::page_error::PageError;
 use crate::web::request::ForNamespaces;
 use crate::web::{live, origin, page_audit, page_error, read_your_writes, time_zone};
-use crate::{assets, authenticators, chains, changes, connect, help, imports, operators, overview, palette, users};
+use crate::{
+    assets, authenticators, chains, changes, connect, help, imports, nodes, operators, overview, palette, users,
+};
 
 type Routes = Router<Arc<AppState>>;
 
@@ -95,19 +97,22 @@ fn namespace_routes() -> Routes {
         .route("/account/sessions", post(operators::own_account::end_sessions))
         .route(
             "/authenticators/{id}/users",
-            get(users::list::list).post(users::list::change_selected),
+            get(users::list::page).post(users::selection::change_selected),
         )
         .route(
             "/authenticators/{id}/users/new",
             get(users::editor::new).post(users::editor::create),
         )
-        .route("/authenticators/{id}/users/restore", post(users::editor::restore))
+        .route("/authenticators/{id}/users/restore", post(users::deletion::restore))
         .route(
             "/authenticators/{id}/users/{user}",
             get(users::editor::edit).post(users::editor::update),
         )
         .route("/authenticators/{id}/users/{user}/unlock", post(users::status::unlock))
-        .route("/authenticators/{id}/users/{user}/delete", post(users::editor::delete))
+        .route(
+            "/authenticators/{id}/users/{user}/delete",
+            post(users::deletion::delete),
+        )
         .route(
             "/authenticators/{id}/users/{user}/rotate",
             get(users::rotation::form).post(users::rotation::rotate),
@@ -201,10 +206,10 @@ fn user_routes(app: &AppState) -> Routes {
 
 fn system_routes() -> Routes {
     let one_account = get(operators::accounts::account).post(operators::accounts::update_account);
-    let delete_account = get(operators::accounts::confirm_account_deletion).post(operators::accounts::delete_account);
-    let delete_key = get(operators::accounts::confirm_key_deletion).post(operators::accounts::delete_key);
-    let one_node = get(cluster::confirm_removal).post(cluster::remove);
-    let leadership = get(cluster::confirm_hand_over).post(cluster::hand_over);
+    let delete_account = get(operators::deletion::confirm_account_deletion).post(operators::deletion::delete_account);
+    let delete_key = get(operators::deletion::confirm_key_deletion).post(operators::deletion::delete_key);
+    let one_node = get(nodes::operations::confirm_removal).post(nodes::operations::remove);
+    let leadership = get(nodes::operations::confirm_hand_over).post(nodes::operations::hand_over);
     Router::new()
         .route("/addresses", get(addresses::page))
         .route("/addresses/unlock", post(addresses::unlock))
@@ -215,9 +220,9 @@ fn system_routes() -> Routes {
             get(namespaces::confirm).post(namespaces::delete),
         )
         .route("/cluster", get(cluster::page))
-        .route("/cluster/join", post(cluster::add_node))
-        .route("/cluster/promote", post(cluster::promote))
-        .route("/cluster/snapshot", post(cluster::take_snapshot))
+        .route("/cluster/join", post(nodes::operations::add_node))
+        .route("/cluster/promote", post(nodes::operations::promote))
+        .route("/cluster/snapshot", post(nodes::operations::take_snapshot))
         .route("/cluster/nodes/{id}/hand-over", leadership)
         .route("/cluster/nodes/{id}/remove", one_node)
         .route("/changes", get(changes::lists::changes))

@@ -3,3 +3,4 @@
 pub(crate) mod cluster;
 pub(crate) mod cluster_health;
 pub(crate) mod cluster_settings;
+pub(crate) mod operations;

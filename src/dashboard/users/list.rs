@@ -6,27 +6,26 @@ use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_model::auth::{GLOBAL_CHAIN, Reason, UserOwner};
-use portcullis_server::admin::{User, UserList, UserListRequest, UserPatch, op};
+use portcullis_server::admin::{User, UserList, UserListRequest, op};
 use portcullis_server::words;
 use serde::Deserialize;
 
 use super::editor;
 use super::status::status_pill;
 use crate::authenticators::details::Tab;
-use crate::form::FormData;
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
 use crate::ui::{
-    Button, Field, NamedUrl, Tone, banner, checkbox, empty_state, format, hidden, icon, icon_link, link, link_unless,
-    menu, picker, pill, primary_link, text,
+    Button, Field, NamedUrl, Tone, checkbox, empty_state, format, hidden, icon, icon_link, link, link_unless, menu,
+    picker, pill, primary_link, text,
 };
 use crate::urls;
 use crate::urls::OwnerInUrl;
-use crate::web::flash::{Flash, redirect};
+use crate::web::flash::redirect;
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
 
-const PAGE_SIZE: i32 = 50;
+pub(super) const PAGE_SIZE: i32 = 50;
 const UNUSED_AFTER: Duration = Duration::from_secs(90 * 24 * 3600);
 /// Separator of page tokens.
 const SEPARATOR: &str = ",";
@@ -118,6 +117,11 @@ impl UserListQuery {
         urls::with(list, &query)
     }
 
+    /// The URL of this page.
+    pub(super) fn current(&self, list: &str) -> String {
+        self.url(list, &self.after, &self.trail)
+    }
+
     fn next(&self, list: &str, users: &UserList) -> String {
         let after = &format!(
             "{}.{}",
@@ -178,7 +182,7 @@ pub(crate) async fn redirect_to_users(session: Session) -> Response {
 }
 
 /// `GET /authenticators/{id}/users`.
-pub(crate) async fn list(
+pub(crate) async fn page(
     session: Session,
     OwnerInUrl(owner): OwnerInUrl,
     Query(mut query): Query<UserListQuery>,
@@ -200,7 +204,7 @@ pub(crate) async fn list(
         div.stack {
             (filters(&query, &url))
             @if !users.users.is_empty() {
-                (user_table(&session, &owner, &users, &query.url(&url, &query.after, &query.trail)))
+                (user_table(&session, &owner, &users, &query.current(&url)))
             } @else if !users.next_page_token.is_empty() {
                 (empty_state("No matching users so far", "The next page searches further.", &html! {}))
             } @else if query.has_no_filter() {
@@ -362,76 +366,4 @@ fn row(session: &Session, owner: &UserOwner, user: &User, why_disabled: Option<&
             td { (menu(name, &items)) }
         }
     }
-}
-
-/// `POST /authenticators/{id}/users`: disables, enables or deletes the ticked users. Deleting several needs a confirmation.
-pub(crate) async fn change_selected(
-    session: Session,
-    OwnerInUrl(owner): OwnerInUrl,
-    Query(query): Query<UserListQuery>,
-    input: FormData,
-) -> Result<Response, PageError> {
-    let call = session.call(op::UpdateUser, owner.clone())?;
-    let admin = session.admin();
-    let names = input.all("user");
-    let action = input.text("action");
-    let url = query.url(&urls::of_owner(&owner, "/users"), &query.after, &query.trail);
-    let users = format::count_of(names.len() as u64, "user");
-    match action {
-        _ if names.len() > PAGE_SIZE as usize => {
-            return Err(PageError::invalid_request("Select the users of one page."));
-        }
-        _ if names.is_empty() => return Ok(Flash::warning("Select users first.").redirect(&url)),
-        "delete" if names.len() == 1 => {
-            return Ok(editor::delete_with_undo(&session, &owner, input.text("user"))
-                .await?
-                .redirect(&url));
-        }
-        "delete" if input.has("sure") => {
-            let call = session.call(op::DeleteUsers, owner.clone())?;
-            let deleted = admin.delete_users(&call, names.clone()).await?;
-            let text = format!("{} deleted.", format::count_of(deleted.deleted, "user"));
-            let flash = session.flash_with_receipt(text, deleted.revision, "refuse them").await;
-            return Ok(session.warn_of_namesakes(flash, &owner, &names).redirect(&url));
-        }
-        "delete" => {
-            let body = html! {
-                (banner(Tone::Error, &html! { strong { "These users and their passwords are deleted: " } (names.join(", ")) }, None))
-                p { "Undo restores only a user that is deleted alone. To block users and keep them, disable them." }
-                form.actions method="post" action=(url) {
-                    @for name in &names { (hidden("user", name)) }
-                    (hidden("sure", "true")) (Button::danger(&format!("Delete {users}")).value("action", action))
-                    (Button::new("Disable instead").value("action", "disable")) (link(&url, "Cancel"))
-                }
-            };
-            return Ok(session.page(
-                DashboardPage::new(Section::Users, &format!("Delete {users}?"), body).breadcrumbs([(url, "Users")]),
-            ));
-        }
-        "disable" | "enable" => {
-            let mut revision = 0;
-            for name in &names {
-                revision = admin
-                    .update_user(
-                        &call,
-                        name,
-                        UserPatch {
-                            disabled: Some(action == "disable"),
-                            ..UserPatch::default()
-                        },
-                    )
-                    .await?
-                    .revision;
-            }
-            if action == "disable" {
-                let effect = if names.len() == 1 { "refuse it" } else { "refuse them" };
-                let flash = session
-                    .flash_with_receipt(format!("{users} disabled."), revision, effect)
-                    .await;
-                return Ok(session.warn_of_namesakes(flash, &owner, &names).redirect(&url));
-            }
-        }
-        _ => return Err(PageError::invalid_request("Choose what to do with the users.")),
-    }
-    Ok(Flash::new(format!("{users} {action}d.")).redirect(&url))
 }

@@ -6,7 +6,7 @@ use portcullis_model::auth::UserKind;
 use portcullis_model::fields::parse_duration;
 use portcullis_server::admin::{User, UserRotation, op};
 
-use super::editor::read_password;
+use super::fields::read_password;
 use crate::authenticators::backend_status::AuthenticatorDetails;
 use crate::form::FormData;
 use crate::ui::{

@@ -1,0 +1,57 @@
+//! Deletes a user, and restores it.
+
+use axum::response::Response;
+use portcullis_model::auth::UserOwner;
+use portcullis_server::admin::{AdminError, op};
+
+use crate::form::FormData;
+use crate::urls;
+use crate::urls::{OwnerInUrl, UserInUrl};
+use crate::web::flash::Flash;
+use crate::web::page_error::PageError;
+use crate::web::request::Session;
+
+/// `POST /authenticators/{id}/users/{user}/delete`, with undo.
+pub(crate) async fn delete(
+    session: Session,
+    OwnerInUrl(owner): OwnerInUrl,
+    UserInUrl(user_id): UserInUrl,
+) -> Result<Response, PageError> {
+    Ok(delete_with_undo(&session, &owner, &user_id)
+        .await?
+        .redirect(&urls::of_owner(&owner, "/users")))
+}
+
+pub(crate) async fn delete_with_undo(session: &Session, owner: &UserOwner, user_id: &str) -> Result<Flash, PageError> {
+    let call = session.call(op::DeleteUsers, owner.clone())?;
+    let deletion = session.admin().delete_user(&call, user_id).await?;
+    let flash = session
+        .flash_with_receipt(format!("{user_id} is deleted."), deletion, "refuse it")
+        .await;
+    Ok(session
+        .warn_of_namesakes(flash, owner, &[user_id.to_owned()])
+        .with_undo(
+            urls::of_owner(owner, "/users/restore"),
+            &[("user_id", user_id), ("deletion", &deletion.to_string())],
+        ))
+}
+
+/// `POST /authenticators/{id}/users/restore`.
+pub(crate) async fn restore(
+    session: Session,
+    OwnerInUrl(owner): OwnerInUrl,
+    input: FormData,
+) -> Result<Response, PageError> {
+    let call = session.call(op::RestoreUser, owner.clone())?;
+    let user_id = input.text("user_id");
+    let deletion = input.number("deletion").unwrap_or_default();
+    let restored = session.admin().restore_user(&call, user_id, deletion).await;
+    let flash = match restored {
+        Ok(_) => Flash::new(format!("{user_id} is restored.")),
+        Err(AdminError::NotFound { kind, .. }) if kind == "deleted user" => {
+            Flash::warning("This user can no longer be restored.")
+        }
+        Err(error) => return Err(error.into()),
+    };
+    Ok(flash.redirect(&urls::of_owner(&owner, "/users")))
+}
