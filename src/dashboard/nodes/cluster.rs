@@ -16,6 +16,7 @@ use portcullis_server::words;
 
 use super::cluster_health::HealthWords as _;
 use crate::app_state::AppState;
+use crate::authenticators::backend_status;
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
 use crate::ui::{
@@ -35,7 +36,6 @@ pub(crate) async fn page(session: Session) -> Response {
     let why_disabled = session.why_disabled(op::RemoveNode);
     let max_staleness = admin.settings().settings.max_staleness;
     let body = html! {
-
         section.stack { h2 { "Nodes" } (nodes(&list, max_staleness)) }
         section.stack { h2 { "Backends by node" } (backends_by_node(&rows)) }
         (security(&session))
@@ -124,17 +124,13 @@ fn nodes(list: &NodeList, max_staleness: Duration) -> Markup {
 /// Each row is its own live fragment, because usually only some change.
 fn node_row(node: &NodeStatus, list: &NodeList, max_staleness: Duration) -> Markup {
     let report = node.report.as_ref();
-    let clock = |offset: i64| match Duration::from_millis(offset.unsigned_abs()) {
-        offset if offset > CLOCK_WARNING => format!("{} off", format::latency(offset)),
-        _ => "ok".to_owned(),
-    };
     let numbers = [
         report.map(|report| format::count(report.applied_index)),
         report.map(|report| format::count(list.leader_log_index.saturating_sub(report.applied_index))),
         report.map(|report| format::count(report.users)),
         report.map(|report| format::bytes(report.disk_bytes)),
         report.and_then(|report| report.disk_free_bytes).map(format::bytes),
-        node.clock_offset_ms.map(clock),
+        node.clock_offset_ms.map(clock_state),
         report.map(|report| format::minutes(Duration::from_millis(report.uptime_ms))),
     ];
     html! {
@@ -143,17 +139,28 @@ fn node_row(node: &NodeStatus, list: &NodeList, max_staleness: Duration) -> Mark
             td { (role(node, list.leader)) }
             td { (health(node, list.leader_log_index, max_staleness)) }
             @for number in numbers { td.num { (number.as_deref().unwrap_or("")) } }
-            td.num { @match node.age { Some(age) => { (format::age(age)) } None => { "" } } }
+            td.num { @if let Some(age) = node.age { (format::age(age)) } }
             td { (report.map_or("", |report| &report.version)) }
         }
     }
 }
 
+fn clock_state(offset_ms: i64) -> String {
+    let offset = Duration::from_millis(offset_ms.unsigned_abs());
+    if offset > CLOCK_WARNING {
+        format!("{} off", format::latency(offset))
+    } else {
+        "ok".to_owned()
+    }
+}
+
 fn role(node: &NodeStatus, leader: u64) -> &'static str {
-    match (node.id == leader, node.voter) {
-        (true, _) => "leader",
-        (false, true) => "follower",
-        (false, false) => "learner",
+    if node.id == leader {
+        "leader"
+    } else if node.voter {
+        "follower"
+    } else {
+        "learner"
     }
 }
 
@@ -200,12 +207,12 @@ fn backend_row((view, status): &AuthenticatorRow) -> Markup {
 }
 
 fn backend_cell(node: &NodeAuthenticatorStatus) -> Markup {
-    match (&node.health, node.answered) {
-        (Some(health), true) => html! {
-            (provider_status(health.status).pill())
-            @if health.error.is_empty() && !node.figures.p50.is_zero() { " " span.small.muted.num { (format::latency(node.figures.p50)) } }
-        },
-        _ => pill(Tone::Off, "No answer"),
+    let Some(health) = backend_status::health(node) else {
+        return pill(Tone::Off, "No answer");
+    };
+    html! {
+        (provider_status(health.status).pill())
+        @if health.error.is_empty() && !node.figures.p50.is_zero() { " " span.small.muted.num { (format::latency(node.figures.p50)) } }
     }
 }
 

@@ -14,7 +14,7 @@ const MAX_STALENESS: Duration = Duration::from_secs(5);
 
 /// What pages say about the health of the cluster.
 pub(crate) trait HealthWords {
-    /// `Quorum 3 of 3 can lose 1 node`.
+    /// The state of the quorum: `Quorum 3 of 3 can lose 1 node`.
     fn quorum_line(&self) -> Markup;
 
     /// Why nothing can be changed on this node.
@@ -23,10 +23,13 @@ pub(crate) trait HealthWords {
 
 impl HealthWords for ClusterHealth {
     fn quorum_line(&self) -> Markup {
-        let (tone, note) = match self.quorum.can_lose() {
-            _ if !self.has_quorum() => (Tone::Error, "no changes possible".to_owned()),
-            0 => (Tone::Warn, "can lose no node".to_owned()),
-            spare => (Tone::Ok, format!("can lose {}", format::count_of(spare as u64, "node"))),
+        let spare = self.quorum.can_lose();
+        let (tone, note) = if !self.has_quorum() {
+            (Tone::Error, "no changes possible".to_owned())
+        } else if spare == 0 {
+            (Tone::Warn, "can lose no node".to_owned())
+        } else {
+            (Tone::Ok, format!("can lose {}", format::count_of(spare as u64, "node")))
         };
         html! { (pill(tone, &format!("Quorum {} of {}", self.quorum.answering, self.quorum.voters))) " " span.muted { (note) } }
     }
@@ -97,7 +100,7 @@ fn cluster_banner(health: &ClusterHealth) -> Markup {
     html! { (warning(&format!("The data on {node} can be out of date."))) (staleness(health)) }
 }
 
-/// Outside the banner: screen readers read a banner again whenever its text changes, and the age changes every second.
+/// The age of the data stands outside the banner: screen readers read a banner again whenever its text changes, and the age changes every second.
 fn staleness(health: &ClusterHealth) -> Markup {
     html! {
         p.small.muted {
@@ -111,14 +114,16 @@ fn staleness(health: &ClusterHealth) -> Markup {
 
 /// The mark beside *Cluster* in the menu.
 pub(crate) fn nodes_down(app: &AppState) -> Markup {
-    let count = app.history().nodes_down;
-    html! { span.small id="nodes-down" { @if count > 0 { (pill(Tone::Error, &count.to_string())) span.unseen { " down" } } } }
+    down_mark("nodes-down", app.history().nodes_down)
 }
 
 /// The mark beside *Authenticators* in the menu.
 pub(crate) fn backends_down(app: &AppState) -> Markup {
-    let count = app.history().backends_down;
-    html! { span.small id="down" { @if count > 0 { (pill(Tone::Error, &count.to_string())) span.unseen { " down" } } } }
+    down_mark("down", app.history().backends_down)
+}
+
+fn down_mark(id: &str, count: usize) -> Markup {
+    html! { span.small id=(id) { @if count > 0 { (pill(Tone::Error, &count.to_string())) span.unseen { " down" } } } }
 }
 
 #[cfg(test)]

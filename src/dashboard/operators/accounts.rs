@@ -4,7 +4,7 @@ use axum::extract::Path;
 use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_model::auth::Secret;
-use portcullis_server::admin::{AccountPatch, Policy, WholeCluster, op};
+use portcullis_server::admin::{AccountPatch, WholeCluster, op};
 use portcullis_server::words::capitalized;
 use portcullis_store::Role;
 
@@ -43,8 +43,8 @@ pub(crate) async fn page(session: Session) -> Result<Response, PageError> {
 
 /// `new_key`: the input of the form for a new API key.
 pub(crate) fn operators_page(session: &Session, new_key: &FormData, errors: &FormErrors) -> Response {
-    let [why_no_deletion, why_no_creation] =
-        [Policy::from(op::DeleteAccount), op::CreateAccount.into()].map(|operation| session.why_disabled(operation));
+    let why_no_deletion = session.why_disabled(op::DeleteAccount);
+    let why_no_creation = session.why_disabled(op::CreateAccount);
     let body = html! {
         (errors.summary())
         section.stack.folding { h2 { "Accounts" } (accounts(session, why_no_deletion)) (new_account(errors, why_no_creation)) }
@@ -152,7 +152,7 @@ pub(crate) async fn update_account(
     input: FormData,
 ) -> Result<Response, PageError> {
     let call = session.call(op::UpdateAccount, WholeCluster)?;
-    let password = Some(input.text("password")).filter(|text| !text.is_empty());
+    let password = input.filled("password");
     let patch = AccountPatch {
         role: parse_role(input.text("role")),
         password: password.map(Secret::new),

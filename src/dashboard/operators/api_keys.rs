@@ -44,25 +44,24 @@ const OVERLAPS: [(&str, &str); 4] = [
 
 fn limits(key: &OperatorRecord) -> String {
     let scope = &key.scope;
-    let limits = [
-        scope.namespace.as_ref().map(|name| format!("namespace {name}")),
-        scope.adapter.map(|adapter| format!("adapter {}", adapter.name())),
-        scope.chain.as_ref().map(|chain| format!("chain {chain}")),
-        scope
-            .authenticator
-            .as_deref()
-            .map(|id| format!("authenticator {}", words::authenticator(id))),
-        key.certificate.map(|_| "by certificate".to_owned()),
-    ];
-    let networks = scope.networks.iter().map(|network| format!("from {network}"));
-    words::capitalized(
-        &limits
-            .into_iter()
-            .flatten()
-            .chain(networks)
-            .collect::<Vec<_>>()
-            .join(", "),
-    )
+    let mut limits = Vec::new();
+    if let Some(namespace) = &scope.namespace {
+        limits.push(format!("namespace {namespace}"));
+    }
+    if let Some(adapter) = scope.adapter {
+        limits.push(format!("adapter {}", adapter.name()));
+    }
+    if let Some(chain) = &scope.chain {
+        limits.push(format!("chain {chain}"));
+    }
+    if let Some(id) = &scope.authenticator {
+        limits.push(format!("authenticator {}", words::authenticator(id)));
+    }
+    if key.certificate.is_some() {
+        limits.push("by certificate".to_owned());
+    }
+    limits.extend(scope.networks.iter().map(|network| format!("from {network}")));
+    words::capitalized(&limits.join(", "))
 }
 
 fn expiry(key: &OperatorRecord, now: Timestamp) -> Markup {
@@ -144,16 +143,16 @@ pub(crate) fn new_key_form(session: &Session, form: &FormData, errors: &FormErro
     }
 }
 
-/// `None` if the field is empty.
+/// Reads a duration from now, or a time. Returns `None` if the field is empty.
 fn read_expiry(session: &Session, text: &str) -> Result<Option<Timestamp>, AdminError> {
     if text.is_empty() {
         return Ok(None);
     }
-    let end = parse_duration(text)
-        .map(|lifetime| session.now().plus(lifetime))
-        .or_else(|_| time_zone::read_time(text));
-    end.map(Some)
-        .map_err(|why| AdminError::invalid("expires_at", why.to_string()))
+    if let Ok(lifetime) = parse_duration(text) {
+        return Ok(Some(session.now().plus(lifetime)));
+    }
+    let end = time_zone::read_time(text).map_err(|why| AdminError::invalid("expires_at", why.to_string()))?;
+    Ok(Some(end))
 }
 
 async fn create(
@@ -280,22 +279,26 @@ pub(crate) async fn rotate(
 ) -> Result<Response, PageError> {
     let call = session.call(op::RotateKey, WholeCluster)?;
     let key = find(&session, &id)?;
-    let rotate = async {
-        let overlap = match input.text("overlap") {
-            "" => Duration::ZERO,
-            text => parse_duration(text).map_err(|why| AdminError::invalid("overlap", why))?,
-        };
-        let expires_at = read_expiry(&session, input.text("key_expiry").trim())?;
-        session.admin().rotate_operator(&call, &id, overlap, expires_at).await
-    };
-    let rotated = match session.confirm(input.text("password")).await {
-        Ok(()) => rotate
-            .await
-            .map_err(|error| FormErrors::from(&error).at_controls(&CONTROLS)),
-        Err(errors) => Err(errors),
-    };
-    Ok(match rotated {
+    if let Err(errors) = session.confirm(input.text("password")).await {
+        return Ok(key_page(&session, &key, &input, &errors));
+    }
+
+    Ok(match rotate_key(&session, &call, &id, &input).await {
         Ok(rotated) => secret_page(&session, &rotated),
-        Err(errors) => key_page(&session, &key, &input, &errors),
+        Err(error) => key_page(&session, &key, &input, &FormErrors::from(&error).at_controls(&CONTROLS)),
     })
+}
+
+async fn rotate_key(
+    session: &Session,
+    call: &Call<op::RotateKey>,
+    id: &str,
+    input: &FormData,
+) -> Result<NewOperator, AdminError> {
+    let overlap = match input.text("overlap") {
+        "" => Duration::ZERO,
+        text => parse_duration(text).map_err(|why| AdminError::invalid("overlap", why))?,
+    };
+    let expires_at = read_expiry(session, input.text("key_expiry").trim())?;
+    session.admin().rotate_operator(call, id, overlap, expires_at).await
 }

@@ -78,14 +78,13 @@ impl Deletion {
         input: &FormData,
         delete: impl Future<Output = Result<T, AdminError>>,
     ) -> Response {
-        let errors = match session.confirm(input.text("password")).await {
-            Err(errors) => errors,
-            Ok(()) => match delete.await {
-                Ok(_) => return Flash::new(format!("{} is deleted.", self.name)).redirect("/operators"),
-                Err(error) => FormErrors::from(&error),
-            },
-        };
-        self.page(session, &errors)
+        if let Err(errors) = session.confirm(input.text("password")).await {
+            return self.page(session, &errors);
+        }
+        match delete.await {
+            Ok(_) => Flash::new(format!("{} is deleted.", self.name)).redirect("/operators"),
+            Err(error) => self.page(session, &FormErrors::from(&error)),
+        }
     }
 }
 

@@ -92,7 +92,7 @@ pub(crate) async fn save_appearance(_: Session, input: FormData) -> Response {
     let theme = Theme::parse(input.text("theme")).as_str();
     let mut headers = HeaderMap::new();
     for (name, value) in [(THEME_COOKIE, theme), (SHORTCUTS_COOKIE, shortcuts)] {
-        // Not `Secure`, so that it works over plain HTTP too.
+        // The cookie is not `Secure`, so that it works over plain HTTP too.
         let cookie = Cookie::build((name, value))
             .path("/")
             .http_only(true)
@@ -108,7 +108,8 @@ pub(crate) async fn change_password(session: Session, input: FormData) -> Respon
     if input.text("new_password") != input.text("again") {
         return account_page(&session, &FormErrors::new("again", "differs from the new password"));
     }
-    let [old, new] = ["password", "new_password"].map(|name| Secret::new(input.text(name)));
+    let old = Secret::new(input.text("password"));
+    let new = Secret::new(input.text("new_password"));
     match session.admin().change_own_password(&session.secret, old, new).await {
         Ok(()) => Flash::new("Password changed. Your other sessions have ended.").redirect("/account"),
         Err(error) => account_page(&session, &password_errors(&error)),

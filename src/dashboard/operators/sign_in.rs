@@ -17,7 +17,7 @@ use serde::Deserialize;
 use crate::app_state::AppState;
 use crate::form::FormData;
 use crate::ui::page::page_without_navigation;
-use crate::ui::{Button, Field, FormErrors, Tone, banner, hidden, node_name, password, text, with_code};
+use crate::ui::{Button, Field, FormErrors, Tone, banner, format, hidden, node_name, password, text, with_code};
 use crate::urls;
 use crate::web::cookies;
 use crate::web::flash::{Flash, redirect};
@@ -57,10 +57,7 @@ pub(crate) async fn sign_in(context: RequestContext, Browser(browser): Browser, 
             "Wrong username or password.".to_owned(),
         ),
         Err(SignInError::TooMany { retry_after }) => {
-            let error = format!(
-                "Too many attempts. Try again in {}.",
-                crate::ui::format::wait(retry_after)
-            );
+            let error = format!("Too many attempts. Try again in {}.", format::wait(retry_after));
             (StatusCode::TOO_MANY_REQUESTS, error)
         }
         Err(SignInError::Unavailable(error)) => (
@@ -134,8 +131,8 @@ pub(crate) async fn set_up(context: RequestContext, Browser(browser): Browser, i
                 return Flash::new(text).redirect("/login");
             }
             Err(error) => {
-                let fields = ["token", "password"].map(|field| (field, field));
-                FormErrors::from(&error).at_controls(&[&[("name", "username")], &fields[..]].concat())
+                let controls = [("name", "username"), ("token", "token"), ("password", "password")];
+                FormErrors::from(&error).at_controls(&controls)
             }
         }
     } else {
@@ -207,7 +204,7 @@ fn local_page(next: &str) -> &str {
     }
 }
 
-/// For the list of sessions and the limits on guesses.
+/// The browser of a request, as the list of sessions and the limits on guesses know it.
 pub(crate) struct Browser(BrowserInfo);
 
 impl FromRequestParts<Arc<AppState>> for Browser {
@@ -219,7 +216,7 @@ impl FromRequestParts<Arc<AppState>> for Browser {
         let id = cookies::read(&parts.headers, BROWSER_COOKIE).and_then(|id| uuid::Uuid::try_parse(&id).ok());
         Ok(Self(BrowserInfo {
             id: id.unwrap_or_else(uuid::Uuid::new_v4).simple().to_string(),
-            address: peer.map_or_else(String::new, |peer| peer.0.ip().to_string()),
+            address: peer.map_or_else(String::new, |ConnectInfo(peer)| peer.ip().to_string()),
             agent: agent.unwrap_or_default().to_owned(),
         }))
     }
