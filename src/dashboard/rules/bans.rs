@@ -1,11 +1,13 @@
 //! Bans: their list, and the form for a new one.
 
+use std::time::Duration;
+
 use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_model::auth::{Ban, BanDoubt, BanSubject, DeniedLogin, namespace_error};
 use portcullis_model::fields::{Violation, parse_duration};
-use portcullis_server::admin::{AdminError, BanFilter, BanKind, WholeCluster, ban_kind, ban_subject, op};
+use portcullis_server::admin::{AdminError, BanFilter, BanKind, Call, WholeCluster, ban_kind, ban_subject, op};
 
 use crate::form::FormData;
 use crate::ui::navigation::Section;
@@ -20,7 +22,7 @@ use crate::web::page_error::PageError;
 use crate::web::request::Session;
 
 const PAGE_SIZE: i32 = 50;
-/// Value in forms, and label.
+/// Each kind with its value in forms and its label.
 const KINDS: [(BanKind, &str, &str); 3] = [
     (BanKind::Username, "username", "Username"),
     (BanKind::ClientId, "client_id", "Client ID"),
@@ -167,7 +169,7 @@ fn read_subject(input: &FormData) -> Result<BanSubject, Violation> {
     ban_subject(kind, input.text(if input.has("value") { "value" } else { name }))
 }
 
-/// Such as "user name ada in acme".
+/// A ban in words, such as "user name ada in acme".
 fn described(subject: &BanSubject, namespace: &str) -> String {
     let ban = format!("{} {}", subject.kind(), subject.visible());
     if namespace.is_empty() {
@@ -190,35 +192,43 @@ fn question(description: &str, doubt: BanDoubt) -> Markup {
 /// `POST /bans/new`.
 pub(crate) async fn add(session: Session, input: FormData) -> Result<Response, PageError> {
     let call = session.call(op::ChangeBans, WholeCluster)?;
-    let lifetime = Some(input.text("lifetime"))
-        .filter(|text| !text.is_empty())
+    let lifetime = input
+        .filled("lifetime")
         .map(parse_duration)
         .transpose()
         .map_err(PageError::invalid_request)?;
-    let added = async {
-        let subject = read_subject(&input)?;
-        let namespace = input.text("namespace").trim();
-        let description = described(&subject, namespace);
-        let doubt = subject.doubt().or(session.admin().doubt_namespace(&call, namespace)?);
-        if let Some(doubt) = doubt
-            && input.text("confirmed") != description
-        {
-            let question = question(&description, doubt);
-            return Ok(page(&session, &input, &FormErrors::default(), Some(&question)));
-        }
-        let until = lifetime.map(|lifetime| session.now().plus(lifetime));
-        let ban = (subject, until, input.text("reason").trim().to_owned());
-        let (_, revision) = session.admin().add_bans(&call, namespace, vec![ban], false).await?;
-        let flash = session
-            .flash_with_receipt(format!("The {description} is banned."), revision, "refuse it")
-            .await;
-        Ok::<_, AdminError>(flash.redirect("/bans"))
-    };
-    match added.await {
+    match add_or_ask(&session, &call, &input, lifetime).await {
         Ok(response) => Ok(response),
         Err(error @ AdminError::Forbidden(_)) => Err(error.into()),
         Err(error) => Ok(page(&session, &input, &FormErrors::from(&error), None)),
     }
+}
+
+/// Adds the ban, or first asks for a confirmation if it may match no client.
+async fn add_or_ask(
+    session: &Session,
+    call: &Call<op::ChangeBans>,
+    input: &FormData,
+    lifetime: Option<Duration>,
+) -> Result<Response, AdminError> {
+    let subject = read_subject(input)?;
+    let namespace = input.text("namespace").trim();
+    let description = described(&subject, namespace);
+    let doubt = subject.doubt().or(session.admin().doubt_namespace(call, namespace)?);
+    if let Some(doubt) = doubt
+        && input.text("confirmed") != description
+    {
+        let question = question(&description, doubt);
+        return Ok(page(session, input, &FormErrors::default(), Some(&question)));
+    }
+
+    let until = lifetime.map(|lifetime| session.now().plus(lifetime));
+    let ban = (subject, until, input.text("reason").trim().to_owned());
+    let (_, revision) = session.admin().add_bans(call, namespace, vec![ban], false).await?;
+    let flash = session
+        .flash_with_receipt(format!("The {description} is banned."), revision, "refuse it")
+        .await;
+    Ok(flash.redirect("/bans"))
 }
 
 /// `POST /bans/remove`.

@@ -18,7 +18,7 @@ use crate::web::page_error::PageError;
 use crate::web::request::Session;
 
 const PAGE_SIZE: i32 = 50;
-/// Value in the URL, and the title of the list.
+/// Each kind with its value in the URL and the title of its list.
 const KINDS: [(RuleSetKind, &str, &str); 4] = [
     (RuleSetKind::Group, "", "Groups"),
     (RuleSetKind::Username, "username", "Usernames"),
@@ -28,7 +28,7 @@ const KINDS: [(RuleSetKind, &str, &str); 4] = [
 
 #[derive(Clone, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct SetQuery {
+pub(crate) struct RuleSetQuery {
     chain: String,
     namespace: String,
     kind: String,
@@ -36,7 +36,7 @@ pub(crate) struct SetQuery {
     after: String,
 }
 
-impl SetQuery {
+impl RuleSetQuery {
     fn kind(&self) -> RuleSetKind {
         KINDS
             .iter()
@@ -57,7 +57,7 @@ impl SetQuery {
 }
 
 /// `GET /groups`.
-pub(crate) async fn list(session: Session, Query(mut query): Query<SetQuery>) -> Result<Response, PageError> {
+pub(crate) async fn list(session: Session, Query(mut query): Query<RuleSetQuery>) -> Result<Response, PageError> {
     let call = session.call(op::ListRuleSets, query.chain())?;
     query.namespace = call.namespace(&query.namespace)?;
     let (sets, _) = session
@@ -104,13 +104,12 @@ pub(crate) async fn list(session: Session, Query(mut query): Query<SetQuery>) ->
 }
 
 /// `GET /groups/rules`.
-pub(crate) async fn form(session: Session, Query(query): Query<SetQuery>) -> Result<Response, PageError> {
-    let set = match session.admin().get_rule_set(
-        &session.call(op::ListRuleSets, query.chain())?,
-        &query.namespace,
-        query.kind(),
-        &query.name,
-    ) {
+pub(crate) async fn form(session: Session, Query(query): Query<RuleSetQuery>) -> Result<Response, PageError> {
+    let call = session.call(op::ListRuleSets, query.chain())?;
+    let set = match session
+        .admin()
+        .get_rule_set(&call, &query.namespace, query.kind(), &query.name)
+    {
         Err(AdminError::NotFound { .. }) => Default::default(),
         set => set?,
     };
@@ -123,7 +122,7 @@ pub(crate) async fn form(session: Session, Query(query): Query<SetQuery>) -> Res
     ))
 }
 
-fn page(session: &Session, query: &SetQuery, revision: u64, form: &FormData, errors: &FormErrors) -> Response {
+fn page(session: &Session, query: &RuleSetQuery, revision: u64, form: &FormData, errors: &FormErrors) -> Response {
     let why_disabled = session.why_disabled(op::SetRuleSets);
     let list = query.url("/groups", &query.kind, "");
     let errors = &errors.at_controls(&[("acl", "rules"), ("name", "name")]);
@@ -159,7 +158,7 @@ fn page(session: &Session, query: &SetQuery, revision: u64, form: &FormData, err
 /// `POST /groups/rules`.
 pub(crate) async fn save(
     session: Session,
-    Query(query): Query<SetQuery>,
+    Query(query): Query<RuleSetQuery>,
     input: FormData,
 ) -> Result<Response, PageError> {
     let mut revision = input.number("revision").unwrap_or_default();
@@ -205,8 +204,7 @@ pub(crate) fn warn_of_groups_without_rules(session: &Session, mut flash: Flash, 
             .admin()
             .get_rule_set(&call, owner.namespace(), RuleSetKind::Group, group);
         if matches!(rules, Err(AdminError::NotFound { .. })) {
-            flash.is_warning = true;
-            flash.text += format!(" The group “{group}” has no rules, so it has no effect.").as_str();
+            flash.add_warning(&format!("The group “{group}” has no rules, so it has no effect."));
         }
     }
     flash

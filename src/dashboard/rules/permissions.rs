@@ -30,8 +30,8 @@ pub(crate) fn rules_field(form: &FormData, errors: &FormErrors, is_read_only: bo
 
 /// Reports the first invalid line.
 pub(crate) fn read_rules(input: &FormData, errors: &mut FormErrors) -> Vec<AclRule> {
-    AclRule::parse_lines(input.text("rules"))
-        .map_err(|why| errors.add("rules", why))
+    errors
+        .check("rules", AclRule::parse_lines(input.text("rules")))
         .unwrap_or_default()
 }
 
@@ -96,13 +96,17 @@ pub(crate) async fn save(
     let chain = query.name();
     let mut errors = FormErrors::default();
     let mut revision = input.number("revision").unwrap_or_default();
-    let has_settings = input.has("forgotten");
-    let patch = ChainRulesPatch {
+    let mut patch = ChainRulesPatch {
         acl: Some(read_rules(&input, &mut errors)),
         allows_no_match: Some(input.text("no_match") == "allow"),
-        denies_forgotten: has_settings.then(|| input.text("forgotten") == "deny"),
-        client_id_prefix: has_settings.then(|| input.text("client_id_prefix").trim().to_owned()),
+        ..ChainRulesPatch::default()
     };
+    // The form of an earlier release has neither field.
+    if input.has("forgotten") {
+        patch.denies_forgotten = Some(input.text("forgotten") == "deny");
+        patch.client_id_prefix = Some(input.text("client_id_prefix").trim().to_owned());
+    }
+
     if errors.is_empty() {
         let call = call.if_revision(Some(revision));
         let updated = session.admin().update_chain_rules(&call, patch);
