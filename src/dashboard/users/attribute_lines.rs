@@ -5,23 +5,32 @@ use std::collections::BTreeMap;
 use serde_json::{Deserializer, Value};
 
 pub(crate) fn write(attributes: &BTreeMap<String, String>) -> String {
-    let shown = |text: &str, is_name: bool| {
-        let needs_quotes = text.trim() != text
-            || text.starts_with(['"', '{', '\u{feff}'])
-            || text.contains(|letter: char| letter.is_control() || is_name && letter == ':');
-        if needs_quotes {
-            Value::from(text).to_string()
+    let mut lines = Vec::new();
+    for (name, value) in attributes {
+        let name = if needs_quotes(name) || name.contains(':') {
+            quoted(name)
         } else {
-            text.to_owned()
-        }
-    };
-    let lines = attributes
-        .iter()
-        .map(|(name, value)| format!("{}: {}", shown(name, true), shown(value, false)));
-    lines.collect::<Vec<_>>().join("\n")
+            name.clone()
+        };
+        let value = if needs_quotes(value) {
+            quoted(value)
+        } else {
+            value.clone()
+        };
+        lines.push(format!("{name}: {value}"));
+    }
+    lines.join("\n")
 }
 
-/// Also reads a JSON object. The error continues the label of the field.
+fn needs_quotes(text: &str) -> bool {
+    text.trim() != text || text.starts_with(['"', '{', '\u{feff}']) || text.contains(char::is_control)
+}
+
+fn quoted(text: &str) -> String {
+    Value::from(text).to_string()
+}
+
+/// Reads lines or a JSON object. The error continues the label of the field.
 pub(crate) fn read(text: &str) -> Result<BTreeMap<String, String>, String> {
     if text.trim_start().starts_with('{') {
         return serde_json::from_str(text)

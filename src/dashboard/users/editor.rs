@@ -2,11 +2,11 @@
 
 use axum::response::Response;
 use maud::html;
-use portcullis_model::auth::UserOwner;
-use portcullis_server::admin::{AdminError, User, UserDraft, op};
+use portcullis_model::auth::{Timestamp, UserOwner};
+use portcullis_server::admin::{AdminError, Call, User, UserDraft, UserPatch, op};
 
 use super::fields::{
-    common_fields, form_data, is_empty, read_attributes, read_expiry, read_groups, read_password, read_patch,
+    changes_nothing, common_fields, form_data, read_attributes, read_expiry, read_groups, read_password, read_patch,
 };
 use super::list::hash_name;
 use super::rotation::{generate_field, password_page, pin_field};
@@ -61,6 +61,7 @@ fn new_page(
     errors: &FormErrors,
 ) -> Response {
     let errors = &errors.at_controls(&[CONTROLS_FOR_NEW_USERS, CONTROLS].concat());
+    let is_read_only = false;
     let body = html! {
         (errors.summary())
         form.form method="post" action=(urls::of_owner(owner, "/users/new")) data-guard {
@@ -81,7 +82,7 @@ fn new_page(
             @if owner.namespace().is_empty() && session.namespace().is_none() {
                 (folded("Namespace", "For tenants", !form.text("namespace").is_empty(), &text(Field::new("namespace", "Name of the namespace").value(form.text("namespace")).placeholder("None").errors(errors))))
             }
-            (common_fields(session, owner, form, errors, false))
+            (common_fields(session, owner, form, errors, is_read_only))
             div.foot {
                 (Button::primary("Add user").disabled(session.why_disabled(op::CreateUser)))
                 (link(&urls::of_owner(owner, "/users"), "Cancel"))
@@ -163,24 +164,24 @@ fn edit_page(
     let why_disabled = session.why_disabled(op::UpdateUser);
     let errors = &errors.at_controls(CONTROLS);
     let body = html! {
-    (errors.summary())
-    (status::banners(session, user))
-    form.form method="post" action=(urls::user(owner, name, "")) data-guard {
-        (hidden("revision", &user.revision.to_string()))
-        (common_fields(session, owner, form, errors, why_disabled.is_some()))
-        @if !authenticator.has_certificates() {
+        (errors.summary())
+        (status::banners(session, user))
+        form.form method="post" action=(urls::user(owner, name, "")) data-guard {
+            (hidden("revision", &user.revision.to_string()))
+            (common_fields(session, owner, form, errors, why_disabled.is_some()))
+            @if !authenticator.has_certificates() {
                 (password(Field::new("password", "New password").autocomplete("new-password").disabled(why_disabled.is_some()).errors(errors)
-                .help("Leave empty to keep the password.")))
+                    .help("Leave empty to keep the password.")))
             }
             @if let Some(until) = user.old_password_until {
-                @let help = format!("The old {} works until {}. {}", if authenticator.has_certificates() { "certificate" } else { "password" }, format::date_time(until), if user.uses_old_password { "The new one is not in use yet." } else { "The last login used the new one." });
+                @let help = rotation_help(authenticator, user, until);
                 (checkbox(Field::new("end_overlap", "End the rotation now").help(&help).disabled(why_disabled.is_some()), form.has("end_overlap")))
             }
             div.foot {
-            (Button::primary("Save user").disabled(why_disabled))
-            (link(&urls::of_owner(owner, "/users"), "Cancel"))
+                (Button::primary("Save user").disabled(why_disabled))
+                (link(&urls::of_owner(owner, "/users"), "Cancel"))
+            }
         }
-    }
     };
     let actions = html! {
         @if session.may(op::TestLogin) { (icon_link(&try_url(owner, name), "login", "Try a login", None)) }
@@ -207,6 +208,20 @@ fn edit_page(
     )
 }
 
+fn rotation_help(authenticator: &AuthenticatorDetails, user: &User, until: Timestamp) -> String {
+    let credential = if authenticator.has_certificates() {
+        "certificate"
+    } else {
+        "password"
+    };
+    let usage = if user.uses_old_password {
+        "The new one is not in use yet."
+    } else {
+        "The last login used the new one."
+    };
+    format!("The old {credential} works until {}. {usage}", format::date_time(until))
+}
+
 pub(crate) fn try_url(owner: &UserOwner, name: &str) -> String {
     urls::try_login(owner.chain(), owner.namespace(), &[("username", name)])
 }
@@ -223,38 +238,23 @@ pub(crate) async fn update(
     let admin = session.admin();
     let owner = &key;
     let mut errors = FormErrors::default();
-    admin
-        .ensure_linearizable()
-        .await
-        .unwrap_or_else(|error| errors = FormErrors::from(&error));
+    if let Err(error) = admin.ensure_linearizable().await {
+        errors = FormErrors::from(&error);
+    }
+
     let user = admin.local_user(owner, &user_id)?;
-    let shown = (input.number("revision") == Some(user.revision)).then(|| form_data(&user));
+    let shown_revision = input.number("revision");
+    let shown = if shown_revision == Some(user.revision) {
+        Some(form_data(&user))
+    } else {
+        None
+    };
     let patch = read_patch(&input, shown.as_ref(), &mut errors);
+
     if errors.is_empty() {
-        let call = call.if_revision(input.number("revision"));
-        let effect = if patch.disabled == Some(true) {
-            Some("refuse it")
-        } else {
-            patch.password.as_ref().map(|_| "refuse the old password")
-        };
-        let saved = match is_empty(&patch) {
-            true => Ok(user),
-            false => admin.update_user(&call, &user_id, patch).await,
-        };
-        errors = match saved {
-            Ok(saved) => {
-                let text = format!("{user_id} is saved.");
-                let flash = match effect {
-                    Some(effect) => session.warn_of_namesakes(
-                        session.flash_with_receipt(text, saved.revision, effect).await,
-                        owner,
-                        std::slice::from_ref(&user_id),
-                    ),
-                    None => Flash::new(text),
-                };
-                let flash = warn_of_groups_without_rules(&session, flash, &saved);
-                return Ok(flash.redirect(&urls::of_owner(owner, "/users")));
-            }
+        let call = call.if_revision(shown_revision);
+        errors = match save(&session, &call, owner, &user_id, user, patch).await {
+            Ok(flash) => return Ok(flash.redirect(&urls::of_owner(owner, "/users"))),
             Err(AdminError::RevisionMismatch { .. }) => {
                 FormErrors::general("Another editor has changed this user. Save again to replace the changes.")
             }
@@ -263,4 +263,37 @@ pub(crate) async fn update(
     }
     let user = admin.local_user(owner, &user_id)?;
     Ok(edit_page(&session, &authenticator, &user, &input, &errors))
+}
+
+/// Applies the patch to the `stored` user, and returns the message for the operator.
+async fn save(
+    session: &Session,
+    call: &Call<op::UpdateUser>,
+    owner: &UserOwner,
+    user_id: &str,
+    stored: User,
+    patch: UserPatch,
+) -> Result<Flash, AdminError> {
+    let effect = if patch.disabled == Some(true) {
+        Some("refuse it")
+    } else if patch.password.is_some() {
+        Some("refuse the old password")
+    } else {
+        None
+    };
+    let saved = if changes_nothing(&patch) {
+        stored
+    } else {
+        session.admin().update_user(call, user_id, patch).await?
+    };
+
+    let text = format!("{user_id} is saved.");
+    let flash = match effect {
+        Some(effect) => {
+            let flash = session.flash_with_receipt(text, saved.revision, effect).await;
+            session.warn_of_namesakes(flash, owner, &[user_id.to_owned()])
+        }
+        None => Flash::new(text),
+    };
+    Ok(warn_of_groups_without_rules(session, flash, &saved))
 }

@@ -27,8 +27,12 @@ pub(super) fn form_data(user: &User) -> FormData {
         ("rules", &rules),
         ("groups", &groups),
     ];
-    pairs.extend(user.is_superuser.then_some(("is_superuser", "on")));
-    pairs.extend(user.disabled.then_some(("disabled", "on")));
+    if user.is_superuser {
+        pairs.push(("is_superuser", "on"));
+    }
+    if user.disabled {
+        pairs.push(("disabled", "on"));
+    }
     FormData::new(&pairs)
 }
 
@@ -66,16 +70,16 @@ pub(super) fn common_fields(
 }
 
 pub(super) fn read_expiry(input: &FormData, errors: &mut FormErrors) -> Option<Timestamp> {
-    let text =
-        Some(input.text("expires_at").trim()).filter(|text| !text.is_empty() && !text.eq_ignore_ascii_case("never"))?;
-    time_zone::read_time(text)
-        .map_err(|why| errors.add("expires_at", why.to_string()))
-        .ok()
+    let text = input.text("expires_at").trim();
+    if text.is_empty() || text.eq_ignore_ascii_case("never") {
+        return None;
+    }
+    errors.check("expires_at", time_zone::read_time(text))
 }
 
 pub(super) fn read_attributes(input: &FormData, errors: &mut FormErrors) -> BTreeMap<String, String> {
-    attribute_lines::read(input.text("attributes"))
-        .map_err(|why| errors.add("attributes", why))
+    errors
+        .check("attributes", attribute_lines::read(input.text("attributes")))
         .unwrap_or_default()
 }
 
@@ -95,7 +99,7 @@ pub(super) fn read_patch(input: &FormData, shown: Option<&FormData>, errors: &mu
     }
 }
 
-pub(super) fn is_empty(patch: &UserPatch) -> bool {
+pub(super) fn changes_nothing(patch: &UserPatch) -> bool {
     matches!(
         patch,
         UserPatch {
@@ -123,7 +127,7 @@ pub(super) fn read_groups(input: &FormData) -> Vec<String> {
 }
 
 pub(super) fn read_password(input: &FormData) -> NewPassword {
-    let secret = |name: &str| Some(input.text(name)).filter(|text| !text.is_empty()).map(Secret::new);
+    let secret = |name: &str| input.filled(name).map(Secret::new);
     NewPassword {
         password: secret("password"),
         password_hash: secret("password_hash"),

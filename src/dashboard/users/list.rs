@@ -40,7 +40,7 @@ const STATUSES: [(&str, &str, Option<Option<Reason>>); 4] = [
     ("expired", "Expired", Some(Some(Reason::CredentialExpired))),
 ];
 
-/// Filter and page.
+/// The filter and the page of the list.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct UserListQuery {
@@ -55,6 +55,12 @@ pub(crate) struct UserListQuery {
     after: String,
     /// Tokens of the previous pages.
     trail: String,
+}
+
+/// Where a page of the list begins.
+struct PagePosition<'a> {
+    users_before: u64,
+    token: &'a str,
 }
 
 impl UserListQuery {
@@ -81,24 +87,28 @@ impl UserListQuery {
             group: self.group.clone(),
             unused_for: (self.logins == "unused").then_some(UNUSED_AFTER),
             uses_old_password: self.logins == "rotating",
-            page_token: self.position().1.to_owned(),
+            page_token: self.position().token.to_owned(),
         }
     }
 
-    /// The number of users before this page, and its token.
-    fn position(&self) -> (u64, &str) {
+    fn position(&self) -> PagePosition<'_> {
         let (count, token) = self.after.split_once('.').unwrap_or(("", &self.after));
-        (count.parse::<u32>().unwrap_or(0).into(), token)
+        PagePosition {
+            users_before: count.parse::<u32>().unwrap_or(0).into(),
+            token,
+        }
     }
 
-    /// `1–50 of 1,200`. With most filters, only the last page knows the total.
+    /// The place of the page in the list: `1–50 of 1,200`. With most filters, only the last page knows the total.
     fn range(&self, users: &UserList) -> String {
-        let (before, _) = self.position();
+        let before = self.position().users_before;
         let last = before + users.users.len() as u64;
-        let total = match users.total_size {
-            _ if users.next_page_token.is_empty() => format!(" of {}", format::count(last)),
-            0 => String::new(),
-            total => format!(" of {}", format::count(total)),
+        let total = if users.next_page_token.is_empty() {
+            format!(" of {}", format::count(last))
+        } else if users.total_size > 0 {
+            format!(" of {}", format::count(users.total_size))
+        } else {
+            String::new()
         };
         format!("{}–{}{total}", format::count(before + 1), format::count(last))
     }
@@ -125,7 +135,7 @@ impl UserListQuery {
     fn next(&self, list: &str, users: &UserList) -> String {
         let after = &format!(
             "{}.{}",
-            self.position().0 + users.users.len() as u64,
+            self.position().users_before + users.users.len() as u64,
             users.next_page_token
         );
         let pages: Vec<_> = self.trail.split(SEPARATOR).chain([&*self.after]).collect();
@@ -135,7 +145,7 @@ impl UserListQuery {
         self.url(list, after, &kept.join(SEPARATOR))
     }
 
-    /// The first page, if older tokens were dropped.
+    /// The URL of the previous page, or of the first page if older tokens were dropped.
     fn previous(&self, list: &str) -> String {
         match self.trail.rsplit_once(SEPARATOR) {
             Some((trail, after)) => self.url(list, after, trail),
@@ -154,9 +164,10 @@ fn databases(session: &Session) -> impl DoubleEndedIterator<Item = UserOwner> {
 }
 
 fn database_name(key: &UserOwner) -> String {
-    match (words::authenticator(key.authenticator_id()), key.chain()) {
-        (name, GLOBAL_CHAIN) => name.to_owned(),
-        (name, chain) => format!("{name} · {chain}"),
+    let name = words::authenticator(key.authenticator_id());
+    match key.chain() {
+        GLOBAL_CHAIN => name.to_owned(),
+        chain => format!("{name} · {chain}"),
     }
 }
 
@@ -193,6 +204,7 @@ pub(crate) async fn page(
         query.prefix = claimed.user_id;
         return Ok(redirect(&query.url(&list, "", "")));
     }
+
     let admin = session.admin();
     let url = urls::of_owner(&owner, "/users");
     let why_disabled = session.why_disabled(op::CreateUser);
@@ -220,6 +232,7 @@ pub(crate) async fn page(
             }
         }
     };
+
     let choices: Vec<_> = databases(&session)
         .map(|database| NamedUrl {
             url: urls::of_owner(&database.in_namespace(owner.namespace()), "/users"),
@@ -252,16 +265,16 @@ pub(crate) async fn page(
 fn generated_password() -> String {
     const LETTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
     let mut bytes = [0_u8; 20];
-    let group = |bytes: &[u8]| {
-        bytes
-            .iter()
-            .filter_map(|byte| LETTERS.get(usize::from(byte % 32)))
-            .map(|letter| char::from(*letter))
-            .collect()
-    };
-    getrandom::fill(&mut bytes)
-        .map(|()| bytes.chunks(5).map(group).collect::<Vec<String>>().join("-"))
-        .unwrap_or_default()
+    if getrandom::fill(&mut bytes).is_err() {
+        return String::new();
+    }
+
+    let letter = |byte: &u8| LETTERS.get(usize::from(*byte) % LETTERS.len()).copied().map(char::from);
+    let groups: Vec<String> = bytes
+        .chunks(5)
+        .map(|group| group.iter().filter_map(letter).collect())
+        .collect();
+    groups.join("-")
 }
 
 fn add_user(owner: &UserOwner) -> Markup {

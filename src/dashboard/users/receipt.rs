@@ -1,8 +1,11 @@
 //! Tells the operator which nodes refuse a client that was just cut off.
 
+use std::time::Duration;
+
 use portcullis_client::pb::millis;
 use portcullis_model::auth::{UserKind, UserOwner};
 use portcullis_server::admin::op;
+use portcullis_server::words;
 
 use crate::ui::{format, node_count, node_name};
 use crate::web::flash::Flash;
@@ -11,51 +14,38 @@ use crate::web::request::Session;
 impl Session {
     /// A message with the receipt of a change. `effect` continues "3 of 3 nodes". A cluster that is not finalised gives none.
     pub(crate) async fn flash_with_receipt(&self, text: String, revision: u64, effect: &str) -> Flash {
-        let receipt = async {
-            self.admin()
-                .receipt(&self.form_call(op::GetReceipt, ())?, revision)
-                .await
-        };
-        let Ok(receipt) = receipt.await else {
+        let Ok(call) = self.form_call(op::GetReceipt, ()) else {
             return Flash::new(text);
         };
+        let Ok(receipt) = self.admin().receipt(&call, revision).await else {
+            return Flash::new(text);
+        };
+
         let confirmed = receipt.confirmed_nodes.len();
-        let silent = &receipt.silent_nodes;
-        let warnings = silent.iter().map(|node| {
-            // Rounded up, because it is a promise.
-            let until = node
-                .may_accept_until
-                .map(millis)
-                .unwrap_or_default()
-                .plus(std::time::Duration::from_secs(1));
-            format!(
-                " {} {}, and can still accept until {}.",
-                node_name(node.node),
-                if node.is_removed {
-                    "was removed while it was silent"
-                } else {
-                    "is silent"
-                },
-                format::time(until, "%-d %b %T")
-            )
-        });
+        let nodes = node_count(confirmed, confirmed + receipt.silent_nodes.len());
+        // The verb is the first word of the effect: one node "refuses it".
         let effect = if confirmed == 1 {
             effect.replacen(' ', "s ", 1)
         } else {
             effect.to_owned()
         };
-        Flash {
-            is_warning: !silent.is_empty(),
-            ..Flash::new(format!(
-                "{text} {} {effect}.{}",
-                node_count(confirmed, confirmed + silent.len()),
-                warnings.collect::<String>()
-            ))
-        }
-    }
-}
+        let mut flash = Flash::new(format!("{text} {nodes} {effect}."));
 
-impl Session {
+        for node in &receipt.silent_nodes {
+            let name = node_name(node.node);
+            let state = if node.is_removed {
+                "was removed while it was silent"
+            } else {
+                "is silent"
+            };
+            let until = node.may_accept_until.map(millis).unwrap_or_default();
+            // The time is rounded up, because it is a promise.
+            let until = format::time(until.plus(Duration::from_secs(1)), "%-d %b %T");
+            flash.add_warning(&format!("{name} {state}, and can still accept until {until}."));
+        }
+        flash
+    }
+
     /// The other databases of the chain in which a user of this name can log in, as the second user of a SCRAM pair can.
     pub(crate) fn namesakes(&self, owner: &UserOwner, user_id: &str) -> Vec<(UserOwner, UserKind)> {
         let databases = self
@@ -71,23 +61,19 @@ impl Session {
             .collect()
     }
 
-    /// Adds to the receipt of these users that they are not out everywhere.
+    /// Adds a warning to the receipt if one of these users can still log in some other way.
     pub(crate) fn warn_of_namesakes(&self, mut flash: Flash, owner: &UserOwner, names: &[String]) -> Flash {
-        if let Some((name, (other, _))) = names
-            .iter()
-            .find_map(|name| Some((name, self.namesakes(owner, name).pop()?)))
-        {
-            flash.is_warning = true;
-            flash.text += format!(
-                " But {name} of {} is unchanged, and can still log in.",
-                portcullis_server::words::authenticator(other.authenticator_id())
-            )
-            .as_str();
+        for name in names {
+            if let Some((other, _)) = self.namesakes(owner, name).pop() {
+                let database = words::authenticator(other.authenticator_id());
+                flash.add_warning(&format!("But {name} of {database} is unchanged, and can still log in."));
+                break;
+            }
         }
+
         let is_deleted = |name: &String| self.admin().local_user(owner, name).is_err();
         if self.admin().admits_without_user(owner) && names.iter().any(is_deleted) {
-            flash.is_warning = true;
-            flash.text += " But a certificate needs no user here, so it can log in again. Ban its name instead.";
+            flash.add_warning("But a certificate needs no user here, so it can log in again. Ban its name instead.");
         }
         flash
     }

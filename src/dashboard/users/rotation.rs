@@ -51,7 +51,7 @@ pub(crate) fn pin_field(form: &FormData, errors: &FormErrors, placeholder: &str)
     )
 }
 
-/// Only this response shows the password.
+/// Shows a generated password, which no other response does.
 pub(crate) fn password_page(
     session: &Session,
     authenticator: &AuthenticatorDetails,
@@ -132,18 +132,21 @@ pub(crate) async fn rotate(
 ) -> Result<Response, PageError> {
     let call = session.call(op::RotateUser, owner.clone())?;
     let overlap = parse_duration(input.text("overlap")).map_err(PageError::invalid_request)?;
-    let twins = session
+    let scram_databases = session
         .namesakes(&owner, &user_id)
         .into_iter()
         .filter(|(_, kind)| *kind == UserKind::Scram);
-    let twins: Vec<_> = twins.map(|(key, _)| key.authenticator_id().to_owned()).collect();
-    let misses_twin = !twins.is_empty() && !input.has("also_scram");
+    let scram_databases: Vec<_> = scram_databases
+        .map(|(key, _)| key.authenticator_id().to_owned())
+        .collect();
+    let skips_scram = !scram_databases.is_empty() && !input.has("also_scram");
     let rotation = UserRotation {
         password: read_password(&input),
         overlap,
-        also_in: if misses_twin { Vec::new() } else { twins },
+        also_in: if skips_scram { Vec::new() } else { scram_databases },
         keeps_old: input.has("keep").then(|| input.text("keep") == "old"),
     };
+
     let user = match session.admin().rotate_user(&call, &user_id, rotation).await {
         Ok(user) => user,
         Err(error) => {
@@ -155,7 +158,8 @@ pub(crate) async fn rotate(
             );
         }
     };
-    let effect = if overlap.is_zero() && misses_twin {
+
+    let effect = if overlap.is_zero() && skips_scram {
         "refuse the old one, except with SCRAM"
     } else if overlap.is_zero() {
         "refuse the old one"

@@ -3,7 +3,8 @@
 use axum::extract::Query;
 use axum::response::Response;
 use maud::html;
-use portcullis_server::admin::{UserPatch, op};
+use portcullis_model::auth::UserOwner;
+use portcullis_server::admin::{Call, UserPatch, op};
 
 use super::deletion::delete_with_undo;
 use super::list::{PAGE_SIZE, UserListQuery};
@@ -25,66 +26,82 @@ pub(crate) async fn change_selected(
     input: FormData,
 ) -> Result<Response, PageError> {
     let call = session.call(op::UpdateUser, owner.clone())?;
-    let admin = session.admin();
     let names = input.all("user");
-    let action = input.text("action");
     let url = query.current(&urls::of_owner(&owner, "/users"));
-    let users = format::count_of(names.len() as u64, "user");
-    match action {
-        _ if names.len() > PAGE_SIZE as usize => {
-            return Err(PageError::invalid_request("Select the users of one page."));
-        }
-        _ if names.is_empty() => return Ok(Flash::warning("Select users first.").redirect(&url)),
-        "delete" if names.len() == 1 => {
-            return Ok(delete_with_undo(&session, &owner, input.text("user"))
-                .await?
-                .redirect(&url));
-        }
-        "delete" if input.has("sure") => {
-            let call = session.call(op::DeleteUsers, owner.clone())?;
-            let deleted = admin.delete_users(&call, names.clone()).await?;
-            let text = format!("{} deleted.", format::count_of(deleted.deleted, "user"));
-            let flash = session.flash_with_receipt(text, deleted.revision, "refuse them").await;
-            return Ok(session.warn_of_namesakes(flash, &owner, &names).redirect(&url));
-        }
-        "delete" => {
-            let body = html! {
-                (banner(Tone::Error, &html! { strong { "These users and their passwords are deleted: " } (names.join(", ")) }, None))
-                p { "Undo restores only a user that is deleted alone. To block users and keep them, disable them." }
-                form.actions method="post" action=(url) {
-                    @for name in &names { (hidden("user", name)) }
-                    (hidden("sure", "true")) (Button::danger(&format!("Delete {users}")).value("action", action))
-                    (Button::new("Disable instead").value("action", "disable")) (link(&url, "Cancel"))
-                }
-            };
-            return Ok(session.page(
-                DashboardPage::new(Section::Users, &format!("Delete {users}?"), body).breadcrumbs([(url, "Users")]),
-            ));
-        }
-        "disable" | "enable" => {
-            let mut revision = 0;
-            for name in &names {
-                revision = admin
-                    .update_user(
-                        &call,
-                        name,
-                        UserPatch {
-                            disabled: Some(action == "disable"),
-                            ..UserPatch::default()
-                        },
-                    )
-                    .await?
-                    .revision;
-            }
-            if action == "disable" {
-                let effect = if names.len() == 1 { "refuse it" } else { "refuse them" };
-                let flash = session
-                    .flash_with_receipt(format!("{users} disabled."), revision, effect)
-                    .await;
-                return Ok(session.warn_of_namesakes(flash, &owner, &names).redirect(&url));
-            }
-        }
-        _ => return Err(PageError::invalid_request("Choose what to do with the users.")),
+    if names.len() > PAGE_SIZE as usize {
+        return Err(PageError::invalid_request("Select the users of one page."));
     }
-    Ok(Flash::new(format!("{users} {action}d.")).redirect(&url))
+    if names.is_empty() {
+        return Ok(Flash::warning("Select users first.").redirect(&url));
+    }
+
+    let flash = match input.text("action") {
+        "delete" if names.len() == 1 => delete_with_undo(&session, &owner, input.text("user")).await?,
+        "delete" if input.has("sure") => delete(&session, &owner, &names).await?,
+        "delete" => return Ok(confirm_deletion(&session, &names, &url)),
+        "disable" => disable(&session, &call, &owner, &names).await?,
+        "enable" => enable(&session, &call, &names).await?,
+        _ => return Err(PageError::invalid_request("Choose what to do with the users.")),
+    };
+    Ok(flash.redirect(&url))
+}
+
+fn user_count(names: &[String]) -> String {
+    format::count_of(names.len() as u64, "user")
+}
+
+fn confirm_deletion(session: &Session, names: &[String], url: &str) -> Response {
+    let users = user_count(names);
+    let body = html! {
+        (banner(Tone::Error, &html! { strong { "These users and their passwords are deleted: " } (names.join(", ")) }, None))
+        p { "Undo restores only a user that is deleted alone. To block users and keep them, disable them." }
+        form.actions method="post" action=(url) {
+            @for name in names { (hidden("user", name)) }
+            (hidden("sure", "true")) (Button::danger(&format!("Delete {users}")).value("action", "delete"))
+            (Button::new("Disable instead").value("action", "disable")) (link(url, "Cancel"))
+        }
+    };
+    let title = format!("Delete {users}?");
+    session.page(DashboardPage::new(Section::Users, &title, body).breadcrumbs([(url, "Users")]))
+}
+
+async fn delete(session: &Session, owner: &UserOwner, names: &[String]) -> Result<Flash, PageError> {
+    let call = session.call(op::DeleteUsers, owner.clone())?;
+    let deleted = session.admin().delete_users(&call, names.to_vec()).await?;
+
+    let text = format!("{} deleted.", format::count_of(deleted.deleted, "user"));
+    let flash = session.flash_with_receipt(text, deleted.revision, "refuse them").await;
+    Ok(session.warn_of_namesakes(flash, owner, names))
+}
+
+async fn disable(
+    session: &Session,
+    call: &Call<op::UpdateUser>,
+    owner: &UserOwner,
+    names: &[String],
+) -> Result<Flash, PageError> {
+    let mut last_revision = 0;
+    for name in names {
+        let patch = UserPatch {
+            disabled: Some(true),
+            ..UserPatch::default()
+        };
+        last_revision = session.admin().update_user(call, name, patch).await?.revision;
+    }
+
+    let text = format!("{} disabled.", user_count(names));
+    let effect = if names.len() == 1 { "refuse it" } else { "refuse them" };
+    let flash = session.flash_with_receipt(text, last_revision, effect).await;
+    Ok(session.warn_of_namesakes(flash, owner, names))
+}
+
+async fn enable(session: &Session, call: &Call<op::UpdateUser>, names: &[String]) -> Result<Flash, PageError> {
+    for name in names {
+        let patch = UserPatch {
+            disabled: Some(false),
+            ..UserPatch::default()
+        };
+        session.admin().update_user(call, name, patch).await?;
+    }
+    Ok(Flash::new(format!("{} enabled.", user_count(names))))
 }

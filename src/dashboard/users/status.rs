@@ -1,7 +1,5 @@
 //! Shows whether a user can log in, and lifts its lock.
 
-use std::time::Duration;
-
 use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_model::auth::Ban;
@@ -66,7 +64,7 @@ fn lock_banner(session: &Session, user: &User) -> Markup {
         strong { "Locked after " (format::count_of(lock.wrong_passwords.into(), "wrong password")) " in 24 hours." }
         @if let Some(until) = lock.until {
             " Clients that have not logged in before are denied for "
-            (format::wait(Duration::from_millis(until.0.saturating_sub(session.now().0)))) "."
+            (format::wait(format::time_between(session.now(), until))) "."
         }
         @if lock.known_clients > 0 {
             " The lock applies to " (format::count_of(lock.known_clients.into(), "client")) " with too many wrong passwords."
