@@ -48,7 +48,7 @@ pub(crate) async fn page(session: Session, Query(query): Query<ChainQuery>) -> R
     let admin = session.admin();
     let chain = query.name();
     let body = html! {
-        div { @for (mechanism, title, description) in words::MECHANISMS {
+        div { @for words::MechanismWords { name: mechanism, title, description } in words::MECHANISMS {
             section.types {
                 div { h2 { (title) } p.small.muted { (description) } }
                 div { @for kind in portcullis_backends::kinds().iter().filter(|kind| kind.mechanism == *mechanism) {

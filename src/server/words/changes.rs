@@ -174,58 +174,54 @@ const CALLS: &[(&str, &str)] = &[
     ("LostEvents", "lost events"),
 ];
 
+/// The words for a call that has changed nothing.
 pub fn describe_call(method: &str) -> String {
-    let matches = |pattern: &str| {
-        pattern.split('/').count() == method.split('/').count()
-            && pattern
-                .split('/')
-                .zip(method.split('/'))
-                .all(|(wanted, part)| wanted == "*" || wanted == part)
-    };
-    match (
-        CALLS.iter().find(|(methods, _)| methods.split('|').any(matches)),
-        method.strip_prefix("GET "),
-    ) {
-        (Some((_, words)), _) => (*words).to_owned(),
-        (None, Some(page)) => format!("opened {page}"),
-        (None, None) => format!("called {method}"),
+    for (patterns, words) in CALLS {
+        if patterns.split('|').any(|pattern| matches_pattern(method, pattern)) {
+            return (*words).to_owned();
+        }
+    }
+    match method.strip_prefix("GET ") {
+        Some(page) => format!("opened {page}"),
+        None => format!("called {method}"),
     }
 }
 
+fn matches_pattern(method: &str, pattern: &str) -> bool {
+    if pattern.split('/').count() != method.split('/').count() {
+        return false;
+    }
+    let mut segments = pattern.split('/').zip(method.split('/'));
+    segments.all(|(wanted, segment)| wanted == "*" || wanted == segment)
+}
+
 /// The user, operator or node of an event. An API key has its name while it exists.
-pub fn object_name(admin: &ClusterView, event: &AuditEvent) -> String {
+pub fn object_name(view: &ClusterView, event: &AuditEvent) -> String {
     if event.action.ends_with("API key") {
-        admin.event_by(&event.name).actor
+        view.event_by(&event.name).actor
     } else {
         event.name.clone()
     }
 }
 
 /// What follows the actor in a sentence: `imported 1,200 users`.
-pub fn describe(admin: &ClusterView, event: &AuditEvent) -> String {
+pub fn describe(view: &ClusterView, event: &AuditEvent) -> String {
     let authenticator = words::authenticator(&event.authenticator);
     let text = match event.action.split_once(' ') {
         Some((verb, "authenticator")) => format!("{verb} {authenticator}"),
         Some((verb, "users")) if event.count > 0 => format!("{verb} {}", words::count_of(event.count, "user")),
         Some(_) => {
-            let namespace = event
-                .authenticator
-                .split_once('/')
-                .map(|(_, namespace)| format!(" in {namespace}"));
-            format!(
-                "{} {}{}",
-                event.action,
-                object_name(admin, event),
-                namespace.unwrap_or_default()
-            )
+            let name = object_name(view, event);
+            match event.authenticator.split_once('/') {
+                Some((_, namespace)) => format!("{} {name} in {namespace}", event.action),
+                None => format!("{} {name}", event.action),
+            }
         }
         None => {
-            let parts = [&*describe_call(&event.method), authenticator, &event.name].map(str::to_owned);
-            parts
-                .into_iter()
-                .filter(|part| !part.is_empty())
-                .collect::<Vec<_>>()
-                .join(" · ")
+            let call = describe_call(&event.method);
+            let mut parts = vec![call.as_str(), authenticator, event.name.as_str()];
+            parts.retain(|part| !part.is_empty());
+            parts.join(" · ")
         }
     };
     match event.chain.as_str() {
@@ -235,11 +231,11 @@ pub fn describe(admin: &ClusterView, event: &AuditEvent) -> String {
 }
 
 /// A few words about what has changed.
-pub fn details(admin: &ClusterView, event: &AuditEvent) -> String {
+pub fn details(view: &ClusterView, event: &AuditEvent) -> String {
     match event.action.split_once(' ') {
-        // These begin with a name, which keeps its letter case.
+        // These details begin with a name, which keeps its letter case.
         Some(("created", "API key") | ("deleted", "users")) => {
-            let rest = event.detail.strip_prefix(&format!("{}, ", object_name(admin, event)));
+            let rest = event.detail.strip_prefix(&format!("{}, ", object_name(view, event)));
             rest.map_or_else(|| event.detail.clone(), words::capitalized)
         }
         Some(("applied", "configuration")) => {
@@ -252,7 +248,7 @@ pub fn details(admin: &ClusterView, event: &AuditEvent) -> String {
         }
         _ if !event.detail.is_empty() => words::capitalized(&event.detail),
         Some((_, "user" | "users")) => words::authenticator(&event.authenticator).to_owned(),
-        Some(("changed", _)) => field_names(&admin.differences_at(event.revision)),
+        Some(("changed", _)) => field_names(&view.differences_at(event.revision)),
         _ => String::new(),
     }
 }
@@ -272,15 +268,18 @@ pub fn object_title(object: &VersionedObject) -> String {
     }
 }
 
+/// The labels of the changed settings, or their number if there are many.
 pub fn field_names(differences: &[Difference]) -> String {
-    match differences.len() {
-        count @ 4.. => format!("{count} settings"),
-        _ => differences
-            .iter()
-            .map(|difference| words::field(&difference.field))
-            .collect::<Vec<_>>()
-            .join(" · "),
+    const MAX_LABELS: usize = 3;
+
+    if differences.len() > MAX_LABELS {
+        return format!("{} settings", differences.len());
     }
+    let labels: Vec<_> = differences
+        .iter()
+        .map(|difference| words::field(&difference.field))
+        .collect();
+    labels.join(" · ")
 }
 
 #[cfg(test)]

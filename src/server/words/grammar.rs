@@ -10,7 +10,7 @@ pub fn capitalized(text: &str) -> String {
         .collect()
 }
 
-/// With thousands separators: `1,204,118`.
+/// A number with thousands separators: `1,204,118`.
 pub fn count(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
@@ -23,7 +23,7 @@ pub fn count(number: u64) -> String {
     text
 }
 
-/// `1 user`, `2 users`.
+/// A number with its noun: `1 user`, `2 users`.
 pub fn count_of(number: u64, noun: &str) -> String {
     let plural = if number == 1 { "" } else { "s" };
     format!("{} {noun}{plural}", count(number))

@@ -7,20 +7,47 @@ use super::capitalized;
 pub const USER_EXPIRED: &str = "User expired";
 pub const WEAK_HASH: &str = "Weak hash";
 
-/// Name, title, description.
-pub static MECHANISMS: &[(&str, &str, &str)] = &[
-    ("password_based", "Password", "Username or client ID, and a password."),
-    ("jwt", "Token", "Signed by your identity provider."),
-    ("scram", "SCRAM", "The password is never sent."),
-    ("certificate", "Certificate", "The broker checks its key."),
-    ("cinfo", "Client information", "No password needed."),
+/// How pages present a mechanism.
+pub struct MechanismWords {
+    /// The name in the API.
+    pub name: &'static str,
+    pub title: &'static str,
+    pub description: &'static str,
+}
+
+pub static MECHANISMS: &[MechanismWords] = &[
+    MechanismWords {
+        name: "password_based",
+        title: "Password",
+        description: "Username or client ID, and a password.",
+    },
+    MechanismWords {
+        name: "jwt",
+        title: "Token",
+        description: "Signed by your identity provider.",
+    },
+    MechanismWords {
+        name: "scram",
+        title: "SCRAM",
+        description: "The password is never sent.",
+    },
+    MechanismWords {
+        name: "certificate",
+        title: "Certificate",
+        description: "The broker checks its key.",
+    },
+    MechanismWords {
+        name: "cinfo",
+        title: "Client information",
+        description: "No password needed.",
+    },
 ];
 
 pub fn mechanism(name: &str) -> &str {
     MECHANISMS
         .iter()
-        .find(|(known, ..)| *known == name)
-        .map_or(name, |(_, title, _)| title)
+        .find(|known| known.name == name)
+        .map_or(name, |known| known.title)
 }
 
 /// The operator's name for an authenticator, otherwise its product: `PostgreSQL`.
@@ -88,7 +115,7 @@ pub fn reason_of_step(why: Reason, id: &str, detail: Option<&str>) -> String {
     }
 }
 
-/// The error of a backend.
+/// The error of a backend, shortened to its cause.
 pub fn cause(error: &str) -> String {
     match FailureCause::of(error) {
         FailureCause::ConnectionRefused => "Connection refused".to_owned(),

@@ -7,6 +7,7 @@ mod settings;
 
 pub use self::grammar::{capitalized, count, count_of};
 pub use self::logins::{
-    MECHANISMS, USER_EXPIRED, WEAK_HASH, authenticator, cause, mechanism, reason, reason_at, reason_of_step, verdict,
+    MECHANISMS, MechanismWords, USER_EXPIRED, WEAK_HASH, authenticator, cause, mechanism, reason, reason_at,
+    reason_of_step, verdict,
 };
 pub use self::settings::{field, with_labels};

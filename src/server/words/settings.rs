@@ -63,20 +63,29 @@ pub fn field(path: &str) -> String {
 pub fn with_labels(message: &str) -> String {
     let codes = message.split('`').skip(1).step_by(2).filter(|code| !code.is_empty());
     let named: Vec<_> = codes.clone().filter_map(setting_schema).collect();
-    let value = |code: &str| {
-        // A plain word such as `deny` can also mean something else.
-        let all = portcullis_backends::kinds()
-            .iter()
-            .map(|kind| &kind.schema)
-            .filter(|_| code.contains(['_', '-']));
-        named
-            .iter()
-            .copied()
-            .chain(all)
-            .find_map(|schema| value_label(schema, code))
-    };
-    let labels = codes.filter_map(|code| Some((code, backend_setting(code).or_else(|| value(code))?)));
-    labels.fold(message.to_owned(), |text, (path, label)| {
-        text.replace(&format!("`{path}`"), &format!("“{label}”"))
-    })
+
+    let mut text = message.to_owned();
+    for code in codes {
+        if let Some(label) = label_of_code(code, &named) {
+            text = text.replace(&format!("`{code}`"), &format!("“{label}”"));
+        }
+    }
+    text
+}
+
+/// The label of a setting or a value. `named` has the schemas of the settings that the same message names.
+fn label_of_code(code: &str, named: &[&'static Value]) -> Option<&'static str> {
+    if let Some(label) = backend_setting(code) {
+        return Some(label);
+    }
+    if let Some(label) = named.iter().copied().find_map(|schema| value_label(schema, code)) {
+        return Some(label);
+    }
+    // A plain word such as `deny` can also mean something else.
+    if !code.contains(['_', '-']) {
+        return None;
+    }
+    portcullis_backends::kinds()
+        .iter()
+        .find_map(|kind| value_label(&kind.schema, code))
 }
