@@ -261,13 +261,15 @@ impl AuditFiles {
         let heads = checkpoints.iter().chain([&head]);
         let mut expected: BTreeSet<_> = heads.filter_map(|head| Checkpoint::parse(head, self.node)).collect();
 
+        let mut lines = 0;
         let mut events = 0;
         let mut bytes = 0;
         let mut problems = Vec::new();
         let mut later_line: Option<LaterLine> = None;
         self.read_backwards(|text| {
+            lines += 1;
             let Some(line) = AuditLine::parse(text) else {
-                problems.push(format!("line {} from the end is not an event", events + 1));
+                problems.push(format!("line {lines} from the end is not an event"));
                 return problems.len() < MAX_PROBLEMS;
             };
             let sequence = line.event.sequence;
@@ -346,6 +348,18 @@ mod tests {
             let (_, problems) = files.verify(&KEY, &[]).unwrap();
             assert!(problems[0].contains(expected), "{problems:?}");
         }
+    }
+
+    #[test]
+    fn each_damaged_line_is_reported_with_its_own_number() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut files = AuditFiles::new(folder.path().into(), 1);
+        append(&mut files, 2);
+        let path = &files.paths().unwrap()[0];
+        let events = fs::read_to_string(path).unwrap();
+        fs::write(path, format!("x\n{events}y\nz\n")).unwrap();
+        let expected = [1, 2, 5].map(|line| format!("line {line} from the end is not an event"));
+        assert_eq!(files.verify(&KEY, &[]).unwrap(), (2, expected.to_vec()));
     }
 
     #[test]
