@@ -106,3 +106,28 @@ async fn an_import_merges_and_warns_before_the_upgrade_is_finalised() -> Result<
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dry_run_of_apply_refuses_a_setting_that_needs_a_newer_cluster_version() -> Result<()> {
+    let mut node = SampleNode::with_folder("format-2").await?;
+    node.start().await?;
+    let folder = tempfile::tempdir()?;
+    let file = folder.path().join("settings.yaml").display().to_string();
+    let dry_run = ["apply", "-f", file.as_str(), "--dry-run"];
+    let has_difference = Some(2);
+
+    std::fs::write(&file, "settings:\n  session_idle: 17m\n  exempt_networks: []\n")?;
+    ensure!(node.run(&dry_run, "").await?.status.code() == has_difference);
+
+    std::fs::write(&file, "settings:\n  exempt_networks: [10.0.0.0/8]\n")?;
+    let refused = node.run(&dry_run, "").await?;
+    let errors = String::from_utf8(refused.stderr)?;
+    ensure!(
+        refused.status.code() == Some(1) && errors.contains("portcullis cluster finalise"),
+        "{errors}"
+    );
+
+    node.succeed(&["cluster", "finalise"], "").await?;
+    ensure!(node.run(&dry_run, "").await?.status.code() == has_difference);
+    node.cluster.passed()
+}

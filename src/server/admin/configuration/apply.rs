@@ -274,6 +274,7 @@ impl Plan<'_> {
             return Ok(());
         }
         self.admin.require_also(self.call, op::UpdateSettings)?;
+        settings::require_version(&new, self.admin.store.cluster_version())?;
         self.warnings.extend(settings::limit_warnings(&new));
         let before = self.admin.values(&VersionContent::Settings(old.clone()), Role::Viewer);
         let after = self.admin.values(&VersionContent::Settings(new), Role::Viewer);

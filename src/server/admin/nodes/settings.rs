@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use portcullis_model::auth::encoding::{EncodingError, encode};
 use portcullis_model::auth::{ClusterSettings, GuessLimit, GuessLimitChange};
 use portcullis_model::fields::Violation;
 use portcullis_store::{SettingsChange, command};
@@ -81,6 +82,14 @@ pub(crate) fn check(change: &SettingsChange, mut violations: Vec<Violation>) -> 
         violations.push(nothing_to_change());
     }
     AdminError::unless_empty(violations)
+}
+
+/// Fails if a setting has a value that the cluster cannot store yet. A write finds that out by itself, but a dry run does not.
+pub(crate) fn require_version(settings: &ClusterSettings, cluster_version: u32) -> Result<(), AdminError> {
+    match encode(cluster_version, settings) {
+        Err(error @ EncodingError::NeedsNewerVersion) => Err(AdminError::Precondition(error.to_string())),
+        _ => Ok(()),
+    }
 }
 
 #[cfg(test)]
