@@ -13,23 +13,23 @@ use serde_json::{Map, Value, json};
 use tonic::Code;
 
 use super::paging::PAGE_SIZE;
-use super::request::{Caller, EmqxError, Reply, bad_request, no_content, ok};
+use super::request::{EmqxCall, EmqxError, EmqxResult, bad_request, no_content, ok};
 use crate::channel::Channel;
 
 /// A PUT is tried this often if another write comes between its read and its write.
 const MAX_ATTEMPTS: usize = 10;
 
-fn client(caller: &Caller) -> AuthenticatorsClient<Channel> {
-    AuthenticatorsClient::new(caller.channel.clone())
+fn client(call: &EmqxCall) -> AuthenticatorsClient<Channel> {
+    AuthenticatorsClient::new(call.channel.clone())
 }
 
-pub(super) async fn list(caller: Caller) -> Reply {
+pub(super) async fn list(call: EmqxCall) -> EmqxResult {
     let request = pb::ListAuthenticatorsRequest {
         chain: GLOBAL_CHAIN.into(),
         page_size: PAGE_SIZE,
         ..Default::default()
     };
-    ok(&client(&caller)
+    ok(&client(&call)
         .list(request)
         .await?
         .into_inner()
@@ -39,11 +39,11 @@ pub(super) async fn list(caller: Caller) -> Reply {
         .collect())
 }
 
-pub(super) async fn get(caller: Caller) -> Reply {
+pub(super) async fn get(call: EmqxCall) -> EmqxResult {
     ok(&flat(
-        client(&caller)
+        client(&call)
             .get(pb::GetAuthenticatorRequest {
-                id: caller.path("id"),
+                id: call.path("id"),
                 ..Default::default()
             })
             .await?
@@ -51,8 +51,8 @@ pub(super) async fn get(caller: Caller) -> Reply {
     ))
 }
 
-pub(super) async fn create(mut caller: Caller) -> Reply {
-    let mut settings: Map<String, Value> = caller.json().await?;
+pub(super) async fn create(mut call: EmqxCall) -> EmqxResult {
+    let mut settings: Map<String, Value> = call.json().await?;
     let text = |name| settings.get(name).and_then(Value::as_str).unwrap_or_default();
     if let Some(kind) = portcullis_backends::kind(text("mechanism"), text("backend")) {
         read_timeouts(kind, &mut settings)?;
@@ -62,7 +62,7 @@ pub(super) async fn create(mut caller: Caller) -> Reply {
         ..Default::default()
     });
     ok(&flat(
-        client(&caller)
+        client(&call)
             .create(pb::CreateAuthenticatorRequest {
                 authenticator,
                 ..Default::default()
@@ -73,14 +73,14 @@ pub(super) async fn create(mut caller: Caller) -> Reply {
 }
 
 /// Replaces all that EMQX knows of an authenticator, and keeps its other settings.
-pub(super) async fn update(mut caller: Caller) -> Reply {
-    let mut settings: Map<String, Value> = caller.json().await?;
+pub(super) async fn update(mut call: EmqxCall) -> EmqxResult {
+    let mut settings: Map<String, Value> = call.json().await?;
     settings.entry("enable").or_insert(true.into());
     settings.entry("precondition").or_insert("".into());
     let mut attempts = 1;
     loop {
-        let request = update_request(&caller, settings.clone()).await?;
-        match client(&caller).update(request).await {
+        let request = update_request(&call, settings.clone()).await?;
+        match client(&call).update(request).await {
             Ok(_) => return no_content(),
             Err(error) if error.code() == Code::Aborted && attempts < MAX_ATTEMPTS => attempts += 1,
             Err(error) => return Err(error.into()),
@@ -90,14 +90,14 @@ pub(super) async fn update(mut caller: Caller) -> Reply {
 
 /// Kept secrets are sent back hidden, so the service still refuses to give them to another server.
 async fn update_request(
-    caller: &Caller,
+    call: &EmqxCall,
     mut settings: Map<String, Value>,
 ) -> Result<pb::UpdateAuthenticatorRequest, EmqxError> {
     let request = pb::GetAuthenticatorRequest {
-        id: caller.path("id"),
+        id: call.path("id"),
         ..Default::default()
     };
-    let stored = client(caller).get(request).await?.into_inner();
+    let stored = client(call).get(request).await?.into_inner();
     if let Some(kind) = portcullis_backends::kind(&stored.mechanism, &stored.backend) {
         read_timeouts(kind, &mut settings)?;
         kind.keep_own_settings(&mut settings, &struct_to_json(stored.settings.unwrap_or_default()));
@@ -125,18 +125,18 @@ fn read_timeouts(kind: &BackendInfo, settings: &mut Map<String, Value>) -> Resul
     Err(bad_request(reasons.join("; ")))
 }
 
-pub(super) async fn delete(caller: Caller) -> Reply {
-    client(&caller)
+pub(super) async fn delete(call: EmqxCall) -> EmqxResult {
+    client(&call)
         .delete(pb::DeleteAuthenticatorRequest {
-            id: caller.path("id"),
+            id: call.path("id"),
             ..Default::default()
         })
         .await?;
     no_content()
 }
 
-pub(super) async fn position(caller: Caller) -> Reply {
-    let text = caller.path("position");
+pub(super) async fn position(call: EmqxCall) -> EmqxResult {
+    let text = call.path("position");
     let position = match text.split_once(':').unwrap_or((&text, "")) {
         ("front", "") => Position::Front(true),
         ("rear", "") => Position::Rear(true),
@@ -148,9 +148,9 @@ pub(super) async fn position(caller: Caller) -> Reply {
             ));
         }
     };
-    client(&caller)
+    client(&call)
         .r#move(pb::MoveAuthenticatorRequest {
-            id: caller.path("id"),
+            id: call.path("id"),
             position: Some(position),
             ..Default::default()
         })
@@ -159,18 +159,18 @@ pub(super) async fn position(caller: Caller) -> Reply {
 }
 
 #[derive(Deserialize)]
-struct Named {
+struct OrderEntry {
     id: String,
 }
 
-pub(super) async fn reorder(mut caller: Caller) -> Reply {
-    let ids = caller
-        .json::<Vec<Named>>()
+pub(super) async fn reorder(mut call: EmqxCall) -> EmqxResult {
+    let ids = call
+        .json::<Vec<OrderEntry>>()
         .await?
         .into_iter()
         .map(|named| named.id)
         .collect();
-    client(&caller)
+    client(&call)
         .reorder(pb::ReorderAuthenticatorsRequest {
             ids,
             ..Default::default()
@@ -179,20 +179,20 @@ pub(super) async fn reorder(mut caller: Caller) -> Reply {
     no_content()
 }
 
-pub(super) async fn reset_metrics(caller: Caller) -> Reply {
-    client(&caller)
+pub(super) async fn reset_metrics(call: EmqxCall) -> EmqxResult {
+    client(&call)
         .reset_metrics(pb::ResetMetricsRequest {
-            id: caller.path("id"),
+            id: call.path("id"),
             ..Default::default()
         })
         .await?;
     no_content()
 }
 
-pub(super) async fn status(caller: Caller) -> Reply {
-    let status = client(&caller)
+pub(super) async fn status(call: EmqxCall) -> EmqxResult {
+    let status = client(&call)
         .get_status(pb::GetAuthenticatorStatusRequest {
-            id: caller.path("id"),
+            id: call.path("id"),
             ..Default::default()
         })
         .await?

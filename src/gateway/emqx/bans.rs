@@ -10,8 +10,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Code;
 
-use super::paging::{PAGE_SIZE, Page};
-use super::request::{Caller, EmqxError, Reply, bad_request, no_content, ok};
+use super::paging::{NumberedPage, PAGE_SIZE};
+use super::request::{EmqxCall, EmqxError, EmqxResult, bad_request, no_content, ok};
 use crate::channel::Channel;
 
 const KINDS: [(&str, Kind); 4] = [
@@ -24,7 +24,7 @@ const MAX_PATTERN_BYTES: usize = 1 << 20;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct NewBan {
+struct SentBan {
     r#as: String,
     who: String,
     #[serde(default)]
@@ -38,8 +38,8 @@ struct NewBan {
     _at: Value,
 }
 
-fn client(caller: &Caller) -> BansClient<Channel> {
-    BansClient::new(caller.channel.clone())
+fn client(call: &EmqxCall) -> BansClient<Channel> {
+    BansClient::new(call.channel.clone())
 }
 
 fn subject(kind: &str, value: String) -> Result<pb::Ban, EmqxError> {
@@ -56,13 +56,13 @@ fn subject(kind: &str, value: String) -> Result<pb::Ban, EmqxError> {
     })
 }
 
-pub(super) async fn list(caller: Caller) -> Reply {
-    let mut page = Page::of(&caller)?;
+pub(super) async fn list(call: EmqxCall) -> EmqxResult {
+    let mut page = NumberedPage::of(&call)?;
     let filters = KINDS.into_iter().flat_map(|(kind, _)| {
-        let exact = Some(caller.query(kind))
+        let exact = Some(call.query(kind))
             .filter(|text| !text.is_empty())
             .map(|text| format!("^{}$", regex::escape(&text)));
-        let like = Some(caller.query(&format!("like_{kind}"))).filter(|text| !text.is_empty());
+        let like = Some(call.query(&format!("like_{kind}"))).filter(|text| !text.is_empty());
         exact
             .into_iter()
             .chain(like)
@@ -78,12 +78,12 @@ pub(super) async fn list(caller: Caller) -> Reply {
         }
     };
     let mut request = pb::ListBansRequest {
-        namespace: caller.namespace(None)?,
+        namespace: call.namespace(None)?,
         page_size: PAGE_SIZE,
         ..Default::default()
     };
     loop {
-        let found = client(&caller).list(request.clone()).await?.into_inner();
+        let found = client(&call).list(request.clone()).await?.into_inner();
         let fits = |ban: &&pb::Ban| {
             filter
                 .as_ref()
@@ -98,17 +98,17 @@ pub(super) async fn list(caller: Caller) -> Reply {
     }
 }
 
-pub(super) async fn create(mut caller: Caller) -> Reply {
-    let sent: NewBan = caller.json().await?;
+pub(super) async fn create(mut call: EmqxCall) -> EmqxResult {
+    let sent: SentBan = call.json().await?;
     let ban = pb::Ban {
         reason: sent.reason,
         until: until(&sent.until)?,
         ..subject(&sent.r#as, sent.who)?
     };
-    match client(&caller)
+    match client(&call)
         .add(pb::AddBansRequest {
             bans: vec![ban],
-            namespace: caller.namespace(None)?,
+            namespace: call.namespace(None)?,
             only_new: true,
             ..Default::default()
         })
@@ -122,30 +122,30 @@ pub(super) async fn create(mut caller: Caller) -> Reply {
     }
 }
 
-pub(super) async fn delete(caller: Caller) -> Reply {
-    let bans = vec![subject(&caller.path("as"), caller.path("who"))?];
-    client(&caller)
+pub(super) async fn delete(call: EmqxCall) -> EmqxResult {
+    let bans = vec![subject(&call.path("as"), call.path("who"))?];
+    client(&call)
         .remove(pb::RemoveBansRequest {
             bans,
-            namespace: caller.namespace(None)?,
+            namespace: call.namespace(None)?,
             ..Default::default()
         })
         .await?;
     no_content()
 }
 
-pub(super) async fn delete_all(caller: Caller) -> Reply {
+pub(super) async fn delete_all(call: EmqxCall) -> EmqxResult {
     // Half a page of the longest values fits into a request.
     let mut request = pb::ListBansRequest {
-        namespace: caller.namespace(None)?,
+        namespace: call.namespace(None)?,
         page_size: PAGE_SIZE / 2,
         ..Default::default()
     };
     loop {
-        let found = client(&caller).list(request.clone()).await?.into_inner();
+        let found = client(&call).list(request.clone()).await?.into_inner();
         for bans in found.bans.chunk_by(|one, other| one.namespace == other.namespace) {
             let namespace = bans.first().map(|ban| ban.namespace.clone()).unwrap_or_default();
-            match client(&caller)
+            match client(&call)
                 .remove(pb::RemoveBansRequest {
                     bans: bans.to_vec(),
                     namespace,

@@ -9,7 +9,7 @@ use portcullis_client::pb::v1::import_users_request::Part;
 use portcullis_client::pb::v1::users_client::UsersClient;
 use serde_json::json;
 
-use super::request::{Caller, EmqxError, Reply, bad_request, ok};
+use super::request::{EmqxCall, EmqxError, EmqxResult, bad_request, ok};
 use crate::channel::read_body;
 
 /// The file is held in memory. `portcullis user import` takes larger ones.
@@ -18,15 +18,15 @@ const CHUNK_BYTES: usize = 16 << 10;
 const LISTED_BAD_ROWS: usize = 5;
 
 /// One bad row refuses the whole file.
-pub(super) async fn import(mut caller: Caller) -> Reply {
-    let password_type = match caller.query("type").as_str() {
+pub(super) async fn import(mut call: EmqxCall) -> EmqxResult {
+    let password_type = match call.query("type").as_str() {
         "" | "hash" => PasswordType::Hash,
         "plain" => PasswordType::Plain,
         _ => return Err(bad_request("`type` must be `plain` or `hash`")),
     };
     let header = pb::ImportUsersHeader {
-        authenticator: caller.path("id"),
-        namespace: caller.query("ns"),
+        authenticator: call.path("id"),
+        namespace: call.query("ns"),
         // Only a hint: the content decides.
         format: Format::Csv.into(),
         password_type: password_type.into(),
@@ -35,7 +35,7 @@ pub(super) async fn import(mut caller: Caller) -> Reply {
         all_or_nothing: true,
         ..Default::default()
     };
-    let file = read_file(&mut caller).await?;
+    let file = read_file(&mut call).await?;
     let chunks: Vec<_> = file
         .chunks(CHUNK_BYTES)
         .map(|chunk| Part::Data(file.slice_ref(chunk)))
@@ -45,7 +45,7 @@ pub(super) async fn import(mut caller: Caller) -> Reply {
         .chain(chunks)
         .map(|part| pb::ImportUsersRequest { part: Some(part) })
         .collect();
-    let mut messages = UsersClient::new(caller.channel)
+    let mut messages = UsersClient::new(call.channel)
         .import(tokio_stream::iter(parts))
         .await?
         .into_inner();
@@ -77,9 +77,9 @@ pub(super) async fn import(mut caller: Caller) -> Reply {
     ok(&reply)
 }
 
-async fn read_file(caller: &mut Caller) -> Result<Bytes, EmqxError> {
-    let body = read_body(caller.take_body(), MAX_FILE_BYTES).await?;
-    let Some(content_type) = caller
+async fn read_file(call: &mut EmqxCall) -> Result<Bytes, EmqxError> {
+    let body = read_body(call.take_body(), MAX_FILE_BYTES).await?;
+    let Some(content_type) = call
         .content_type
         .take()
         .filter(|value| value.as_bytes().starts_with(b"multipart/"))

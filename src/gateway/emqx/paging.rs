@@ -3,13 +3,13 @@
 use axum::http::StatusCode;
 use serde_json::{Value, json};
 
-use super::request::{Caller, EmqxError, Reply, ok};
+use super::request::{EmqxCall, EmqxError, EmqxResult, ok};
 
 /// The largest page of the gRPC services.
 pub(super) const PAGE_SIZE: i32 = 1000;
 const MAX_LIMIT: u64 = 10_000;
 
-pub(super) struct Page {
+pub(super) struct NumberedPage {
     number: u64,
     limit: u64,
     /// Items so far, also those before and after the page.
@@ -17,10 +17,10 @@ pub(super) struct Page {
     data: Vec<Value>,
 }
 
-impl Page {
-    pub(super) fn of(caller: &Caller) -> Result<Self, EmqxError> {
+impl NumberedPage {
+    pub(super) fn of(call: &EmqxCall) -> Result<Self, EmqxError> {
         let number = |name: &str, default: u64, max: u64| {
-            let text = caller.query(name);
+            let text = call.query(name);
             let number = if text.is_empty() {
                 Some(default)
             } else {
@@ -59,7 +59,7 @@ impl Page {
     }
 
     /// `count` is the length of the whole list, if it is known.
-    pub(super) fn reply(self, count: Option<u64>) -> Reply {
+    pub(super) fn reply(self, count: Option<u64>) -> EmqxResult {
         let meta = [
             ("page", json!(self.number)),
             ("limit", json!(self.limit)),

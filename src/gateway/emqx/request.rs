@@ -19,7 +19,7 @@ use tonic::{Code, Status};
 
 use crate::channel::{Channel, Gateway, connect_code, json_response, parse_body, read_body, refuse_browsers};
 
-pub(super) type Reply = Result<Response, EmqxError>;
+pub(super) type EmqxResult = Result<Response, EmqxError>;
 
 #[derive(Debug)]
 pub(super) struct EmqxError {
@@ -68,16 +68,16 @@ impl IntoResponse for EmqxError {
     }
 }
 
-pub(super) fn ok(body: &Value) -> Reply {
+pub(super) fn ok(body: &Value) -> EmqxResult {
     Ok(json_response(StatusCode::OK, body))
 }
 
-pub(super) fn no_content() -> Reply {
+pub(super) fn no_content() -> EmqxResult {
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// A request with a valid key. The services check its role and scope.
-pub(super) struct Caller {
+pub(super) struct EmqxCall {
     pub(super) channel: Channel,
     /// The variables of the path, decoded.
     path: HashMap<String, String>,
@@ -88,7 +88,7 @@ pub(super) struct Caller {
     max_json_bytes: usize,
 }
 
-impl FromRequest<Gateway> for Caller {
+impl FromRequest<Gateway> for EmqxCall {
     type Rejection = EmqxError;
 
     async fn from_request(request: Request, gateway: &Gateway) -> Result<Self, EmqxError> {
@@ -160,7 +160,7 @@ fn key_of(headers: &HeaderMap) -> Option<(String, &'static str)> {
     ))
 }
 
-impl Caller {
+impl EmqxCall {
     pub(super) fn path(&self, name: &str) -> String {
         self.path.get(name).cloned().unwrap_or_default()
     }

@@ -9,7 +9,7 @@ use portcullis_server::api::PUBLIC_REQUEST_BYTES;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::request::{EmqxError, Reply, channel_for, not_found, ok, read_json};
+use super::request::{EmqxError, EmqxResult, channel_for, not_found, ok, read_json};
 use super::{authenticators, bans, import, rules, users};
 use crate::channel::{Gateway, json_response, refuse_browsers};
 
@@ -98,15 +98,15 @@ async fn status(State(gateway): State<Gateway>, request: Request) -> Response {
 }
 
 #[derive(Deserialize)]
-struct Login {
+struct SentLogin {
     password: String,
 }
 
 /// The password is an API key, and so is the token.
-async fn login(State(gateway): State<Gateway>, request: Request) -> Reply {
+async fn login(State(gateway): State<Gateway>, request: Request) -> EmqxResult {
     let (head, body) = request.into_parts();
     refuse_browsers(&head.headers)?;
-    let Login { password } = read_json(body, PUBLIC_REQUEST_BYTES).await?;
+    let SentLogin { password } = read_json(body, PUBLIC_REQUEST_BYTES).await?;
     channel_for(&gateway, password.trim(), &head.extensions, "BAD_USERNAME_OR_PWD")
         .await
         .map_err(|error| match error.status {

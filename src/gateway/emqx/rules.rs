@@ -9,22 +9,22 @@ use portcullis_model::auth::AclRule;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::paging::{PAGE_SIZE, Page};
-use super::request::{Caller, EmqxError, Reply, bad_request, no_content, not_found, ok};
+use super::paging::{NumberedPage, PAGE_SIZE};
+use super::request::{EmqxCall, EmqxError, EmqxResult, bad_request, no_content, not_found, ok};
 use crate::channel::Channel;
 
 const SOURCE: &str = "built_in_database";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Entry {
+struct SentRuleSet {
     username: Option<String>,
     clientid: Option<String>,
-    rules: Vec<Rule>,
+    rules: Vec<SentRule>,
 }
 
 #[derive(Deserialize)]
-struct Rule {
+struct SentRule {
     topic: String,
     permission: String,
     action: String,
@@ -35,25 +35,25 @@ struct Rule {
     conditions: Map<String, Value>,
 }
 
-fn sets(caller: &Caller) -> RuleSetsClient<Channel> {
-    RuleSetsClient::new(caller.channel.clone()).max_decoding_message_size(usize::MAX)
+fn sets(call: &EmqxCall) -> RuleSetsClient<Channel> {
+    RuleSetsClient::new(call.channel.clone()).max_decoding_message_size(usize::MAX)
 }
 
 fn source() -> Value {
     json!({"type": SOURCE, "enable": true})
 }
 
-pub(super) async fn list_sources(_: Caller) -> Reply {
+pub(super) async fn list_sources(_: EmqxCall) -> EmqxResult {
     ok(&json!({"sources": [source()]}))
 }
 
-pub(super) async fn get_source(_: Caller) -> Reply {
+pub(super) async fn get_source(_: EmqxCall) -> EmqxResult {
     ok(&source())
 }
 
 /// The source always exists.
-pub(super) async fn put_source(mut caller: Caller) -> Reply {
-    let sent: Map<String, Value> = caller.json().await?;
+pub(super) async fn put_source(mut call: EmqxCall) -> EmqxResult {
+    let sent: Map<String, Value> = call.json().await?;
     if sent.get("type").is_none_or(|kind| kind != SOURCE) || sent.get("enable").is_some_and(|enable| enable != true) {
         return Err(bad_request(
             "the only source is `built_in_database`, and it is always enabled",
@@ -62,32 +62,32 @@ pub(super) async fn put_source(mut caller: Caller) -> Reply {
     no_content()
 }
 
-pub(super) async fn purge(_: Caller) -> Reply {
+pub(super) async fn purge(_: EmqxCall) -> EmqxResult {
     Err(bad_request(
         "the source is always enabled, so its rules can only be deleted one by one",
     ))
 }
 
 /// The kind of the path, and the field that has the name.
-fn kind_of(caller: &Caller) -> Result<(Kind, &'static str), EmqxError> {
-    match caller.path("kind").as_str() {
+fn kind_of(call: &EmqxCall) -> Result<(Kind, &'static str), EmqxError> {
+    match call.path("kind").as_str() {
         "users" => Ok((Kind::Username, "username")),
         "clients" => Ok((Kind::ClientId, "clientid")),
         _ => Err(not_found("there are rules for `users`, `clients` and `all`")),
     }
 }
 
-pub(super) async fn list(caller: Caller) -> Reply {
-    let ((kind, field), mut page) = (kind_of(&caller)?, Page::of(&caller)?);
-    let part = caller.query(&format!("like_{field}"));
+pub(super) async fn list(call: EmqxCall) -> EmqxResult {
+    let ((kind, field), mut page) = (kind_of(&call)?, NumberedPage::of(&call)?);
+    let part = call.query(&format!("like_{field}"));
     let mut request = pb::ListRuleSetsRequest {
-        namespace: caller.query("ns"),
+        namespace: call.query("ns"),
         kind: kind.into(),
         page_size: PAGE_SIZE,
         ..Default::default()
     };
     loop {
-        let found = sets(&caller).list(request.clone()).await?.into_inner();
+        let found = sets(&call).list(request.clone()).await?.into_inner();
         page.add(
             found.sets.into_iter().filter(|set| set.name.contains(&part)),
             |set| json!({field: set.name, "rules": shown(set.acl)}),
@@ -99,44 +99,44 @@ pub(super) async fn list(caller: Caller) -> Reply {
     }
 }
 
-pub(super) async fn get(caller: Caller) -> Reply {
-    let (kind, field) = kind_of(&caller)?;
-    let set = read(&caller, kind).await?;
+pub(super) async fn get(call: EmqxCall) -> EmqxResult {
+    let (kind, field) = kind_of(&call)?;
+    let set = read(&call, kind).await?;
     ok(&json!({field: set.name, "rules": shown(set.acl)}))
 }
 
-pub(super) async fn create(mut caller: Caller) -> Reply {
-    let entries: Vec<Entry> = caller.json().await?;
+pub(super) async fn create(mut call: EmqxCall) -> EmqxResult {
+    let entries: Vec<SentRuleSet> = call.json().await?;
     let new = entries
         .into_iter()
-        .map(|entry| named_set(&caller, entry))
+        .map(|entry| named_set(&call, entry))
         .collect::<Result<_, _>>()?;
-    write(&caller, new, true).await
+    write(&call, new, true).await
 }
 
-pub(super) async fn put(mut caller: Caller) -> Reply {
-    let entry = caller.json().await?;
-    let set = named_set(&caller, entry)?;
-    if set.name != caller.path("name") {
+pub(super) async fn put(mut call: EmqxCall) -> EmqxResult {
+    let entry = call.json().await?;
+    let set = named_set(&call, entry)?;
+    if set.name != call.path("name") {
         return Err(bad_request("the names in the path and in the body differ"));
     }
-    write(&caller, vec![set], false).await
+    write(&call, vec![set], false).await
 }
 
-pub(super) async fn delete(caller: Caller) -> Reply {
-    let set = read(&caller, kind_of(&caller)?.0).await?;
-    write(&caller, vec![pb::RuleSet { acl: Vec::new(), ..set }], false).await
+pub(super) async fn delete(call: EmqxCall) -> EmqxResult {
+    let set = read(&call, kind_of(&call)?.0).await?;
+    write(&call, vec![pb::RuleSet { acl: Vec::new(), ..set }], false).await
 }
 
-pub(super) async fn get_all(caller: Caller) -> Reply {
-    let acl = if caller.query("ns").is_empty() {
-        AuthenticatorsClient::new(caller.channel)
+pub(super) async fn get_all(call: EmqxCall) -> EmqxResult {
+    let acl = if call.query("ns").is_empty() {
+        AuthenticatorsClient::new(call.channel)
             .get_rules(pb::GetRulesRequest::default())
             .await?
             .into_inner()
             .acl
     } else {
-        match read(&caller, Kind::Namespace).await {
+        match read(&call, Kind::Namespace).await {
             Err(error) if error.code == "NOT_FOUND" => Vec::new(),
             set => set?.acl,
         }
@@ -144,26 +144,26 @@ pub(super) async fn get_all(caller: Caller) -> Reply {
     ok(&json!({"rules": shown(acl)}))
 }
 
-pub(super) async fn set_all(mut caller: Caller) -> Reply {
-    let Entry {
+pub(super) async fn set_all(mut call: EmqxCall) -> EmqxResult {
+    let SentRuleSet {
         username: None,
         clientid: None,
         rules,
-    } = caller.json().await?
+    } = call.json().await?
     else {
         return Err(bad_request("the rules for all have no `username` or `clientid`"));
     };
-    write_all(caller, converted(rules)?).await
+    write_all(call, converted(rules)?).await
 }
 
-pub(super) async fn delete_all(caller: Caller) -> Reply {
-    write_all(caller, Vec::new()).await
+pub(super) async fn delete_all(call: EmqxCall) -> EmqxResult {
+    write_all(call, Vec::new()).await
 }
 
-async fn write_all(caller: Caller, acl: Vec<pb::AclRule>) -> Reply {
-    if !caller.query("ns").is_empty() {
+async fn write_all(call: EmqxCall, acl: Vec<pb::AclRule>) -> EmqxResult {
+    if !call.query("ns").is_empty() {
         return write(
-            &caller,
+            &call,
             vec![pb::RuleSet {
                 kind: Kind::Namespace.into(),
                 acl,
@@ -183,25 +183,25 @@ async fn write_all(caller: Caller, acl: Vec<pb::AclRule>) -> Reply {
         }),
         ..Default::default()
     };
-    AuthenticatorsClient::new(caller.channel).update_rules(request).await?;
+    AuthenticatorsClient::new(call.channel).update_rules(request).await?;
     no_content()
 }
 
-async fn read(caller: &Caller, kind: Kind) -> Result<pb::RuleSet, EmqxError> {
+async fn read(call: &EmqxCall, kind: Kind) -> Result<pb::RuleSet, EmqxError> {
     let request = pb::GetRuleSetRequest {
-        namespace: caller.query("ns"),
+        namespace: call.query("ns"),
         kind: kind.into(),
-        name: caller.path("name"),
+        name: call.path("name"),
         ..Default::default()
     };
-    Ok(sets(caller).get(request).await?.into_inner())
+    Ok(sets(call).get(request).await?.into_inner())
 }
 
-async fn write(caller: &Caller, new: Vec<pb::RuleSet>, only_new: bool) -> Reply {
+async fn write(call: &EmqxCall, new: Vec<pb::RuleSet>, only_new: bool) -> EmqxResult {
     if !new.is_empty() {
-        sets(caller)
+        sets(call)
             .set(pb::SetRuleSetsRequest {
-                namespace: caller.query("ns"),
+                namespace: call.query("ns"),
                 sets: new,
                 only_new,
                 ..Default::default()
@@ -211,8 +211,8 @@ async fn write(caller: &Caller, new: Vec<pb::RuleSet>, only_new: bool) -> Reply 
     no_content()
 }
 
-fn named_set(caller: &Caller, entry: Entry) -> Result<pb::RuleSet, EmqxError> {
-    let (kind, field) = kind_of(caller)?;
+fn named_set(call: &EmqxCall, entry: SentRuleSet) -> Result<pb::RuleSet, EmqxError> {
+    let (kind, field) = kind_of(call)?;
     let ((Kind::Username, Some(name), None) | (Kind::ClientId, None, Some(name))) =
         (kind, entry.username, entry.clientid)
     else {
@@ -227,8 +227,8 @@ fn named_set(caller: &Caller, entry: Entry) -> Result<pb::RuleSet, EmqxError> {
 }
 
 /// Refuses what would mean something else here.
-fn converted(rules: Vec<Rule>) -> Result<Vec<pb::AclRule>, EmqxError> {
-    let convert = |sent: Rule| {
+fn converted(rules: Vec<SentRule>) -> Result<Vec<pb::AclRule>, EmqxError> {
+    let convert = |sent: SentRule| {
         if let Some(name) = sent.conditions.keys().next() {
             return Err(format!(
                 "`{name}` is not supported: a rule has `topic`, `permission`, `action`, `qos` and `retain`"

@@ -7,13 +7,13 @@ use portcullis_client::pb::v1::users_client::UsersClient;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::paging::{PAGE_SIZE, Page};
-use super::request::{Caller, Reply, bad_request, no_content, ok};
+use super::paging::{NumberedPage, PAGE_SIZE};
+use super::request::{EmqxCall, EmqxResult, bad_request, no_content, ok};
 use crate::channel::{Channel, json_response};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct NewUser {
+struct SentUser {
     user_id: String,
     password: String,
     #[serde(default)]
@@ -23,7 +23,7 @@ struct NewUser {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct UserChange {
+struct SentUserChange {
     password: String,
     is_superuser: Option<bool>,
     namespace: Option<String>,
@@ -34,19 +34,19 @@ struct InNamespace {
     namespace: Option<String>,
 }
 
-fn client(caller: &Caller) -> UsersClient<Channel> {
-    UsersClient::new(caller.channel.clone()).max_decoding_message_size(usize::MAX)
+fn client(call: &EmqxCall) -> UsersClient<Channel> {
+    UsersClient::new(call.channel.clone()).max_decoding_message_size(usize::MAX)
 }
 
-pub(super) async fn list(caller: Caller) -> Reply {
-    let mut page = Page::of(&caller)?;
-    let is_superuser = Some(caller.query("is_superuser"))
+pub(super) async fn list(call: EmqxCall) -> EmqxResult {
+    let mut page = NumberedPage::of(&call)?;
+    let is_superuser = Some(call.query("is_superuser"))
         .filter(|text| !text.is_empty())
         .map(|text| text.parse());
     let mut request = pb::ListUsersRequest {
-        authenticator: caller.path("id"),
-        namespace: caller.query("ns"),
-        contains: caller.query("like_user_id"),
+        authenticator: call.path("id"),
+        namespace: call.query("ns"),
+        contains: call.query("like_user_id"),
         is_superuser: is_superuser
             .transpose()
             .map_err(|_| bad_request("`is_superuser` must be true or false"))?,
@@ -57,7 +57,7 @@ pub(super) async fn list(caller: Caller) -> Reply {
     let has_count = request.contains.is_empty();
     let must_count = request.contains.is_empty() && request.is_superuser.is_some();
     loop {
-        let found = client(&caller).list(request.clone()).await?.into_inner();
+        let found = client(&call).list(request.clone()).await?.into_inner();
         page.add(&found.users, shown);
         if found.next_page_token.is_empty() || page.has_next() && !must_count {
             let count = found.total_size.max(page.seen());
@@ -67,31 +67,31 @@ pub(super) async fn list(caller: Caller) -> Reply {
     }
 }
 
-pub(super) async fn get(caller: Caller) -> Reply {
+pub(super) async fn get(call: EmqxCall) -> EmqxResult {
     let request = pb::GetUserRequest {
-        authenticator: caller.path("id"),
-        namespace: caller.query("ns"),
-        user_id: caller.path("name"),
+        authenticator: call.path("id"),
+        namespace: call.query("ns"),
+        user_id: call.path("name"),
         ..Default::default()
     };
-    ok(&shown(client(&caller).get(request).await?.get_ref()))
+    ok(&shown(client(&call).get(request).await?.get_ref()))
 }
 
-pub(super) async fn create(mut caller: Caller) -> Reply {
-    let NewUser {
+pub(super) async fn create(mut call: EmqxCall) -> EmqxResult {
+    let SentUser {
         user_id,
         password,
         is_superuser,
         namespace,
-    } = caller.json().await?;
+    } = call.json().await?;
     let user = Some(pb::User {
-        authenticator: caller.path("id"),
-        namespace: caller.namespace(namespace)?,
+        authenticator: call.path("id"),
+        namespace: call.namespace(namespace)?,
         user_id,
         is_superuser,
         ..Default::default()
     });
-    let user = client(&caller)
+    let user = client(&call)
         .create(pb::CreateUserRequest {
             user,
             password: Some(plain(password)),
@@ -106,21 +106,21 @@ pub(super) async fn create(mut caller: Caller) -> Reply {
     ))
 }
 
-pub(super) async fn update(mut caller: Caller) -> Reply {
-    let UserChange {
+pub(super) async fn update(mut call: EmqxCall) -> EmqxResult {
+    let SentUserChange {
         password,
         is_superuser,
         namespace,
-    } = caller.json().await?;
+    } = call.json().await?;
     let paths = [Some("password"), is_superuser.map(|_| "is_superuser")]
         .into_iter()
         .flatten()
         .map(str::to_owned)
         .collect();
     let user = pb::User {
-        authenticator: caller.path("id"),
-        namespace: caller.namespace(namespace)?,
-        user_id: caller.path("name"),
+        authenticator: call.path("id"),
+        namespace: call.namespace(namespace)?,
+        user_id: call.path("name"),
         is_superuser: is_superuser.unwrap_or_default(),
         ..Default::default()
     };
@@ -130,18 +130,18 @@ pub(super) async fn update(mut caller: Caller) -> Reply {
         update_mask: Some(FieldMask { paths }),
         ..Default::default()
     };
-    ok(&shown(client(&caller).update(request).await?.get_ref()))
+    ok(&shown(client(&call).update(request).await?.get_ref()))
 }
 
-pub(super) async fn delete(mut caller: Caller) -> Reply {
-    let InNamespace { namespace } = caller.json().await?;
+pub(super) async fn delete(mut call: EmqxCall) -> EmqxResult {
+    let InNamespace { namespace } = call.json().await?;
     let request = pb::DeleteUserRequest {
-        authenticator: caller.path("id"),
-        namespace: caller.namespace(namespace)?,
-        user_id: caller.path("name"),
+        authenticator: call.path("id"),
+        namespace: call.namespace(namespace)?,
+        user_id: call.path("name"),
         ..Default::default()
     };
-    client(&caller).delete(request).await?;
+    client(&call).delete(request).await?;
     no_content()
 }
 
