@@ -54,9 +54,9 @@ pub(super) struct Channel {
 impl Channel {
     pub(super) async fn send(self, mut request: Request<Body>) -> Response<Body> {
         request.extensions_mut().extend(self.extensions);
-        request
-            .headers_mut()
-            .extend(self.authorization.map(|value| (AUTHORIZATION, value)));
+        if let Some(authorization) = self.authorization {
+            request.headers_mut().insert(AUTHORIZATION, authorization);
+        }
         self.api.call(request).await
     }
 }
@@ -92,11 +92,8 @@ pub(super) fn invalid(why: impl Into<String>) -> Status {
 }
 
 pub(super) async fn read_body(body: Body, limit: usize) -> Result<Bytes, Status> {
-    match limit_request_body(body, limit)
-        .collect()
-        .await
-        .map_err(|error| Status::from_error(error.into()))
-    {
+    let read = limit_request_body(body, limit).collect().await;
+    match read.map_err(|error| Status::from_error(error.into())) {
         Ok(collected) => Ok(collected.to_bytes()),
         Err(error) if error.code() == Code::OutOfRange => Err(status(
             Code::InvalidArgument,
@@ -107,15 +104,8 @@ pub(super) async fn read_body(body: Body, limit: usize) -> Result<Bytes, Status>
     }
 }
 
-/// An empty body is an empty object.
+/// Parses JSON. An empty body is an empty object.
 pub(super) fn parse_body(bytes: &[u8]) -> Result<Value, Status> {
-    fn is_within(value: &Value, depth: usize) -> bool {
-        match value {
-            Value::Array(items) => depth > 0 && items.iter().all(|item| is_within(item, depth - 1)),
-            Value::Object(fields) => depth > 0 && fields.values().all(|field| is_within(field, depth - 1)),
-            _ => true,
-        }
-    }
     let decoded = text::decode(bytes).map_err(|error| invalid(format!("the request {error}")))?;
     let json = if decoded.text.trim().is_empty() {
         "{}"
@@ -129,6 +119,15 @@ pub(super) fn parse_body(bytes: &[u8]) -> Result<Value, Status> {
     Ok(value)
 }
 
+/// Whether a value has at most `depth` levels of arrays and objects.
+fn is_within(value: &Value, depth: usize) -> bool {
+    match value {
+        Value::Array(items) => depth > 0 && items.iter().all(|item| is_within(item, depth - 1)),
+        Value::Object(fields) => depth > 0 && fields.values().all(|field| is_within(field, depth - 1)),
+        _ => true,
+    }
+}
+
 pub(super) fn json_response(status: StatusCode, body: &Value) -> Response<Body> {
     let headers = [
         (CONTENT_TYPE, "application/json"),
@@ -139,7 +138,12 @@ pub(super) fn json_response(status: StatusCode, body: &Value) -> Response<Body> 
 }
 
 /// The name of a code in the Connect protocol, and its HTTP status.
-pub(super) fn connect_code(code: Code) -> (&'static str, StatusCode) {
+pub(super) struct ConnectCode {
+    pub(super) name: &'static str,
+    pub(super) status: StatusCode,
+}
+
+pub(super) fn connect_code(code: Code) -> ConnectCode {
     let (name, status) = match code {
         Code::Cancelled => ("canceled", 499),
         Code::InvalidArgument => ("invalid_argument", 400),
@@ -158,8 +162,8 @@ pub(super) fn connect_code(code: Code) -> (&'static str, StatusCode) {
         Code::Unauthenticated => ("unauthenticated", 401),
         Code::Ok | Code::Unknown => ("unknown", 500),
     };
-    (
+    ConnectCode {
         name,
-        StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
-    )
+        status: StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
+    }
 }

@@ -27,8 +27,9 @@ use tonic_types::StatusExt as _;
 use super::channel::{Gateway, connect_code, invalid, json_response, parse_body, read_body, refuse_browsers};
 use super::openapi;
 
-/// A flag for compression, and the length of the message.
+/// A gRPC frame begins with a flag for compression and the length of the message.
 const FRAME_HEAD_BYTES: usize = 5;
+const UNCOMPRESSED: u8 = 0;
 /// gRPC allows eight digits.
 const MAX_TIMEOUT_MS: u64 = 99_999_999;
 
@@ -59,10 +60,6 @@ pub(super) fn routes(gateway: &Gateway) -> Result<Router, DescriptorError> {
 
 async fn respond(gateway: Gateway, service: ServiceDescriptor, request: Request) -> Response {
     let name = request.uri().path().rsplit('/').next().unwrap_or_default();
-    let [content_type, encoding] = [CONTENT_TYPE, CONTENT_ENCODING].map(|name| {
-        String::from_utf8_lossy(request.headers().get(name).map_or(&[], HeaderValue::as_bytes)).into_owned()
-    });
-
     let Some(method) = service.methods().find(|method| method.name() == name) else {
         let names: Vec<_> = service
             .methods()
@@ -79,9 +76,7 @@ async fn respond(gateway: Gateway, service: ServiceDescriptor, request: Request)
         response.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
         return response;
     }
-    // Other types pass, because `curl -d` calls JSON a form.
-    let is_binary = ["proto", "grpc"].iter().any(|word| content_type.contains(word));
-    if is_binary || !openapi::is_unary(&method) || !matches!(encoding.as_str(), "" | "identity") {
+    if !openapi::is_unary(&method) || !can_be_plain_json(request.headers()) {
         return refusal(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
             "this port takes single messages in uncompressed JSON; for streams and protobuf, use the gRPC port".into(),
@@ -89,12 +84,26 @@ async fn respond(gateway: Gateway, service: ServiceDescriptor, request: Request)
     }
     match call(&gateway, &method, request).await {
         Ok(message) => json_response(StatusCode::OK, &message),
-        Err(error) => error_response(&error, None),
+        Err(error) => error_response(&error),
     }
 }
 
+/// Rules out compression and the binary content types. Other types pass, because `curl -d` calls JSON a form.
+fn can_be_plain_json(headers: &HeaderMap) -> bool {
+    let is_binary = headers.get(CONTENT_TYPE).is_some_and(|value| {
+        let content_type = String::from_utf8_lossy(value.as_bytes());
+        content_type.contains("proto") || content_type.contains("grpc")
+    });
+    let is_compressed = headers
+        .get(CONTENT_ENCODING)
+        .is_some_and(|encoding| !encoding.is_empty() && encoding != "identity");
+    !is_binary && !is_compressed
+}
+
 fn refusal(http: StatusCode, why: String) -> Response {
-    error_response(&status(Code::Unimplemented, "UNKNOWN_METHOD", why), Some(http))
+    let mut response = error_response(&status(Code::Unimplemented, "UNKNOWN_METHOD", why));
+    *response.status_mut() = http;
+    response
 }
 
 async fn call(gateway: &Gateway, method: &MethodDescriptor, request: Request) -> Result<Value, Status> {
@@ -102,22 +111,30 @@ async fn call(gateway: &Gateway, method: &MethodDescriptor, request: Request) ->
     refuse_browsers(&head.headers)?;
     let key = bearer(&head.headers);
     let input = method.input();
-    let limit = key.map_or(PUBLIC_REQUEST_BYTES, |_| gateway.max_json_bytes());
+    let limit = if key.is_some() {
+        gateway.max_json_bytes()
+    } else {
+        PUBLIC_REQUEST_BYTES
+    };
     // The service reads this stream, so nothing is parsed before the guard has checked the key.
     let message = futures_util::stream::once(async move { frame(input, &read_body(body, limit).await?) });
     let mut request = Request::new(Body::from_stream(message));
-    (*request.method_mut(), *request.uri_mut(), *request.headers_mut()) =
-        (Method::POST, head.uri, grpc_headers(&head.headers)?);
-    let (head, body) = gateway
-        .channel("json", key, head.extensions)
-        .send(request)
-        .await
-        .into_parts();
+    *request.method_mut() = Method::POST;
+    *request.uri_mut() = head.uri;
+    *request.headers_mut() = grpc_headers(&head.headers)?;
+
+    let response = gateway.channel("json", key, head.extensions).send(request).await;
+    response_to_json(method, response).await
+}
+
+async fn response_to_json(method: &MethodDescriptor, response: Response) -> Result<Value, Status> {
+    let (head, body) = response.into_parts();
     let body = body.collect().await.map_err(|error| Status::from_error(error.into()))?;
-    let ends = [Some(&head.headers), body.trailers()].map(|headers| headers.and_then(Status::from_header_map));
-    if let Some(error) = ends.into_iter().flatten().find(|status| status.code() != Code::Ok) {
-        return Err(error);
+    check_grpc_status(&head.headers)?;
+    if let Some(trailers) = body.trailers() {
+        check_grpc_status(trailers)?;
     }
+
     let internal = |error: &dyn std::fmt::Display| Status::internal(format!("cannot convert the response: {error}"));
     let bytes = body.to_bytes();
     let message = DynamicMessage::decode(method.output(), bytes.get(FRAME_HEAD_BYTES..).unwrap_or_default())
@@ -125,6 +142,13 @@ async fn call(gateway: &Gateway, method: &MethodDescriptor, request: Request) ->
     let mut json = serde_json::to_value(message).map_err(|error| internal(&error))?;
     with_whole_numbers(&mut json);
     Ok(json)
+}
+
+fn check_grpc_status(headers: &HeaderMap) -> Result<(), Status> {
+    match Status::from_header_map(headers) {
+        Some(error) if error.code() != Code::Ok => Err(error),
+        _ => Ok(()),
+    }
 }
 
 fn grpc_headers(sent: &HeaderMap) -> Result<HeaderMap, Status> {
@@ -143,6 +167,7 @@ fn grpc_headers(sent: &HeaderMap) -> Result<HeaderMap, Status> {
     Ok(headers)
 }
 
+/// Converts a JSON body to a gRPC frame with a message of the type `input`.
 fn frame(input: MessageDescriptor, body: &[u8]) -> Result<Bytes, Status> {
     let json = parse_body(body)?;
     let mut track = serde_path_to_error::Track::new();
@@ -161,10 +186,10 @@ fn frame(input: MessageDescriptor, body: &[u8]) -> Result<Bytes, Status> {
         })?;
     let encoded = message.encode_to_vec();
     let length = u32::try_from(encoded.len()).map_err(|_| invalid("the request is too large"))?;
-    Ok([&[0][..], &length.to_be_bytes(), &encoded].concat().into())
+    Ok([&[UNCOMPRESSED][..], &length.to_be_bytes(), &encoded].concat().into())
 }
 
-/// Settings are doubles in protobuf, but `5432.0` is no port for the reader.
+/// Writes `5432.0` as `5432`. All numbers in settings are doubles in protobuf, but readers expect a port to be an integer.
 fn with_whole_numbers(value: &mut Value) {
     match value {
         Value::Object(fields) => fields.values_mut().for_each(with_whole_numbers),
@@ -175,8 +200,9 @@ fn with_whole_numbers(value: &mut Value) {
 }
 
 /// `reason` and `violations` repeat the details in a form that scripts can read.
-fn error_response(error: &Status, http: Option<StatusCode>) -> Response {
-    let ((code, usual), known) = (connect_code(error.code()), error.get_error_details());
+fn error_response(error: &Status) -> Response {
+    let code = connect_code(error.code());
+    let known = error.get_error_details();
     let details = tonic_types::Status::decode(error.details()).unwrap_or_default().details;
     let details = details
         .iter()
@@ -186,14 +212,14 @@ fn error_response(error: &Status, http: Option<StatusCode>) -> Response {
         violations.map(|violation| json!({"field": violation.field, "description": violation.description}));
     let info = known.error_info();
     let body = json!({
-        "code": code,
+        "code": code.name,
         "message": error.message(),
-        "reason": info.map_or_else(|| code.to_ascii_uppercase(), |info| info.reason.clone()),
+        "reason": info.map_or_else(|| code.name.to_ascii_uppercase(), |info| info.reason.clone()),
         "metadata": info.map(|info| info.metadata.clone()).unwrap_or_default(),
         "violations": Value::from_iter(violations),
         "details": Value::from_iter(details),
     });
-    let mut response = json_response(http.unwrap_or(usual), &body);
+    let mut response = json_response(code.status, &body);
     if let Some(delay) = known.retry_info().and_then(|info| info.retry_delay) {
         response
             .headers_mut()

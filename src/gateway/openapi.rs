@@ -1,7 +1,9 @@
 //! Describes the JSON API in OpenAPI 3.0, from the protos and their comments.
 
 use portcullis_server::admin::Policy;
-use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, MethodDescriptor, ServiceDescriptor};
+use prost_reflect::{
+    EnumDescriptor, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, MethodDescriptor, ServiceDescriptor,
+};
 use serde_json::{Map, Value, json};
 
 type Schemas = Map<String, Value>;
@@ -52,7 +54,7 @@ fn operation(method: &MethodDescriptor, schemas: &mut Schemas) -> Value {
     })
 }
 
-/// Adds the schemas that it needs.
+/// Returns the schema of a message, or a reference to it. Adds all schemas that are referred to.
 fn message(descriptor: &MessageDescriptor, schemas: &mut Schemas) -> Value {
     match descriptor.full_name() {
         "google.protobuf.Timestamp" => return json!({"type": "string", "format": "date-time"}),
@@ -96,9 +98,9 @@ fn field(field: &FieldDescriptor, schemas: &mut Schemas) -> Value {
     if schema.get("$ref").is_some() {
         schema = json!({"allOf": [schema]});
     }
-    schema
-        .as_object_mut()
-        .map(|fields| fields.insert("description".into(), description.into()));
+    if let Some(fields) = schema.as_object_mut() {
+        fields.insert("description".into(), description.into());
+    }
     schema
 }
 
@@ -115,22 +117,26 @@ fn value(kind: &Kind, schemas: &mut Schemas) -> Value {
         Kind::String => json!({"type": "string"}),
         Kind::Bytes => json!({"type": "string", "format": "byte"}),
         Kind::Message(descriptor) => message(descriptor, schemas),
-        Kind::Enum(descriptor) => {
-            let name = schema_name(descriptor.full_name());
-            let file = descriptor.parent_file();
-            let notes = descriptor
-                .values()
-                .map(|one| (comment(&file, one.path()), one))
-                .filter(|(note, _)| !note.is_empty());
-            let notes: Vec<_> = notes.map(|(note, one)| format!("- `{}`: {note}", one.name())).collect();
-            let values = descriptor.values().map(|one| one.name().to_owned());
-            schemas.insert(
-                name.clone(),
-                json!({"type": "string", "description": notes.join("\n"), "enum": Value::from_iter(values)}),
-            );
-            reference(&name)
+        Kind::Enum(descriptor) => enumeration(descriptor, schemas),
+    }
+}
+
+/// Adds the schema of an enum to `schemas`, and returns a reference to it.
+fn enumeration(descriptor: &EnumDescriptor, schemas: &mut Schemas) -> Value {
+    let file = descriptor.parent_file();
+    let mut values = Vec::new();
+    let mut notes = Vec::new();
+    for value in descriptor.values() {
+        values.push(value.name().to_owned());
+        let note = comment(&file, value.path());
+        if !note.is_empty() {
+            notes.push(format!("- `{}`: {note}", value.name()));
         }
     }
+    let name = schema_name(descriptor.full_name());
+    let schema = json!({"type": "string", "description": notes.join("\n"), "enum": values});
+    schemas.insert(name.clone(), schema);
+    reference(&name)
 }
 
 fn error_schema() -> Value {

@@ -29,26 +29,20 @@ pub(super) async fn list(call: EmqxCall) -> EmqxResult {
         page_size: PAGE_SIZE,
         ..Default::default()
     };
-    ok(&client(&call)
-        .list(request)
-        .await?
-        .into_inner()
-        .authenticators
-        .into_iter()
-        .map(flat)
-        .collect())
+    let found = client(&call).list(request).await?.into_inner();
+    ok(&found.authenticators.into_iter().map(flat).collect())
 }
 
 pub(super) async fn get(call: EmqxCall) -> EmqxResult {
-    ok(&flat(
-        client(&call)
-            .get(pb::GetAuthenticatorRequest {
-                id: call.path("id"),
-                ..Default::default()
-            })
-            .await?
-            .into_inner(),
-    ))
+    ok(&flat(read(&call).await?))
+}
+
+async fn read(call: &EmqxCall) -> Result<pb::Authenticator, EmqxError> {
+    let request = pb::GetAuthenticatorRequest {
+        id: call.path("id"),
+        ..Default::default()
+    };
+    Ok(client(call).get(request).await?.into_inner())
 }
 
 pub(super) async fn create(mut call: EmqxCall) -> EmqxResult {
@@ -61,15 +55,12 @@ pub(super) async fn create(mut call: EmqxCall) -> EmqxResult {
         settings: Some(json_to_struct(settings)),
         ..Default::default()
     });
-    ok(&flat(
-        client(&call)
-            .create(pb::CreateAuthenticatorRequest {
-                authenticator,
-                ..Default::default()
-            })
-            .await?
-            .into_inner(),
-    ))
+    let request = pb::CreateAuthenticatorRequest {
+        authenticator,
+        ..Default::default()
+    };
+    let created = client(&call).create(request).await?.into_inner();
+    ok(&flat(created))
 }
 
 /// Replaces all that EMQX knows of an authenticator, and keeps its other settings.
@@ -79,7 +70,8 @@ pub(super) async fn update(mut call: EmqxCall) -> EmqxResult {
     settings.entry("precondition").or_insert("".into());
     let mut attempts = 1;
     loop {
-        let request = update_request(&call, settings.clone()).await?;
+        let stored = read(&call).await?;
+        let request = update_request(stored, settings.clone())?;
         match client(&call).update(request).await {
             Ok(_) => return no_content(),
             Err(error) if error.code() == Code::Aborted && attempts < MAX_ATTEMPTS => attempts += 1,
@@ -89,15 +81,10 @@ pub(super) async fn update(mut call: EmqxCall) -> EmqxResult {
 }
 
 /// Kept secrets are sent back hidden, so the service still refuses to give them to another server.
-async fn update_request(
-    call: &EmqxCall,
+fn update_request(
+    stored: pb::Authenticator,
     mut settings: Map<String, Value>,
 ) -> Result<pb::UpdateAuthenticatorRequest, EmqxError> {
-    let request = pb::GetAuthenticatorRequest {
-        id: call.path("id"),
-        ..Default::default()
-    };
-    let stored = client(call).get(request).await?.into_inner();
     if let Some(kind) = portcullis_backends::kind(&stored.mechanism, &stored.backend) {
         read_timeouts(kind, &mut settings)?;
         kind.keep_own_settings(&mut settings, &struct_to_json(stored.settings.unwrap_or_default()));
@@ -126,36 +113,35 @@ fn read_timeouts(kind: &BackendInfo, settings: &mut Map<String, Value>) -> Resul
 }
 
 pub(super) async fn delete(call: EmqxCall) -> EmqxResult {
-    client(&call)
-        .delete(pb::DeleteAuthenticatorRequest {
-            id: call.path("id"),
-            ..Default::default()
-        })
-        .await?;
+    let request = pb::DeleteAuthenticatorRequest {
+        id: call.path("id"),
+        ..Default::default()
+    };
+    client(&call).delete(request).await?;
     no_content()
 }
 
 pub(super) async fn position(call: EmqxCall) -> EmqxResult {
-    let text = call.path("position");
-    let position = match text.split_once(':').unwrap_or((&text, "")) {
-        ("front", "") => Position::Front(true),
-        ("rear", "") => Position::Rear(true),
-        ("before", id) => Position::Before(id.to_owned()),
-        ("after", id) => Position::After(id.to_owned()),
-        _ => {
-            return Err(bad_request(
-                "the position must be `front`, `rear`, `before:ID` or `after:ID`",
-            ));
-        }
+    let position = parse_position(&call.path("position"))?;
+    let request = pb::MoveAuthenticatorRequest {
+        id: call.path("id"),
+        position: Some(position),
+        ..Default::default()
     };
-    client(&call)
-        .r#move(pb::MoveAuthenticatorRequest {
-            id: call.path("id"),
-            position: Some(position),
-            ..Default::default()
-        })
-        .await?;
+    client(&call).r#move(request).await?;
     no_content()
+}
+
+fn parse_position(text: &str) -> Result<Position, EmqxError> {
+    match text.split_once(':').unwrap_or((text, "")) {
+        ("front", "") => Ok(Position::Front(true)),
+        ("rear", "") => Ok(Position::Rear(true)),
+        ("before", id) => Ok(Position::Before(id.to_owned())),
+        ("after", id) => Ok(Position::After(id.to_owned())),
+        _ => Err(bad_request(
+            "the position must be `front`, `rear`, `before:ID` or `after:ID`",
+        )),
+    }
 }
 
 #[derive(Deserialize)]
@@ -164,55 +150,59 @@ struct OrderEntry {
 }
 
 pub(super) async fn reorder(mut call: EmqxCall) -> EmqxResult {
-    let ids = call
-        .json::<Vec<OrderEntry>>()
-        .await?
-        .into_iter()
-        .map(|named| named.id)
-        .collect();
-    client(&call)
-        .reorder(pb::ReorderAuthenticatorsRequest {
-            ids,
-            ..Default::default()
-        })
-        .await?;
+    let order: Vec<OrderEntry> = call.json().await?;
+    let ids = order.into_iter().map(|entry| entry.id).collect();
+    let request = pb::ReorderAuthenticatorsRequest {
+        ids,
+        ..Default::default()
+    };
+    client(&call).reorder(request).await?;
     no_content()
 }
 
 pub(super) async fn reset_metrics(call: EmqxCall) -> EmqxResult {
-    client(&call)
-        .reset_metrics(pb::ResetMetricsRequest {
-            id: call.path("id"),
-            ..Default::default()
-        })
-        .await?;
+    let request = pb::ResetMetricsRequest {
+        id: call.path("id"),
+        ..Default::default()
+    };
+    client(&call).reset_metrics(request).await?;
     no_content()
 }
 
 pub(super) async fn status(call: EmqxCall) -> EmqxResult {
-    let status = client(&call)
-        .get_status(pb::GetAuthenticatorStatusRequest {
-            id: call.path("id"),
-            ..Default::default()
-        })
-        .await?
-        .into_inner();
-    let of_nodes = |field: &str, value: &dyn Fn(&pb::NodeAuthenticatorStatus) -> Option<Value>| -> Value {
-        status
-            .nodes
-            .iter()
-            .filter_map(|node| Some(json!({"node": format!("portcullis@{}", node.node), field: value(node)?})))
-            .collect()
+    let request = pb::GetAuthenticatorStatusRequest {
+        id: call.path("id"),
+        ..Default::default()
     };
-    ok(&json!({
+    let status = client(&call).get_status(request).await?.into_inner();
+    ok(&shown_status(&status))
+}
+
+fn shown_status(status: &pb::AuthenticatorStatus) -> Value {
+    let mut node_status = Vec::new();
+    let mut node_metrics = Vec::new();
+    let mut node_resource_metrics = Vec::new();
+    let mut node_error = Vec::new();
+    for node in &status.nodes {
+        let name = format!("portcullis@{}", node.node);
+        node_status.push(json!({"node": name, "status": status_word(node.status())}));
+        if let Some(counts) = &node.metrics {
+            node_metrics.push(json!({"node": name, "metrics": metrics(counts)}));
+            node_resource_metrics.push(json!({"node": name, "metrics": resource_metrics(counts)}));
+        }
+        if !node.error.is_empty() {
+            node_error.push(json!({"node": name, "reason": node.error}));
+        }
+    }
+    json!({
         "status": status_word(status.status()),
-        "node_status": of_nodes("status", &|node| Some(status_word(node.status()).into())),
+        "node_status": node_status,
         "metrics": status.total.as_ref().map(metrics),
-        "node_metrics": of_nodes("metrics", &|node| node.metrics.as_ref().map(metrics)),
-        "node_error": of_nodes("reason", &|node| (!node.error.is_empty()).then(|| node.error.clone().into())),
+        "node_metrics": node_metrics,
+        "node_error": node_error,
         "resource_metrics": status.total.as_ref().map(resource_metrics),
-        "node_resource_metrics": of_nodes("metrics", &|node| node.metrics.as_ref().map(resource_metrics)),
-    }))
+        "node_resource_metrics": node_resource_metrics,
+    })
 }
 
 const fn status_word(status: Status) -> &'static str {
@@ -227,13 +217,29 @@ const fn status_word(status: Status) -> &'static str {
 
 /// EMQX counts an error of the backend as no match.
 fn metrics(of: &pb::Metrics) -> Value {
-    json!({"total": of.total, "success": of.success, "failed": of.failed, "nomatch": of.nomatch + of.failures, "rate": of.rate, "rate_last5m": of.rate_last5m, "rate_max": of.rate_max})
+    json!({
+        "total": of.total,
+        "success": of.success,
+        "failed": of.failed,
+        "nomatch": of.nomatch + of.failures,
+        "rate": of.rate,
+        "rate_last5m": of.rate_last5m,
+        "rate_max": of.rate_max,
+    })
 }
 
 fn resource_metrics(of: &pb::Metrics) -> Value {
-    json!({"matched": of.total, "success": of.total.saturating_sub(of.failures), "failed": of.failures, "rate": of.rate, "rate_last5m": of.rate_last5m, "rate_max": of.rate_max})
+    json!({
+        "matched": of.total,
+        "success": of.total.saturating_sub(of.failures),
+        "failed": of.failures,
+        "rate": of.rate,
+        "rate_last5m": of.rate_last5m,
+        "rate_max": of.rate_max,
+    })
 }
 
+/// Shows an authenticator as EMQX does: one object with the common fields and the settings.
 fn flat(authenticator: pb::Authenticator) -> Value {
     let common = [
         ("enable", Value::from(authenticator.enabled())),

@@ -1,19 +1,21 @@
-//! `/banned`
+//! `/banned`: bans of user names, client IDs and addresses.
 
 use axum::http::StatusCode;
 use pbjson_types::Timestamp;
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::ban::Kind;
 use portcullis_client::pb::v1::bans_client::BansClient;
-use regex::RegexBuilder;
+use regex::{Regex, RegexBuilder};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Code;
 
 use super::paging::{NumberedPage, PAGE_SIZE};
+use super::query::QueryParameters;
 use super::request::{EmqxCall, EmqxError, EmqxResult, bad_request, no_content, ok};
 use crate::channel::Channel;
 
+/// EMQX's name for each kind of ban.
 const KINDS: [(&str, Kind); 4] = [
     ("username", Kind::Username),
     ("clientid", Kind::ClientId),
@@ -38,6 +40,46 @@ struct SentBan {
     _at: Value,
 }
 
+/// Selects the bans of one kind whose value matches a pattern.
+struct BanFilter {
+    kind_name: &'static str,
+    pattern: Regex,
+}
+
+impl BanFilter {
+    /// Reads a parameter such as `username`, which has a value, or `like_username`, which has a regular expression.
+    fn of(query: &QueryParameters) -> Result<Option<Self>, EmqxError> {
+        let mut patterns = Vec::new();
+        for (name, _) in KINDS {
+            let exact = query.get(name);
+            if !exact.is_empty() {
+                patterns.push((name, format!("^{}$", regex::escape(&exact))));
+            }
+            let like = query.get(&format!("like_{name}"));
+            if !like.is_empty() {
+                patterns.push((name, like));
+            }
+        }
+
+        let invalid = || bad_request("give at most one filter, and a valid regular expression for `like_…`");
+        if patterns.len() > 1 {
+            return Err(invalid());
+        }
+        let Some((kind_name, pattern)) = patterns.pop() else {
+            return Ok(None);
+        };
+        let pattern = RegexBuilder::new(&pattern)
+            .size_limit(MAX_PATTERN_BYTES)
+            .build()
+            .map_err(|_| invalid())?;
+        Ok(Some(Self { kind_name, pattern }))
+    }
+
+    fn matches(&self, ban: &pb::Ban) -> bool {
+        kind_name(ban) == self.kind_name && self.pattern.is_match(&ban.value)
+    }
+}
+
 fn client(call: &EmqxCall) -> BansClient<Channel> {
     BansClient::new(call.channel.clone())
 }
@@ -57,42 +99,20 @@ fn subject(kind: &str, value: String) -> Result<pb::Ban, EmqxError> {
 }
 
 pub(super) async fn list(call: EmqxCall) -> EmqxResult {
-    let mut page = NumberedPage::of(&call)?;
-    let filters = KINDS.into_iter().flat_map(|(kind, _)| {
-        let exact = Some(call.query(kind))
-            .filter(|text| !text.is_empty())
-            .map(|text| format!("^{}$", regex::escape(&text)));
-        let like = Some(call.query(&format!("like_{kind}"))).filter(|text| !text.is_empty());
-        exact
-            .into_iter()
-            .chain(like)
-            .map(move |pattern| (kind, RegexBuilder::new(&pattern).size_limit(MAX_PATTERN_BYTES).build()))
-    });
-    let filter = match &filters.collect::<Vec<_>>()[..] {
-        [] => None,
-        [(kind, Ok(pattern))] => Some((*kind, pattern.clone())),
-        _ => {
-            return Err(bad_request(
-                "give at most one filter, and a valid regular expression for `like_…`",
-            ));
-        }
-    };
+    let mut page = NumberedPage::of(&call.query)?;
+    let filter = BanFilter::of(&call.query)?;
     let mut request = pb::ListBansRequest {
-        namespace: call.namespace(None)?,
+        namespace: call.query.get("ns"),
         page_size: PAGE_SIZE,
         ..Default::default()
     };
     loop {
         let found = client(&call).list(request.clone()).await?.into_inner();
-        let fits = |ban: &&pb::Ban| {
-            filter
-                .as_ref()
-                .is_none_or(|(kind, pattern)| kind_name(ban) == *kind && pattern.is_match(&ban.value))
-        };
+        let fits = |ban: &&pb::Ban| filter.as_ref().is_none_or(|filter| filter.matches(ban));
         page.add(found.bans.iter().filter(fits), shown);
         if found.next_page_token.is_empty() {
             let count = page.seen();
-            return page.reply(Some(count));
+            return ok(&page.to_json(Some(count)));
         }
         request.page_token = found.next_page_token;
     }
@@ -105,15 +125,13 @@ pub(super) async fn create(mut call: EmqxCall) -> EmqxResult {
         until: until(&sent.until)?,
         ..subject(&sent.r#as, sent.who)?
     };
-    match client(&call)
-        .add(pb::AddBansRequest {
-            bans: vec![ban],
-            namespace: call.namespace(None)?,
-            only_new: true,
-            ..Default::default()
-        })
-        .await
-    {
+    let request = pb::AddBansRequest {
+        bans: vec![ban],
+        namespace: call.query.get("ns"),
+        only_new: true,
+        ..Default::default()
+    };
+    match client(&call).add(request).await {
         Err(error) if error.code() == Code::AlreadyExists => Err(EmqxError {
             status: StatusCode::BAD_REQUEST,
             ..error.into()
@@ -124,20 +142,19 @@ pub(super) async fn create(mut call: EmqxCall) -> EmqxResult {
 
 pub(super) async fn delete(call: EmqxCall) -> EmqxResult {
     let bans = vec![subject(&call.path("as"), call.path("who"))?];
-    client(&call)
-        .remove(pb::RemoveBansRequest {
-            bans,
-            namespace: call.namespace(None)?,
-            ..Default::default()
-        })
-        .await?;
+    let request = pb::RemoveBansRequest {
+        bans,
+        namespace: call.query.get("ns"),
+        ..Default::default()
+    };
+    client(&call).remove(request).await?;
     no_content()
 }
 
 pub(super) async fn delete_all(call: EmqxCall) -> EmqxResult {
     // Half a page of the longest values fits into a request.
     let mut request = pb::ListBansRequest {
-        namespace: call.namespace(None)?,
+        namespace: call.query.get("ns"),
         page_size: PAGE_SIZE / 2,
         ..Default::default()
     };
@@ -145,14 +162,12 @@ pub(super) async fn delete_all(call: EmqxCall) -> EmqxResult {
         let found = client(&call).list(request.clone()).await?.into_inner();
         for bans in found.bans.chunk_by(|one, other| one.namespace == other.namespace) {
             let namespace = bans.first().map(|ban| ban.namespace.clone()).unwrap_or_default();
-            match client(&call)
-                .remove(pb::RemoveBansRequest {
-                    bans: bans.to_vec(),
-                    namespace,
-                    ..Default::default()
-                })
-                .await
-            {
+            let removal = pb::RemoveBansRequest {
+                bans: bans.to_vec(),
+                namespace,
+                ..Default::default()
+            };
+            match client(&call).remove(removal).await {
                 Err(error) if error.code() != Code::NotFound => return Err(error.into()),
                 _ => {}
             }
@@ -164,9 +179,12 @@ pub(super) async fn delete_all(call: EmqxCall) -> EmqxResult {
     }
 }
 
+/// Reads the end of a ban. Returns `None` for a ban without an end.
 fn until(sent: &Value) -> Result<Option<Timestamp>, EmqxError> {
+    if sent.is_null() || sent == "infinity" {
+        return Ok(None);
+    }
     let seconds = match sent {
-        _ if sent.is_null() || sent == "infinity" => return Ok(None),
         Value::String(text) => text
             .parse()
             .ok()
@@ -199,12 +217,20 @@ fn shown_with_warnings(added: &pb::AddBansResponse) -> Value {
     ban
 }
 
+fn shown_time(time: Option<Timestamp>) -> String {
+    match time.and_then(|time| jiff::Timestamp::from_second(time.seconds).ok()) {
+        Some(time) => time.strftime("%Y-%m-%dT%H:%M:%S+00:00").to_string(),
+        None => "infinity".to_owned(),
+    }
+}
+
 fn shown(ban: &pb::Ban) -> Value {
-    let time = |at: Option<Timestamp>| {
-        at.and_then(|at| jiff::Timestamp::from_second(at.seconds).ok())
-            .map_or("infinity".to_owned(), |at| {
-                at.strftime("%Y-%m-%dT%H:%M:%S+00:00").to_string()
-            })
-    };
-    json!({"as": kind_name(ban), "who": ban.value, "by": ban.created_by, "reason": ban.reason, "at": time(ban.created_at), "until": time(ban.until)})
+    json!({
+        "as": kind_name(ban),
+        "who": ban.value,
+        "by": ban.created_by,
+        "reason": ban.reason,
+        "at": shown_time(ban.created_at),
+        "until": shown_time(ban.until),
+    })
 }

@@ -1,13 +1,14 @@
-//! `/authentication/ID/import_users`
+//! `/authentication/ID/import_users`: imports a file of built-in users.
 
 use axum::body::{Body, Bytes};
 use axum::extract::{DefaultBodyLimit, FromRequest as _, Multipart, Request};
+use axum::http::HeaderValue;
 use axum::http::header::CONTENT_TYPE;
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::import_users_header::{Format, OnConflict, PasswordType};
 use portcullis_client::pb::v1::import_users_request::Part;
 use portcullis_client::pb::v1::users_client::UsersClient;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::request::{EmqxCall, EmqxError, EmqxResult, bad_request, ok};
 use crate::channel::read_body;
@@ -19,15 +20,15 @@ const LISTED_BAD_ROWS: usize = 5;
 
 /// One bad row refuses the whole file.
 pub(super) async fn import(mut call: EmqxCall) -> EmqxResult {
-    let password_type = match call.query("type").as_str() {
+    let password_type = match call.query.get("type").as_str() {
         "" | "hash" => PasswordType::Hash,
         "plain" => PasswordType::Plain,
         _ => return Err(bad_request("`type` must be `plain` or `hash`")),
     };
     let header = pb::ImportUsersHeader {
         authenticator: call.path("id"),
-        namespace: call.query("ns"),
-        // Only a hint: the content decides.
+        namespace: call.query.get("ns"),
+        // The format is only a hint: the content decides.
         format: Format::Csv.into(),
         password_type: password_type.into(),
         // A script for EMQX does not know that users can be disabled or restricted.
@@ -35,7 +36,8 @@ pub(super) async fn import(mut call: EmqxCall) -> EmqxResult {
         all_or_nothing: true,
         ..Default::default()
     };
-    let file = read_file(&mut call).await?;
+
+    let file = read_file(call.take_body(), call.content_type.take()).await?;
     let chunks: Vec<_> = file
         .chunks(CHUNK_BYTES)
         .map(|chunk| Part::Data(file.slice_ref(chunk)))
@@ -49,6 +51,7 @@ pub(super) async fn import(mut call: EmqxCall) -> EmqxResult {
         .import(tokio_stream::iter(parts))
         .await?
         .into_inner();
+
     let mut last = pb::ImportUsersProgress::default();
     let mut bad_rows = Vec::new();
     while let Some(progress) = messages.message().await? {
@@ -62,28 +65,39 @@ pub(super) async fn import(mut call: EmqxCall) -> EmqxResult {
             bad_rows.join("; ")
         )));
     }
+    ok(&summary(last, password_type))
+}
+
+/// Counts the rows as EMQX would, from the last message of an import.
+fn summary(last: pb::ImportUsersProgress, password_type: PasswordType) -> Value {
     // EMQX gives each plain password a new salt, so it finds no such row unchanged.
-    let (replaced, skipped) = match password_type {
-        PasswordType::Plain => (last.replaced + last.unchanged, last.skipped),
-        _ => (last.replaced, last.unchanged + last.skipped),
-    };
-    let mut reply = json!({"total": last.total, "success": last.created, "override": replaced, "skipped": skipped, "failed": last.failed});
+    let mut replaced = last.replaced;
+    let mut skipped = last.skipped;
+    if password_type == PasswordType::Plain {
+        replaced += last.unchanged;
+    } else {
+        skipped += last.unchanged;
+    }
+    let mut reply = json!({
+        "total": last.total,
+        "success": last.created,
+        "override": replaced,
+        "skipped": skipped,
+        "failed": last.failed,
+    });
     let lifted = last.losses.unwrap_or_default().restrictions_lifted;
     if lifted > 0
         && let Some(members) = reply.as_object_mut()
     {
         members.insert("restrictions_lifted".to_owned(), lifted.into());
     }
-    ok(&reply)
+    reply
 }
 
-async fn read_file(call: &mut EmqxCall) -> Result<Bytes, EmqxError> {
-    let body = read_body(call.take_body(), MAX_FILE_BYTES).await?;
-    let Some(content_type) = call
-        .content_type
-        .take()
-        .filter(|value| value.as_bytes().starts_with(b"multipart/"))
-    else {
+/// Returns the body, or the file in it if the body is a form.
+async fn read_file(body: Body, content_type: Option<HeaderValue>) -> Result<Bytes, EmqxError> {
+    let body = read_body(body, MAX_FILE_BYTES).await?;
+    let Some(content_type) = content_type.filter(|value| value.as_bytes().starts_with(b"multipart/")) else {
         return Ok(body);
     };
     let mut request = Request::new(Body::from(body));

@@ -4,6 +4,7 @@ mod authenticators;
 mod bans;
 mod import;
 mod paging;
+mod query;
 mod request;
 mod routes;
 mod rules;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use axum::RequestPartsExt as _;
 use axum::body::Body;
-use axum::extract::{FromRequest, Query, RawPathParams, Request};
+use axum::extract::{FromRequest, RawPathParams, Request};
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -17,6 +17,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
+use super::query::QueryParameters;
 use crate::channel::{Channel, Gateway, connect_code, json_response, parse_body, read_body, refuse_browsers};
 
 pub(super) type EmqxResult = Result<Response, EmqxError>;
@@ -58,7 +59,7 @@ impl From<Status> for EmqxError {
             Code::Unavailable | Code::DeadlineExceeded | Code::ResourceExhausted => "SERVICE_UNAVAILABLE",
             _ => "INTERNAL_ERROR",
         };
-        Self::new(connect_code(error.code()).1, code, error.message())
+        Self::new(connect_code(error.code()).status, code, error.message())
     }
 }
 
@@ -81,9 +82,9 @@ pub(super) struct EmqxCall {
     pub(super) channel: Channel,
     /// The variables of the path, decoded.
     path: HashMap<String, String>,
-    query: HashMap<String, String>,
+    pub(super) query: QueryParameters,
     pub(super) content_type: Option<HeaderValue>,
-    /// In a mutex only because a body is not `Sync`.
+    /// The mutex exists only because a body is not `Sync`.
     body: std::sync::Mutex<Body>,
     max_json_bytes: usize,
 }
@@ -94,16 +95,16 @@ impl FromRequest<Gateway> for EmqxCall {
     async fn from_request(request: Request, gateway: &Gateway) -> Result<Self, EmqxError> {
         let (mut head, body) = request.into_parts();
         refuse_browsers(&head.headers)?;
-        let (key, code) = key_of(&head.headers).ok_or_else(|| {
+        let SentKey { key, code_if_wrong } = key_of(&head.headers).ok_or_else(|| {
             EmqxError::new(
                 StatusCode::UNAUTHORIZED,
                 "AUTHORIZATION_HEADER_ERROR",
                 "send an API key of Portcullis as the password of Basic authentication, or as a bearer token",
             )
         })?;
-        let channel = channel_for(gateway, &key, &head.extensions, code).await?;
+        let channel = channel_for(gateway, &key, &head.extensions, code_if_wrong).await?;
         let path: RawPathParams = head.extract().await.map_err(|_| bad_request("the path is not UTF-8"))?;
-        let Query(query) = Query::try_from_uri(&head.uri).map_err(|_| bad_request("the query is invalid"))?;
+        let query = QueryParameters::of(&head.uri)?;
         Ok(Self {
             channel,
             path: path
@@ -126,10 +127,10 @@ pub(super) async fn channel_for(
     code: &'static str,
 ) -> Result<Channel, EmqxError> {
     let channel = gateway.channel("emqx", Some(key), extensions.clone());
-    if client_address(extensions)
-        .and_then(|address| gateway.api.admin().authenticate(key, address))
-        .is_none()
-    {
+    let is_valid =
+        client_address(extensions).is_some_and(|address| gateway.api.admin().authenticate(key, address).is_some());
+    if !is_valid {
+        // Any call will do here.
         // The guard records the refusal, and knows whether this node may just not have heard of the key yet.
         let refused = UsersClient::new(channel.clone())
             .list_namespaces(ListNamespacesRequest::default())
@@ -142,41 +143,36 @@ pub(super) async fn channel_for(
     Ok(channel)
 }
 
-/// With the code for a wrong one.
-fn key_of(headers: &HeaderMap) -> Option<(String, &'static str)> {
+struct SentKey {
+    key: String,
+    /// EMQX's error code for a wrong key, which depends on how the key was sent.
+    code_if_wrong: &'static str,
+}
+
+fn key_of(headers: &HeaderMap) -> Option<SentKey> {
     if let Some(token) = bearer(headers) {
-        return Some((token.to_owned(), "BAD_TOKEN"));
+        return Some(SentKey {
+            key: token.to_owned(),
+            code_if_wrong: "BAD_TOKEN",
+        });
     }
-    let (_, encoded) = headers
-        .get(AUTHORIZATION)?
-        .to_str()
-        .ok()?
-        .split_once(' ')
-        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))?;
-    let pair = text::decode_base64(encoded)?;
-    Some((
-        str::from_utf8(&pair).ok()?.split_once(':')?.1.trim().to_owned(),
-        "BAD_API_KEY_OR_SECRET",
-    ))
+
+    let header = headers.get(AUTHORIZATION)?.to_str().ok()?;
+    let (scheme, encoded) = header.split_once(' ')?;
+    if !scheme.eq_ignore_ascii_case("basic") {
+        return None;
+    }
+    let decoded = text::decode_base64(encoded)?;
+    let (_user, password) = str::from_utf8(&decoded).ok()?.split_once(':')?;
+    Some(SentKey {
+        key: password.trim().to_owned(),
+        code_if_wrong: "BAD_API_KEY_OR_SECRET",
+    })
 }
 
 impl EmqxCall {
     pub(super) fn path(&self, name: &str) -> String {
         self.path.get(name).cloned().unwrap_or_default()
-    }
-
-    /// Empty if it is absent.
-    pub(super) fn query(&self, name: &str) -> String {
-        self.query.get(name).cloned().unwrap_or_default()
-    }
-
-    /// The one of `ns` or of the body.
-    pub(super) fn namespace(&self, in_body: Option<String>) -> Result<String, EmqxError> {
-        match (self.query("ns"), in_body.unwrap_or_default()) {
-            (one, other) if one.is_empty() || one == other => Ok(other),
-            (one, other) if other.is_empty() => Ok(one),
-            _ => Err(bad_request("`ns` and `namespace` differ")),
-        }
     }
 
     pub(super) fn take_body(&mut self) -> Body {
@@ -189,7 +185,8 @@ impl EmqxCall {
 }
 
 pub(super) async fn read_json<T: DeserializeOwned>(body: Body, limit: usize) -> Result<T, EmqxError> {
-    serde_path_to_error::deserialize(parse_body(&read_body(body, limit).await?)?).map_err(|error| {
+    let bytes = read_body(body, limit).await?;
+    serde_path_to_error::deserialize(parse_body(&bytes)?).map_err(|error| {
         let why = error.inner().to_string();
         bad_request(match error.path().to_string().as_str() {
             "." => text::without_value(&why).to_owned(),

@@ -80,7 +80,7 @@ pub(crate) fn routes(gateway: Gateway) -> Router {
         .with_state(gateway)
 }
 
-/// Scripts wait for these words.
+/// Reports readiness in EMQX's words, because scripts wait for them.
 async fn status(State(gateway): State<Gateway>, request: Request) -> Response {
     let cluster = gateway.api.cluster();
     let (code, state) = match cluster.ready() {
@@ -91,7 +91,12 @@ async fn status(State(gateway): State<Gateway>, request: Request) -> Response {
     if request.uri().query().is_some_and(|query| query.contains("format=json")) {
         return json_response(
             code,
-            &json!({"node_name": node, "rel_vsn": env!("CARGO_PKG_VERSION"), "broker_status": "started", "app_status": state}),
+            &json!({
+                "node_name": node,
+                "rel_vsn": env!("CARGO_PKG_VERSION"),
+                "broker_status": "started",
+                "app_status": state,
+            }),
         );
     }
     (code, format!("Node {node} is started\nemqx is {state}")).into_response()

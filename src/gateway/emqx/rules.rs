@@ -1,11 +1,12 @@
 //! `/authorization/sources/built_in_database`: the rules of names, and those of the global chain or a namespace.
 
+use axum::http::StatusCode;
 use pbjson_types::FieldMask;
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::authenticators_client::AuthenticatorsClient;
 use portcullis_client::pb::v1::rule_set::Kind;
 use portcullis_client::pb::v1::rule_sets_client::RuleSetsClient;
-use portcullis_model::auth::AclRule;
+use portcullis_model::auth::{AclRule, RuleAction};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -13,6 +14,8 @@ use super::paging::{NumberedPage, PAGE_SIZE};
 use super::request::{EmqxCall, EmqxError, EmqxResult, bad_request, no_content, not_found, ok};
 use crate::channel::Channel;
 
+/// EMQX lists all levels where a rule of Portcullis lists none.
+const ALL_QOS: [u32; 3] = [0, 1, 2];
 const SOURCE: &str = "built_in_database";
 
 #[derive(Deserialize)]
@@ -68,20 +71,46 @@ pub(super) async fn purge(_: EmqxCall) -> EmqxResult {
     ))
 }
 
-/// The kind of the path, and the field that has the name.
-fn kind_of(call: &EmqxCall) -> Result<(Kind, &'static str), EmqxError> {
-    match call.path("kind").as_str() {
-        "users" => Ok((Kind::Username, "username")),
-        "clients" => Ok((Kind::ClientId, "clientid")),
-        _ => Err(not_found("there are rules for `users`, `clients` and `all`")),
+/// The rules of user names, or those of client IDs.
+#[derive(Clone, Copy)]
+struct RuleList {
+    kind: Kind,
+    /// The field of an entry that has its name.
+    field: &'static str,
+}
+
+impl RuleList {
+    const USERS: Self = Self {
+        kind: Kind::Username,
+        field: "username",
+    };
+    const CLIENTS: Self = Self {
+        kind: Kind::ClientId,
+        field: "clientid",
+    };
+
+    fn of(call: &EmqxCall) -> Result<Self, EmqxError> {
+        match call.path("kind").as_str() {
+            "users" => Ok(Self::USERS),
+            "clients" => Ok(Self::CLIENTS),
+            _ => Err(not_found("there are rules for `users`, `clients` and `all`")),
+        }
     }
 }
 
+/// What a write does with a name that already has rules.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ExistingRules {
+    Refuse,
+    Replace,
+}
+
 pub(super) async fn list(call: EmqxCall) -> EmqxResult {
-    let ((kind, field), mut page) = (kind_of(&call)?, NumberedPage::of(&call)?);
-    let part = call.query(&format!("like_{field}"));
+    let RuleList { kind, field } = RuleList::of(&call)?;
+    let mut page = NumberedPage::of(&call.query)?;
+    let part = call.query.get(&format!("like_{field}"));
     let mut request = pb::ListRuleSetsRequest {
-        namespace: call.query("ns"),
+        namespace: call.query.get("ns"),
         kind: kind.into(),
         page_size: PAGE_SIZE,
         ..Default::default()
@@ -93,14 +122,14 @@ pub(super) async fn list(call: EmqxCall) -> EmqxResult {
             |set| json!({field: set.name, "rules": shown(set.acl)}),
         );
         if found.next_page_token.is_empty() || page.has_next() {
-            return page.reply(part.is_empty().then_some(found.total_size));
+            return ok(&page.to_json(part.is_empty().then_some(found.total_size)));
         }
         request.page_token = found.next_page_token;
     }
 }
 
 pub(super) async fn get(call: EmqxCall) -> EmqxResult {
-    let (kind, field) = kind_of(&call)?;
+    let RuleList { kind, field } = RuleList::of(&call)?;
     let set = read(&call, kind).await?;
     ok(&json!({field: set.name, "rules": shown(set.acl)}))
 }
@@ -109,27 +138,32 @@ pub(super) async fn create(mut call: EmqxCall) -> EmqxResult {
     let entries: Vec<SentRuleSet> = call.json().await?;
     let new = entries
         .into_iter()
-        .map(|entry| named_set(&call, entry))
+        .map(|entry| named_set(RuleList::of(&call)?, entry))
         .collect::<Result<_, _>>()?;
-    write(&call, new, true).await
+    write(&call, new, ExistingRules::Refuse).await
 }
 
 pub(super) async fn put(mut call: EmqxCall) -> EmqxResult {
     let entry = call.json().await?;
-    let set = named_set(&call, entry)?;
+    let set = named_set(RuleList::of(&call)?, entry)?;
     if set.name != call.path("name") {
         return Err(bad_request("the names in the path and in the body differ"));
     }
-    write(&call, vec![set], false).await
+    write(&call, vec![set], ExistingRules::Replace).await
 }
 
 pub(super) async fn delete(call: EmqxCall) -> EmqxResult {
-    let set = read(&call, kind_of(&call)?.0).await?;
-    write(&call, vec![pb::RuleSet { acl: Vec::new(), ..set }], false).await
+    let set = read(&call, RuleList::of(&call)?.kind).await?;
+    write(
+        &call,
+        vec![pb::RuleSet { acl: Vec::new(), ..set }],
+        ExistingRules::Replace,
+    )
+    .await
 }
 
 pub(super) async fn get_all(call: EmqxCall) -> EmqxResult {
-    let acl = if call.query("ns").is_empty() {
+    let acl = if call.query.get("ns").is_empty() {
         AuthenticatorsClient::new(call.channel)
             .get_rules(pb::GetRulesRequest::default())
             .await?
@@ -137,7 +171,7 @@ pub(super) async fn get_all(call: EmqxCall) -> EmqxResult {
             .acl
     } else {
         match read(&call, Kind::Namespace).await {
-            Err(error) if error.code == "NOT_FOUND" => Vec::new(),
+            Err(error) if error.status == StatusCode::NOT_FOUND => Vec::new(),
             set => set?.acl,
         }
     };
@@ -161,17 +195,13 @@ pub(super) async fn delete_all(call: EmqxCall) -> EmqxResult {
 }
 
 async fn write_all(call: EmqxCall, acl: Vec<pb::AclRule>) -> EmqxResult {
-    if !call.query("ns").is_empty() {
-        return write(
-            &call,
-            vec![pb::RuleSet {
-                kind: Kind::Namespace.into(),
-                acl,
-                ..Default::default()
-            }],
-            false,
-        )
-        .await;
+    if !call.query.get("ns").is_empty() {
+        let set = pb::RuleSet {
+            kind: Kind::Namespace.into(),
+            acl,
+            ..Default::default()
+        };
+        return write(&call, vec![set], ExistingRules::Replace).await;
     }
     let request = pb::UpdateRulesRequest {
         rules: Some(pb::ChainRules {
@@ -189,7 +219,7 @@ async fn write_all(call: EmqxCall, acl: Vec<pb::AclRule>) -> EmqxResult {
 
 async fn read(call: &EmqxCall, kind: Kind) -> Result<pb::RuleSet, EmqxError> {
     let request = pb::GetRuleSetRequest {
-        namespace: call.query("ns"),
+        namespace: call.query.get("ns"),
         kind: kind.into(),
         name: call.path("name"),
         ..Default::default()
@@ -197,26 +227,30 @@ async fn read(call: &EmqxCall, kind: Kind) -> Result<pb::RuleSet, EmqxError> {
     Ok(sets(call).get(request).await?.into_inner())
 }
 
-async fn write(call: &EmqxCall, new: Vec<pb::RuleSet>, only_new: bool) -> EmqxResult {
+async fn write(call: &EmqxCall, new: Vec<pb::RuleSet>, existing: ExistingRules) -> EmqxResult {
     if !new.is_empty() {
-        sets(call)
-            .set(pb::SetRuleSetsRequest {
-                namespace: call.query("ns"),
-                sets: new,
-                only_new,
-                ..Default::default()
-            })
-            .await?;
+        let request = pb::SetRuleSetsRequest {
+            namespace: call.query.get("ns"),
+            sets: new,
+            only_new: existing == ExistingRules::Refuse,
+            ..Default::default()
+        };
+        sets(call).set(request).await?;
     }
     no_content()
 }
 
-fn named_set(call: &EmqxCall, entry: SentRuleSet) -> Result<pb::RuleSet, EmqxError> {
-    let (kind, field) = kind_of(call)?;
-    let ((Kind::Username, Some(name), None) | (Kind::ClientId, None, Some(name))) =
-        (kind, entry.username, entry.clientid)
-    else {
-        return Err(bad_request(format!("an entry has `{field}` and `rules`")));
+fn named_set(list: RuleList, entry: SentRuleSet) -> Result<pb::RuleSet, EmqxError> {
+    let RuleList { kind, field } = list;
+    let has_both_names = entry.username.is_some() && entry.clientid.is_some();
+    let name = if kind == Kind::Username {
+        entry.username
+    } else {
+        entry.clientid
+    };
+    let name = match name {
+        Some(name) if !has_both_names => name,
+        _ => return Err(bad_request(format!("an entry has `{field}` and `rules`"))),
     };
     Ok(pb::RuleSet {
         kind: kind.into(),
@@ -226,39 +260,49 @@ fn named_set(call: &EmqxCall, entry: SentRuleSet) -> Result<pb::RuleSet, EmqxErr
     })
 }
 
-/// Refuses what would mean something else here.
 fn converted(rules: Vec<SentRule>) -> Result<Vec<pb::AclRule>, EmqxError> {
-    let convert = |sent: SentRule| {
-        if let Some(name) = sent.conditions.keys().next() {
-            return Err(format!(
-                "`{name}` is not supported: a rule has `topic`, `permission`, `action`, `qos` and `retain`"
-            ));
-        }
-        let retain = match sent.retain {
-            Value::Bool(retain) => Some(retain).filter(|_| sent.action != "subscribe"),
-            other if other.is_null() || other == "all" => None,
-            _ => return Err("`retain` must be true, false or \"all\"".to_owned()),
-        };
-        let qos = match sent.qos {
-            Some(levels) if levels.is_empty() => return Err("`qos` must not be empty".to_owned()),
-            levels => levels.filter(|levels| *levels != [0, 1, 2]).unwrap_or_default(),
-        };
-        let rule = AclRule {
-            permission: sent.permission.as_str().into(),
-            action: sent.action.as_str().into(),
-            topic: sent.topic,
-            qos,
-            retain,
-        };
-        if rule.with_long_placeholders() != rule.topic {
-            return Err("`%u` and `%c` are text in EMQX 5 but placeholders here: write `${username}`, `${clientid}` or `eq TOPIC`".to_owned());
-        }
-        rule.check().map(|()| rule.into())
+    let mut acl = Vec::new();
+    for (at, sent) in rules.into_iter().enumerate() {
+        let rule = converted_rule(sent).map_err(|why| bad_request(format!("rules[{at}]: {why}")))?;
+        acl.push(rule);
+    }
+    Ok(acl)
+}
+
+/// Refuses a rule that would mean something else here than in EMQX.
+fn converted_rule(sent: SentRule) -> Result<pb::AclRule, String> {
+    if let Some(name) = sent.conditions.keys().next() {
+        return Err(format!(
+            "`{name}` is not supported: a rule has `topic`, `permission`, `action`, `qos` and `retain`"
+        ));
+    }
+    let action = RuleAction::from(sent.action.as_str());
+    let retain = match sent.retain {
+        Value::Bool(_) if action == RuleAction::Subscribe => None,
+        Value::Bool(retain) => Some(retain),
+        other if other.is_null() || other == "all" => None,
+        _ => return Err("`retain` must be true, false or \"all\"".to_owned()),
     };
-    (0..)
-        .zip(rules)
-        .map(|(at, rule): (usize, _)| convert(rule).map_err(|why| bad_request(format!("rules[{at}]: {why}"))))
-        .collect()
+    let qos = match sent.qos {
+        Some(levels) if levels.is_empty() => return Err("`qos` must not be empty".to_owned()),
+        Some(levels) if levels != ALL_QOS => levels,
+        _ => Vec::new(),
+    };
+    let rule = AclRule {
+        permission: sent.permission.as_str().into(),
+        action,
+        topic: sent.topic,
+        qos,
+        retain,
+    };
+    if rule.with_long_placeholders() != rule.topic {
+        return Err(
+            "`%u` and `%c` are text in EMQX 5 but placeholders here: write `${username}`, `${clientid}` or `eq TOPIC`"
+                .to_owned(),
+        );
+    }
+    rule.check()?;
+    Ok(rule.into())
 }
 
 fn shown(acl: Vec<pb::AclRule>) -> Value {
@@ -267,7 +311,7 @@ fn shown(acl: Vec<pb::AclRule>) -> Value {
             "topic": rule.with_long_placeholders(),
             "permission": rule.permission,
             "action": rule.action,
-            "qos": if rule.qos.is_empty() { &[0, 1, 2][..] } else { &rule.qos },
+            "qos": if rule.qos.is_empty() { &ALL_QOS[..] } else { &rule.qos },
             "retain": rule.retain.map_or(json!("all"), Value::from),
         })
     };

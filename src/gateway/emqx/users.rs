@@ -39,29 +39,31 @@ fn client(call: &EmqxCall) -> UsersClient<Channel> {
 }
 
 pub(super) async fn list(call: EmqxCall) -> EmqxResult {
-    let mut page = NumberedPage::of(&call)?;
-    let is_superuser = Some(call.query("is_superuser"))
-        .filter(|text| !text.is_empty())
-        .map(|text| text.parse());
+    let mut page = NumberedPage::of(&call.query)?;
+    let is_superuser = match call.query.get("is_superuser").as_str() {
+        "" => None,
+        "true" => Some(true),
+        "false" => Some(false),
+        _ => return Err(bad_request("`is_superuser` must be true or false")),
+    };
     let mut request = pb::ListUsersRequest {
         authenticator: call.path("id"),
-        namespace: call.query("ns"),
-        contains: call.query("like_user_id"),
-        is_superuser: is_superuser
-            .transpose()
-            .map_err(|_| bad_request("`is_superuser` must be true or false"))?,
+        namespace: call.query.get("ns"),
+        contains: call.query.get("like_user_id"),
+        is_superuser,
         page_size: PAGE_SIZE,
         ..Default::default()
     };
-    // Only a list without filters knows its length.
+    // The service knows the length only of a list without filters. A search by name gets no count. A list that is filtered by
+    // `is_superuser` is read to its end, to count it.
     let has_count = request.contains.is_empty();
-    let must_count = request.contains.is_empty() && request.is_superuser.is_some();
+    let must_count = has_count && request.is_superuser.is_some();
     loop {
         let found = client(&call).list(request.clone()).await?.into_inner();
         page.add(&found.users, shown);
-        if found.next_page_token.is_empty() || page.has_next() && !must_count {
+        if found.next_page_token.is_empty() || (page.has_next() && !must_count) {
             let count = found.total_size.max(page.seen());
-            return page.reply(has_count.then_some(count));
+            return ok(&page.to_json(has_count.then_some(count)));
         }
         request.page_token = found.next_page_token;
     }
@@ -70,7 +72,7 @@ pub(super) async fn list(call: EmqxCall) -> EmqxResult {
 pub(super) async fn get(call: EmqxCall) -> EmqxResult {
     let request = pb::GetUserRequest {
         authenticator: call.path("id"),
-        namespace: call.query("ns"),
+        namespace: call.query.get("ns"),
         user_id: call.path("name"),
         ..Default::default()
     };
@@ -86,19 +88,17 @@ pub(super) async fn create(mut call: EmqxCall) -> EmqxResult {
     } = call.json().await?;
     let user = Some(pb::User {
         authenticator: call.path("id"),
-        namespace: call.namespace(namespace)?,
+        namespace: call.query.namespace(namespace)?,
         user_id,
         is_superuser,
         ..Default::default()
     });
-    let user = client(&call)
-        .create(pb::CreateUserRequest {
-            user,
-            password: Some(plain(password)),
-            ..Default::default()
-        })
-        .await?
-        .into_inner();
+    let request = pb::CreateUserRequest {
+        user,
+        password: Some(plain(password)),
+        ..Default::default()
+    };
+    let user = client(&call).create(request).await?.into_inner();
     let namespace = Some(user.namespace).filter(|name| !name.is_empty());
     Ok(json_response(
         StatusCode::CREATED,
@@ -112,14 +112,13 @@ pub(super) async fn update(mut call: EmqxCall) -> EmqxResult {
         is_superuser,
         namespace,
     } = call.json().await?;
-    let paths = [Some("password"), is_superuser.map(|_| "is_superuser")]
-        .into_iter()
-        .flatten()
-        .map(str::to_owned)
-        .collect();
+    let mut paths = vec!["password".to_owned()];
+    if is_superuser.is_some() {
+        paths.push("is_superuser".to_owned());
+    }
     let user = pb::User {
         authenticator: call.path("id"),
-        namespace: call.namespace(namespace)?,
+        namespace: call.query.namespace(namespace)?,
         user_id: call.path("name"),
         is_superuser: is_superuser.unwrap_or_default(),
         ..Default::default()
@@ -137,7 +136,7 @@ pub(super) async fn delete(mut call: EmqxCall) -> EmqxResult {
     let InNamespace { namespace } = call.json().await?;
     let request = pb::DeleteUserRequest {
         authenticator: call.path("id"),
-        namespace: call.namespace(namespace)?,
+        namespace: call.query.namespace(namespace)?,
         user_id: call.path("name"),
         ..Default::default()
     };
