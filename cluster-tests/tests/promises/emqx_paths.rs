@@ -16,13 +16,10 @@ PUT U/a%2Fb%20c {"user_id": "x", "password": "x"} => 400 "code":"BAD_REQUEST"
 PUT U/nobody {"password": "x"} => 404 "code":"NOT_FOUND"
 POST U {"user_id": "dev", "password": "pw"} => 201 dev
 POST U?ns=acme {"user_id": "dev", "password": "pw"} => 201 "namespace":"acme"
-POST U?ns=acme {"user_id": "x", "password": "pw", "namespace": "beta"} => 400 differ
 DELETE U/dev {"namespace": "acme"} => 204
 GET U?limit=1 => 200 {"data":[{"user_id":"a/b c","is_superuser":true}],"meta":{"page":1,"limit":1,"hasnext":true,"count":2}}
-GET U?limit=1&page=2 => 200 "dev","is_superuser":false}],"meta":{"page":2,"limit":1,"hasnext":false,"count":2}}
 GET U?like_user_id=ev => 200 "hasnext":false}}
 GET U?is_superuser=true => 200 "count":1
-GET U?limit=10001 => 400 INVALID_PARAMETER
 POST /api/v5/authentication/password_based:built_in_database/import_users?type=plain [{"user_id": "dev", "password": "pw"}, {"user_id": "new", "password": "x"}] => 200 {"total":2,"success":1,"override":1,"skipped":0,"failed":0}
 POST /api/v5/authentication/password_based:built_in_database/import_users?type=plain [{"user_id": "ok", "password": "x"}, {"user_id": "bad"}] => 400 nothing was imported
 GET U/ok => 404 NOT_FOUND
@@ -35,7 +32,6 @@ GET R/users?like_username=de => 200 [{"username":"dev","rules":[{"topic":"t/${cl
 PUT R/clients/c2 {"clientid": "c2", "rules": [{"topic": "t/#", "permission": "deny", "action": "publish", "qos": [0], "retain": false}]} => 204
 PUT R/clients/c2 {"clientid": "c3", "rules": []} => 400 differ
 PUT R/users/dev {"username": "dev", "rules": [{"topic": "x", "permission": "allow", "action": "all", "ipaddr": "10.0.0.1"}]} => 400 `ipaddr` is not supported
-PUT R/users/dev {"username": "dev", "rules": [{"topic": "%u", "permission": "allow", "action": "all"}]} => 400 text in EMQX 5
 POST R/all {"rules": [{"topic": "news", "permission": "allow", "action": "subscribe", "retain": true}]} => 204
 GET R/all => 200 "topic":"news"
 GET R/all?ns=acme => 200 {"rules":[]}
@@ -68,7 +64,6 @@ POST /api/v5/banned {"as": "peerhost_net", "who": "10.0.0.0/8", "by": "me", "unt
 POST /api/v5/banned {"as": "username", "who": "new"} => 200 "until":"infinity"
 POST /api/v5/banned {"as": "username", "who": "new"} => 400 ALREADY_EXISTS
 POST /api/v5/banned {"as": "clientid", "who": "c", "until": "2001-01-01T00:00:00Z"} => 400 future
-POST /api/v5/banned {"as": "clientid_re", "who": "c.*"} => 400 regular expression
 GET /api/v5/banned?like_username=^n => 200 "count":1
 DELETE /api/v5/banned/peerhost_net/10.0.0.0%2F8 => 204
 DELETE /api/v5/banned/clientid/c => 404 NOT_FOUND

@@ -257,3 +257,66 @@ fn flat(authenticator: pb::Authenticator) -> Value {
     let settings = settings.into_iter().filter(|(_, value)| !value.is_null());
     common.chain(settings).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn object(value: Value) -> Map<String, Value> {
+        serde_json::from_value(value).unwrap()
+    }
+
+    #[test]
+    fn a_position_can_name_an_id_with_a_colon() {
+        assert_eq!(parse_position("front").unwrap(), Position::Front(true));
+        assert_eq!(parse_position("rear").unwrap(), Position::Rear(true));
+        assert_eq!(parse_position("after:a:b").unwrap(), Position::After("a:b".to_owned()));
+        assert!(parse_position("front:a").is_err());
+        assert!(parse_position("top").is_err());
+    }
+
+    #[test]
+    fn an_update_keeps_only_the_settings_that_emqx_does_not_know() {
+        let stored = pb::Authenticator {
+            id: "jwt".to_owned(),
+            mechanism: "jwt".to_owned(),
+            revision: 9,
+            settings: Some(json_to_struct(object(json!({"from": "username", "leeway": 7})))),
+            ..Default::default()
+        };
+        let request = update_request(stored, object(json!({"algorithm": "hmac-based"}))).unwrap();
+        assert_eq!(request.if_revision, 9);
+        let settings = struct_to_json(request.authenticator.unwrap().settings.unwrap());
+        assert_eq!(settings["leeway"], 7);
+        assert!(!settings.contains_key("from"));
+    }
+
+    #[test]
+    fn the_status_counts_errors_as_no_match_and_names_the_nodes_that_fail() {
+        let working = pb::NodeAuthenticatorStatus {
+            node: "1".to_owned(),
+            metrics: Some(pb::Metrics {
+                total: 10,
+                nomatch: 1,
+                failures: 2,
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        let silent = pb::NodeAuthenticatorStatus {
+            node: "2".to_owned(),
+            error: "no report".to_owned(),
+            ..Default::default()
+        };
+        let shown = shown_status(&pb::AuthenticatorStatus {
+            nodes: vec![working, silent],
+            ..Default::default()
+        });
+        assert_eq!(shown["node_metrics"][0]["metrics"]["nomatch"], 3);
+        assert_eq!(shown["node_resource_metrics"][0]["metrics"]["success"], 8);
+        assert_eq!(
+            shown["node_error"],
+            json!([{"node": "portcullis@2", "reason": "no report"}])
+        );
+    }
+}

@@ -234,3 +234,61 @@ fn shown(ban: &pb::Ban) -> Value {
         "until": shown_time(ban.until),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ban(kind: &str, value: &str) -> pb::Ban {
+        subject(kind, value.to_owned()).unwrap()
+    }
+
+    #[test]
+    fn a_ban_is_shown_with_the_kind_that_was_sent() {
+        for (kind, value) in [
+            ("username", "a/b"),
+            ("clientid", "c"),
+            ("peerhost", "10.0.0.1"),
+            ("peerhost_net", "10.0.0.0/8"),
+        ] {
+            assert_eq!(shown(&ban(kind, value))["as"], kind);
+        }
+        let error = subject("clientid_re", "c.*".to_owned()).unwrap_err();
+        assert!(error.message.contains("regular expression"), "{error:?}");
+    }
+
+    #[test]
+    fn a_ban_ends_at_unix_seconds_at_a_date_or_never() {
+        let end = |sent: Value| until(&sent).map(shown_time);
+        for sent in [
+            json!(4_102_444_800_u64),
+            json!("4102444800"),
+            json!("2100-01-01T01:00:00+01:00"),
+        ] {
+            assert_eq!(end(sent).unwrap(), "2100-01-01T00:00:00+00:00");
+        }
+        for sent in [Value::Null, json!("infinity")] {
+            assert_eq!(end(sent).unwrap(), "infinity");
+        }
+        for sent in [json!("tomorrow"), json!(1.5), json!(true)] {
+            assert_eq!(end(sent).unwrap_err().code, "BAD_REQUEST");
+        }
+    }
+
+    #[test]
+    fn a_list_has_one_filter_for_a_whole_value_or_a_pattern() {
+        let filter = |query| BanFilter::of(&QueryParameters::parse(query));
+        let exact = filter("username=a.c").unwrap().unwrap();
+        assert!(exact.matches(&ban("username", "a.c")));
+        assert!(!exact.matches(&ban("username", "abc")));
+        assert!(!exact.matches(&ban("username", "a.cd")));
+        assert!(!exact.matches(&ban("clientid", "a.c")));
+
+        let like = filter("like_username=a.c").unwrap().unwrap();
+        assert!(like.matches(&ban("username", "abcd")));
+
+        assert!(filter("username=").unwrap().is_none());
+        assert!(filter("username=a&clientid=b").is_err());
+        assert!(filter("like_username=(").is_err());
+    }
+}

@@ -117,3 +117,42 @@ async fn read_file(body: Body, content_type: Option<HeaderValue>) -> Result<Byte
     }
     Err(bad_request("the form has no field `filename`"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unchanged_row_counts_as_replaced_only_if_its_password_is_plain() {
+        let last = pb::ImportUsersProgress {
+            total: 7,
+            created: 1,
+            replaced: 2,
+            unchanged: 4,
+            ..Default::default()
+        };
+        assert_eq!(
+            summary(last.clone(), PasswordType::Plain),
+            json!({"total": 7, "success": 1, "override": 6, "skipped": 0, "failed": 0})
+        );
+        assert_eq!(
+            summary(last, PasswordType::Hash),
+            json!({"total": 7, "success": 1, "override": 2, "skipped": 4, "failed": 0})
+        );
+    }
+
+    #[tokio::test]
+    async fn the_file_is_the_body_or_the_field_filename_of_a_form() {
+        let read_form = |field: &str| {
+            let form = format!("--x\r\nContent-Disposition: form-data; name=\"{field}\"\r\n\r\nrows\r\n--x--\r\n");
+            let content_type = HeaderValue::from_static("multipart/form-data; boundary=x");
+            read_file(Body::from(form), Some(content_type))
+        };
+        assert_eq!(read_file(Body::from("rows"), None).await.unwrap(), "rows");
+        assert_eq!(read_form("filename").await.unwrap(), "rows");
+        assert_eq!(
+            read_form("file").await.unwrap_err().message,
+            "the form has no field `filename`"
+        );
+    }
+}

@@ -75,3 +75,42 @@ fn positive_number(query: &QueryParameters, name: &str, max: u64) -> Result<Opti
         )),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Cuts a page from the numbers 1 to 6, which arrive in two parts.
+    fn page(query: &str, count: Option<u64>) -> Value {
+        let mut page = NumberedPage::of(&QueryParameters::parse(query)).unwrap();
+        page.add([1, 2, 3], Value::from);
+        page.add([4, 5, 6], Value::from);
+        page.to_json(count)
+    }
+
+    #[test]
+    fn a_page_can_span_two_responses_of_the_service() {
+        let meta = json!({"page": 2, "limit": 2, "hasnext": true, "count": 6});
+        assert_eq!(page("limit=2&page=2", Some(6)), json!({"data": [3, 4], "meta": meta}));
+    }
+
+    #[test]
+    fn a_full_last_page_has_no_next_one() {
+        assert_eq!(page("limit=2&page=3", None)["meta"]["hasnext"], false);
+        assert_eq!(page("limit=2&page=4", None)["data"], json!([]));
+    }
+
+    #[test]
+    fn page_and_limit_have_defaults_and_bounds() {
+        assert_eq!(
+            page("", None)["meta"],
+            json!({"page": 1, "limit": 100, "hasnext": false})
+        );
+        assert_eq!(page("limit=10000&page=4294967295", None)["data"], json!([]));
+        for query in ["limit=0", "limit=10001", "page=0", "page=4294967296", "page=two"] {
+            let error = NumberedPage::of(&QueryParameters::parse(query)).err().unwrap();
+            assert_eq!(error.status, StatusCode::BAD_REQUEST, "{query}");
+            assert_eq!(error.code, "INVALID_PARAMETER", "{query}");
+        }
+    }
+}

@@ -17,6 +17,11 @@ impl QueryParameters {
         Ok(Self { values })
     }
 
+    #[cfg(test)]
+    pub(super) fn parse(query: &str) -> Self {
+        Self::of(&format!("/?{query}").parse().unwrap()).unwrap()
+    }
+
     /// Returns an empty string for a parameter that is absent.
     pub(super) fn get(&self, name: &str) -> String {
         self.values.get(name).cloned().unwrap_or_default()
@@ -33,5 +38,21 @@ impl QueryParameters {
             return Err(bad_request("`ns` and `namespace` differ"));
         }
         Ok(in_query)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_query_or_the_body_names_the_namespace_and_both_must_agree() {
+        let namespace =
+            |query, in_body: Option<&str>| QueryParameters::parse(query).namespace(in_body.map(str::to_owned));
+        assert_eq!(namespace("", None).unwrap(), "");
+        assert_eq!(namespace("ns=acme", None).unwrap(), "acme");
+        assert_eq!(namespace("ns=", Some("acme")).unwrap(), "acme");
+        assert_eq!(namespace("ns=acme", Some("acme")).unwrap(), "acme");
+        assert_eq!(namespace("ns=acme", Some("beta")).unwrap_err().code, "BAD_REQUEST");
     }
 }

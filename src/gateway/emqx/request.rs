@@ -194,3 +194,55 @@ pub(super) async fn read_json<T: DeserializeOwned>(body: Body, limit: usize) -> 
         })
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(header: &'static str) -> Option<SentKey> {
+        key_of(&HeaderMap::from_iter([(
+            AUTHORIZATION,
+            HeaderValue::from_static(header),
+        )]))
+    }
+
+    #[test]
+    fn the_key_is_a_bearer_token_or_the_password_of_basic_authentication() {
+        let token = key("Bearer pck_a").unwrap();
+        assert_eq!(token.key, "pck_a");
+        assert_eq!(token.code_if_wrong, "BAD_TOKEN");
+
+        // The header encodes `a:b:c` and a line end.
+        let password = key("basic YTpiOmMK").unwrap();
+        assert_eq!(password.key, "b:c");
+        assert_eq!(password.code_if_wrong, "BAD_API_KEY_OR_SECRET");
+
+        for header in ["Basic", "Basic YWJj", "Basic ???", "Digest YTpiOmMK"] {
+            assert!(key(header).is_none(), "{header}");
+        }
+    }
+
+    #[test]
+    fn an_error_of_a_service_gets_a_code_of_emqx() {
+        for (grpc, status, code) in [
+            (Code::Aborted, 409, "CONFLICT"),
+            (Code::FailedPrecondition, 400, "BAD_REQUEST"),
+            (Code::PermissionDenied, 403, "UNAUTHORIZED_ROLE"),
+            (Code::Unavailable, 503, "SERVICE_UNAVAILABLE"),
+            (Code::DataLoss, 500, "INTERNAL_ERROR"),
+        ] {
+            let error = EmqxError::from(Status::new(grpc, "why"));
+            assert_eq!(error.status.as_u16(), status);
+            assert_eq!(error.code, code);
+            assert_eq!(error.message, "why");
+        }
+    }
+
+    #[tokio::test]
+    async fn an_error_in_the_body_names_the_field_but_not_its_value() {
+        let body = Body::from(r#"{"password": 7654321}"#);
+        let error = read_json::<HashMap<String, String>>(body, 100).await.unwrap_err();
+        assert!(error.message.starts_with("`password`: "), "{error:?}");
+        assert!(!error.message.contains("7654321"), "{error:?}");
+    }
+}

@@ -317,3 +317,62 @@ fn shown(acl: Vec<pb::AclRule>) -> Value {
     };
     acl.into_iter().map(AclRule::from).map(show).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A valid rule with one field changed.
+    fn rule_with(field: &str, value: Value) -> SentRule {
+        let mut rule = json!({"topic": "t", "permission": "allow", "action": "publish"});
+        rule[field] = value;
+        serde_json::from_value(rule).unwrap()
+    }
+
+    #[test]
+    fn rules_are_shown_as_they_were_sent() {
+        let sent = json!([
+            {"topic": "t/${clientid}", "permission": "allow", "action": "all", "qos": [0, 1, 2], "retain": "all"},
+            {"topic": "t/#", "permission": "deny", "action": "publish", "qos": [1], "retain": false},
+        ]);
+        let acl = converted(serde_json::from_value(sent.clone()).unwrap()).unwrap();
+        assert!(acl[0].qos.is_empty());
+        assert_eq!(shown(acl), sent);
+    }
+
+    #[test]
+    fn a_subscription_ignores_retain() {
+        let mut sent = rule_with("action", json!("subscribe"));
+        sent.retain = json!(true);
+        assert_eq!(converted_rule(sent).unwrap().retain, None);
+    }
+
+    #[test]
+    fn a_rule_that_would_mean_something_else_is_refused_with_its_position() {
+        for (field, value, expected) in [
+            ("ipaddr", json!("10.0.0.1"), "`ipaddr` is not supported"),
+            ("topic", json!("t/%u"), "text in EMQX 5"),
+            ("qos", json!([]), "must not be empty"),
+            ("qos", json!([3]), "0, 1 or 2"),
+            ("retain", json!("yes"), "`retain` must be"),
+            ("permission", json!("maybe"), "`allow` or `deny`"),
+        ] {
+            let rules = vec![rule_with("topic", json!("valid")), rule_with(field, value)];
+            let error = converted(rules).unwrap_err();
+            assert!(error.message.starts_with("rules[1]: "), "{error:?}");
+            assert!(error.message.contains(expected), "{error:?}");
+        }
+    }
+
+    #[test]
+    fn an_entry_has_only_the_name_of_its_list() {
+        let set = |list, entry: &Value| named_set(list, serde_json::from_value(entry.clone()).unwrap());
+        let user = json!({"username": "ann", "rules": []});
+        let client = json!({"clientid": "c1", "rules": []});
+        let both = json!({"username": "ann", "clientid": "c1", "rules": []});
+        assert_eq!(set(RuleList::USERS, &user).unwrap().name, "ann");
+        assert_eq!(set(RuleList::CLIENTS, &client).unwrap().kind(), Kind::ClientId);
+        assert!(set(RuleList::USERS, &client).is_err());
+        assert!(set(RuleList::CLIENTS, &both).is_err());
+    }
+}
