@@ -28,7 +28,11 @@ pub(super) fn document(services: &[ServiceDescriptor]) -> Value {
         .map(|service| json!({"name": service.name(), "description": comment(&service.parent_file(), service.path())}));
     json!({
         "openapi": "3.0.3",
-        "info": {"title": "Portcullis", "version": env!("CARGO_PKG_VERSION"), "description": "Responses leave out fields that are empty, 0 or false."},
+        "info": {
+            "title": "Portcullis",
+            "version": env!("CARGO_PKG_VERSION"),
+            "description": "Responses leave out fields that are empty, 0 or false.",
+        },
         "security": [{"apiKey": []}],
         "tags": Value::from_iter(tags),
         "paths": paths,
@@ -141,7 +145,10 @@ fn enumeration(descriptor: &EnumDescriptor, schemas: &mut Schemas) -> Value {
 
 fn error_schema() -> Value {
     let text = json!({"type": "string"});
-    let list = |one: &str, other: &str| json!({"type": "array", "items": {"type": "object", "properties": {one: text, other: text}}});
+    let list = |one: &str, other: &str| {
+        let item = json!({"type": "object", "properties": {one: text, other: text}});
+        json!({"type": "array", "items": item})
+    };
     json!({
         "type": "object",
         "required": ["code", "message"],
