@@ -201,7 +201,8 @@ async fn a_mistake_names_its_file_and_line_and_changes_nothing() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dump_changes_nothing_and_overwrites_or_deletes_nothing_in_silence() -> Result<()> {
-    let ((cluster, shell, http, url), folder) = (start().await?, tempfile::tempdir()?);
+    let (cluster, shell, ..) = start().await?;
+    let folder = tempfile::tempdir()?;
     write_files(folder.path())?;
     let (first, dumped) = (folder.path().display(), folder.path().join("dump"));
     shell
@@ -261,29 +262,11 @@ async fn a_dump_changes_nothing_and_overwrites_or_deletes_nothing_in_silence() -
     shell.text(&dump).await?;
     assert!(fs::read_to_string(&kept)?.contains("unapplied/") && fs::read_to_string(&global)?.contains("stuff/"));
 
-    // A change between the dry run and the write.
-    let call = async |body: serde_json::Value| {
-        send(
-            http.post(format!("{url}/portcullis.v1.Configuration/Apply"))
-                .bearer_auth(shell.key())
-                .body(body.to_string()),
-        )
-        .await
-    };
-    let state = json!({"chains": [{"ruleSets": [{"group": "new", "acl": [{"permission": "allow", "action": "all", "topic": "a"}]}]}]});
-    let (_, planned) = call(json!({"state": state, "dryRun": true})).await?;
-    colleague.text("rules set --group new 'deny all a'").await?;
-    assert_eq!(
-        call(json!({"state": state, "plan": planned["plan"]})).await?.1["code"],
-        "failed_precondition"
-    );
-
     fs::write(&global, "authenticators: []")?;
     assert!(shell.text(&apply).await?.contains("No changes"));
     shell
         .refused(&format!("{apply} --prune --overwrite"), "has 2 users")
         .await?;
-    assert_eq!(call(json!({"state": {}, "prune": true})).await?.0, 400);
     assert_eq!(shell.users("").await?, "ada eve");
     let pruned = shell
         .run(&format!("{apply} --prune --overwrite --delete-users"))

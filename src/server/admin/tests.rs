@@ -23,6 +23,7 @@ use crate::admin::{
 
 mod access;
 mod accounts;
+mod apply;
 mod first_admin;
 mod interfaces;
 mod keys;

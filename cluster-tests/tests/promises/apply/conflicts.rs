@@ -20,15 +20,10 @@ async fn a_revision_of_another_cluster_protects_as_if_it_were_missing() -> Resul
     let dumped = fs::read_to_string(folder.path().join("dump/global.yaml"))?;
     let edited = dumped.replace("deny all hot", "allow all a") + "groups: {staff: [allow all b]}\n";
 
-    for foreign in [
-        edited.replace("cluster_id:", "cluster_id: staging #"),
-        edited.replace("revision: ", "revision: 5000"),
-        "revision: 5000\nrules: [allow all a]".to_owned(),
-    ] {
-        fs::write(&file, foreign)?;
-        shell.refused(&apply, "is not from this cluster").await?;
-        shell.refused(&apply, "has changed the rules").await?;
-    }
+    fs::write(&file, edited.replace("cluster_id:", "cluster_id: staging #"))?;
+    shell.refused(&apply, "is not from this cluster").await?;
+    shell.refused(&apply, "has changed the rules").await?;
+
     // The dump has also seen the deletion of the group. Dumps of release 0.2.0 have no `cluster_id`.
     fs::write(&file, edited.replace("cluster_id:", "#"))?;
     assert!(shell.text(&apply).await?.contains("Applied 2 changes"));
