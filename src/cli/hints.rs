@@ -125,6 +125,7 @@ async fn similar_users(client: &Client, name: &str, database: &DatabaseOptions) 
         let request = ListUsersRequest {
             chain: database.chain.clone(),
             authenticator: database.authenticator.clone(),
+            namespace: database.namespace.name.clone(),
             prefix: name.chars().take(prefix_length).collect(),
             page_size: COMPARED_USERS,
             ..ListUsersRequest::default()

@@ -1,4 +1,4 @@
-//! Changes of single groups, attributes and rules of a user.
+//! Changes of single groups, attributes and rules of a user, and hints about misspelt names.
 
 use anyhow::{Result, ensure};
 use futures_util::future::try_join_all;
@@ -53,6 +53,18 @@ async fn single_groups_attributes_and_rules_change_and_surprises_cause_a_warning
     shell
         .refused("user update ada --add-group a --if-revision 1", "revision")
         .await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_misspelt_name_gets_a_suggestion_from_its_own_namespace() -> Result<()> {
+    let (cluster, shell, ..) = start().await?;
+    shell.text("user create sensor-a --generate").await?;
+    shell.text("user create sensor-b --namespace acme --generate").await?;
+    shell
+        .refused("user get sensor-c --namespace acme", "Did you mean `sensor-b`?")
+        .await?;
+    shell.refused("user get sensor-c", "Did you mean `sensor-a`?").await?;
     cluster.passed()
 }
 
