@@ -154,7 +154,8 @@ impl NodeServices for LocalNode {
 
     fn hashing(&self) -> Hashing {
         let pool = self.hasher.stats();
-        let (rehashed, rehash_dropped) = self.upgrades.counts();
+        let rehashed = self.upgrades.replaced();
+        let rehash_dropped = self.upgrades.dropped();
         let small = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         Hashing {
             threads: small(pool.threads),

@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use portcullis_model::auth::{AuthenticatorKey, Timestamp};
+use portcullis_server::admin::ObjectEdit;
 use portcullis_server::words;
 use portcullis_store::VersionedObject;
 use serde::Deserialize;
@@ -174,9 +175,9 @@ fn marks(app: &AppState, key: &AuthenticatorKey, start: u64) -> Vec<ChangeMark> 
     let changes = app
         .admin
         .setting_changes()
-        .take_while(|(at, ..)| at.0 >= start)
+        .take_while(|change| change.at.0 >= start)
         .take(MAX_MARKS);
-    let mark = |(at, by, object): (Timestamp, String, VersionedObject)| {
+    let mark = |ObjectEdit { at, by, object }| {
         let name = match &object {
             VersionedObject::Authenticator(other) if key.id.is_empty() || other == key => {
                 words::authenticator(&other.id)

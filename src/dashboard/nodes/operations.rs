@@ -96,9 +96,9 @@ pub(crate) async fn promote(session: Session, input: FormData) -> Result<Respons
 /// `POST /cluster/snapshot`.
 pub(crate) async fn take_snapshot(session: Session) -> Result<Response, PageError> {
     let call = session.call(op::TakeSnapshot, WholeCluster)?;
-    let (index, size) = session.admin().take_snapshot(&call).await?;
-    let index = format::count(index);
-    let size = format::bytes(size);
+    let snapshot = session.admin().take_snapshot(&call).await?;
+    let index = format::count(snapshot.index);
+    let size = format::bytes(snapshot.bytes);
     Ok(Flash::new(format!("Snapshot taken at revision {index} ({size}).")).redirect("/cluster"))
 }
 

@@ -7,7 +7,9 @@ use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_model::auth::{Ban, BanDoubt, BanSubject, DeniedLogin, namespace_error};
 use portcullis_model::fields::{Violation, parse_duration};
-use portcullis_server::admin::{AdminError, BanFilter, BanKind, Call, WholeCluster, ban_kind, ban_subject, op};
+use portcullis_server::admin::{
+    AdminError, BanDraft, BanFilter, BanKind, Call, WholeCluster, ban_kind, ban_subject, op,
+};
 
 use crate::form::FormData;
 use crate::ui::navigation::Section;
@@ -223,10 +225,15 @@ async fn add_or_ask(
     }
 
     let until = lifetime.map(|lifetime| session.now().plus(lifetime));
-    let ban = (subject, until, input.text("reason").trim().to_owned());
-    let (_, revision) = session.admin().add_bans(call, namespace, vec![ban], false).await?;
+    let ban = BanDraft {
+        subject,
+        until,
+        reason: input.text("reason").trim().to_owned(),
+    };
+    let only_new = false;
+    let added = session.admin().add_bans(call, namespace, vec![ban], only_new).await?;
     let flash = session
-        .flash_with_receipt(format!("The {description} is banned."), revision, "refuse it")
+        .flash_with_receipt(format!("The {description} is banned."), added.revision, "refuse it")
         .await;
     Ok(flash.redirect("/bans"))
 }

@@ -4,7 +4,7 @@ use axum::extract::Query;
 use axum::response::Response;
 use maud::html;
 use portcullis_model::auth::RuleSetKind;
-use portcullis_server::admin::{AdminError, ChainName, User, chain_or_global, op};
+use portcullis_server::admin::{AdminError, ChainName, NewRuleSet, User, chain_or_global, op};
 use serde::Deserialize;
 
 use super::permissions::{read_rules, rule_lines, rules_field};
@@ -60,9 +60,10 @@ impl RuleSetQuery {
 pub(crate) async fn list(session: Session, Query(mut query): Query<RuleSetQuery>) -> Result<Response, PageError> {
     let call = session.call(op::ListRuleSets, query.chain())?;
     query.namespace = call.namespace(&query.namespace)?;
-    let (sets, _) = session
+    let sets = session
         .admin()
-        .list_rule_sets(&call, &query.namespace, query.kind(), (PAGE_SIZE, &query.after))?;
+        .list_rule_sets(&call, &query.namespace, query.kind(), PAGE_SIZE, &query.after)?
+        .page;
     let rows = html! {
         @for (name, set) in &sets.items {
             tr {
@@ -166,11 +167,11 @@ pub(crate) async fn save(
     let call = session
         .call(op::SetRuleSets, query.chain())?
         .if_revision(Some(revision));
-    let sets = vec![(
-        query.kind(),
-        input.text("name").to_owned(),
-        read_rules(&input, &mut errors),
-    )];
+    let sets = vec![NewRuleSet {
+        kind: query.kind(),
+        name: input.text("name").to_owned(),
+        acl: read_rules(&input, &mut errors),
+    }];
     if errors.is_empty() {
         let flash = match session.admin().empty_group_hint(&call, &query.namespace, &sets).await {
             Some(hint) => Flash::warning(format!("Rules saved. {hint}")),

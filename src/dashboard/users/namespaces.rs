@@ -94,7 +94,7 @@ pub(crate) async fn delete(session: Session, Path(name): Path<String>, input: Fo
     if let Err(errors) = session.confirm(input.text("password")).await {
         return page(&session, &name, &errors);
     }
-    let (_, revision) = session.admin().delete_namespace(&call, &name).await?;
+    let revision = session.admin().delete_namespace(&call, &name).await?.revision;
     Ok(session
         .flash_with_receipt(format!("{name} is deleted."), revision, "refuse its users")
         .await

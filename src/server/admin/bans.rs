@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use portcullis_client::pb::v1::RemoveBansResponse;
 pub use portcullis_client::pb::v1::ban::Kind as BanKind;
 use portcullis_model::auth::{Ban, BanDoubt, BanSubject, Timestamp, parse_network};
 use portcullis_model::fields::Violation;
@@ -13,16 +14,40 @@ use super::error::AdminError;
 use super::handle::{Admin, WriteOptions, already_applied};
 use super::paging::{ListPage, name_before, page_size, token_after};
 
-/// In one request.
+/// One request adds or removes at most this many bans.
 const MAX_CHANGED: usize = 1000;
-/// In the cluster. Operators of namespaces are refused at half of it, so that they cannot keep others from banning.
+/// The cluster has at most this many bans. Operators of namespaces are refused at half of it, so that they cannot keep others from banning.
 const MAX_BANS: u64 = 1_000_000;
 const MAX_VALUE_BYTES: usize = 1024;
 const MAX_REASON_BYTES: usize = 256;
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Whom to ban, until when, and why.
-pub type NewBan = (BanSubject, Option<Timestamp>, String);
+pub struct BanDraft {
+    pub subject: BanSubject,
+    /// `None` bans without an end.
+    pub until: Option<Timestamp>,
+    pub reason: String,
+}
+
+impl BanDraft {
+    fn check(&self, now: Timestamp) -> Result<(), Violation> {
+        if self.until.is_some_and(|end| end <= now) {
+            return Err(Violation::new("until", "must be in the future"));
+        }
+        if self.reason.len() > MAX_REASON_BYTES || self.reason.contains(char::is_control) {
+            let why = "must have at most 256 bytes, and no control characters";
+            return Err(Violation::new("reason", why));
+        }
+        Ok(())
+    }
+}
+
+#[derive(Debug)]
+pub struct AddedBans {
+    /// The bans as they are stored.
+    pub bans: Vec<Ban>,
+    pub revision: u64,
+}
 
 /// Empty fields match every ban.
 #[derive(Clone, Debug, Default)]
@@ -30,6 +55,13 @@ pub struct BanFilter {
     pub namespace: String,
     pub kind: BanKind,
     pub contains: String,
+}
+
+impl BanFilter {
+    fn matches(&self, ban: &Ban) -> bool {
+        let has_kind = self.kind == BanKind::Unspecified || self.kind == ban_kind(&ban.subject);
+        has_kind && ban.subject.to_string().contains(&self.contains)
+    }
 }
 
 pub fn ban_subject(kind: BanKind, value: &str) -> Result<BanSubject, Violation> {
@@ -76,23 +108,19 @@ impl Admin {
                 next_page_token: String::new(),
             };
             let mut last = String::new();
-            store.visit_bans(
-                Some(namespace.as_str()).filter(|name| !name.is_empty()),
-                &after,
-                |position, ban| {
-                    let has_kind = [BanKind::Unspecified, ban_kind(&ban.subject)].contains(&filter.kind);
-                    if !ban.is_active(now) || !has_kind || !ban.subject.to_string().contains(&filter.contains) {
-                        return true;
-                    }
-                    if page.items.len() == size {
-                        page.next_page_token = token_after(&last);
-                        return false;
-                    }
-                    position.clone_into(&mut last);
-                    page.items.push(ban);
-                    true
-                },
-            );
+            let namespace = Some(namespace.as_str()).filter(|name| !name.is_empty());
+            store.visit_bans(namespace, &after, |position, ban| {
+                if !ban.is_active(now) || !filter.matches(&ban) {
+                    return true;
+                }
+                if page.items.len() == size {
+                    page.next_page_token = token_after(&last);
+                    return false;
+                }
+                position.clone_into(&mut last);
+                page.items.push(ban);
+                true
+            });
             page
         });
         read.await
@@ -112,27 +140,20 @@ impl Admin {
         Ok(Some(BanDoubt::UnknownNamespace))
     }
 
-    /// Returns the bans as they are stored, and the revision.
+    /// Adds or extends bans. `only_new` refuses bans that exist and have not expired.
     pub async fn add_bans(
         &self,
         call: &Call<op::ChangeBans>,
         namespace: &str,
-        bans: Vec<NewBan>,
+        bans: Vec<BanDraft>,
         only_new: bool,
-    ) -> Result<(Vec<Ban>, u64), AdminError> {
+    ) -> Result<AddedBans, AdminError> {
         let namespace = call.namespace(namespace)?;
         let now = self.clock.now();
         check_count(bans.len())?;
-        let faults = bans.iter().flat_map(|(_, until, reason)| {
-            [
-                until
-                    .is_some_and(|end| end <= now)
-                    .then(|| Violation::new("until", "must be in the future")),
-                (reason.len() > MAX_REASON_BYTES || reason.contains(char::is_control))
-                    .then(|| Violation::new("reason", "must have at most 256 bytes, and no control characters")),
-            ]
-        });
-        AdminError::unless_empty(faults.flatten().take(1).collect())?;
+        for ban in &bans {
+            ban.check(now)?;
+        }
         self.require_finalised("bans need").await?;
         let limit = if call.scope.namespace.is_some() {
             MAX_BANS / 2
@@ -144,40 +165,39 @@ impl Admin {
                 "the cluster has {limit} bans: remove some, or ban networks instead"
             )));
         }
-        let stored = |(subject, until, reason): NewBan| Ban {
+
+        let entries = bans
+            .iter()
+            .map(|ban| (ban.subject.clone(), ban.until, ban.reason.clone()));
+        let command = command::AddBans {
             namespace: namespace.clone(),
-            subject,
-            until,
-            reason,
-            created_at: now,
-            created_by: call.options.by.name().to_owned(),
+            bans: entries.collect(),
+            only_new,
         };
-        let added: Vec<Ban> = bans.iter().cloned().map(stored).collect();
-        let revision = self
-            .write(
-                &call.options,
-                command::AddBans {
-                    namespace,
-                    bans,
-                    only_new,
-                },
-            )
-            .await?
-            .revision;
-        // One that lasts longer has stayed.
-        let stored = added
-            .into_iter()
-            .map(|ban| self.store.ban(&ban.namespace, &ban.subject).unwrap_or(ban));
-        Ok((stored.collect(), revision))
+        let revision = self.write(&call.options, command).await?.revision;
+
+        // The store keeps an earlier ban that lasts longer.
+        let as_stored = |draft: BanDraft| match self.store.ban(&namespace, &draft.subject) {
+            Some(stored) => stored,
+            None => Ban {
+                namespace: namespace.clone(),
+                subject: draft.subject,
+                until: draft.until,
+                reason: draft.reason,
+                created_at: now,
+                created_by: call.options.by.name().to_owned(),
+            },
+        };
+        let bans = bans.into_iter().map(as_stored).collect();
+        Ok(AddedBans { bans, revision })
     }
 
-    /// Returns their number, and the revision.
     pub async fn remove_bans(
         &self,
         call: &Call<op::ChangeBans>,
         namespace: &str,
         subjects: Vec<BanSubject>,
-    ) -> Result<(u64, u64), AdminError> {
+    ) -> Result<RemoveBansResponse, AdminError> {
         let namespace = call.namespace(namespace)?;
         check_count(subjects.len())?;
         self.require_finalised("bans need").await?;
@@ -185,22 +205,21 @@ impl Admin {
             .into_iter()
             .map(|subject| (namespace.clone(), subject))
             .collect();
-        let outcome = self
-            .write(
-                &call.options,
-                command::RemoveBans {
-                    bans,
-                    only_expired: false,
-                },
-            )
-            .await?;
+        let command = command::RemoveBans {
+            bans,
+            only_expired: false,
+        };
+        let outcome = self.write(&call.options, command).await?;
         let removed = outcome
             .reply
             .ok_or_else(|| already_applied(&call.options, outcome.revision))?;
-        Ok((removed.count, outcome.revision))
+        Ok(RemoveBansResponse {
+            removed: removed.count,
+            revision: outcome.revision,
+        })
     }
 
-    /// They no longer apply, but they take memory.
+    /// Lets the leader remove expired bans, which no longer apply but still take memory.
     pub async fn keep_removing_expired_bans(self) {
         let mut ticks = tokio::time::interval(EXPIRY_INTERVAL);
         loop {
@@ -213,7 +232,9 @@ impl Admin {
             let expired = spawn_blocking(move || {
                 let mut expired = Vec::new();
                 store.visit_bans(None, "", |_, ban| {
-                    expired.extend((!ban.is_active(now)).then_some((ban.namespace, ban.subject)));
+                    if !ban.is_active(now) {
+                        expired.push((ban.namespace, ban.subject));
+                    }
                     true
                 });
                 expired

@@ -23,6 +23,14 @@ const MAX_DIFFERENCES: usize = 100;
 /// Values by the path of their field.
 pub(super) type FieldValues = BTreeMap<String, String>;
 
+/// A change of an object that has versions.
+pub struct ObjectEdit {
+    pub at: Timestamp,
+    /// The name of the operator.
+    pub by: String,
+    pub object: VersionedObject,
+}
+
 impl Admin {
     /// The newest changes, as `role` may see them. Reads memory only.
     pub(crate) fn changes(&self, role: Role, filter: &AuditFilter) -> Vec<AuditEvent> {
@@ -91,15 +99,19 @@ impl Admin {
         names.into_iter().collect()
     }
 
-    /// Time, author and object of the changes of settings, newest first.
-    pub(crate) fn setting_changes(&self) -> impl Iterator<Item = (Timestamp, String, VersionedObject)> {
+    /// The changes of settings, newest first.
+    pub(crate) fn setting_changes(&self) -> impl Iterator<Item = ObjectEdit> {
         let versions = self
             .store
             .version_revisions()
             .into_iter()
             .filter_map(|revision| self.store.version(None, revision));
         let changed = versions.filter(|version| !self.equals_previous(version));
-        changed.map(|version| (version.at, self.event_by(&version.by).actor, version.object))
+        changed.map(|version| ObjectEdit {
+            at: version.at,
+            by: self.event_by(&version.by).actor,
+            object: version.object,
+        })
     }
 
     /// Whether a change has stored settings that were the same before.

@@ -1,6 +1,7 @@
 //! Lists and deletes namespaces, and tells their operators where users are kept.
 
 use portcullis_backends::user_source;
+use portcullis_client::pb::v1::DeleteNamespaceResponse;
 use portcullis_model::auth::{AuthenticatorFeed as _, UserKind, UserOwner};
 use portcullis_store::command;
 
@@ -18,12 +19,11 @@ impl Admin {
             .collect()
     }
 
-    /// Returns the number of its users, and the revision.
     pub async fn delete_namespace(
         &self,
         call: &Call<op::DeleteNamespace>,
         name: &str,
-    ) -> Result<(u64, u64), AdminError> {
+    ) -> Result<DeleteNamespaceResponse, AdminError> {
         self.require_finalised("namespaces need").await?;
         let outcome = self
             .write(&call.options, command::DeleteNamespace(name.to_owned()))
@@ -31,7 +31,10 @@ impl Admin {
         let counts = outcome
             .reply
             .ok_or_else(|| already_applied(&call.options, outcome.revision))?;
-        Ok((counts.deleted, outcome.revision))
+        Ok(DeleteNamespaceResponse {
+            users_deleted: counts.deleted,
+            revision: outcome.revision,
+        })
     }
 
     /// The authenticators with built-in users, each in the namespace of the caller.

@@ -3,19 +3,17 @@
 use std::sync::Arc;
 
 use portcullis_client::pb::v1::{ChainPart, Finding, ImportTemplate, ObjectVersion};
-use portcullis_cluster::NodeStatus;
-use portcullis_model::auth::{AuthenticatorKey, ChainRules, Timestamp};
+use portcullis_model::auth::{AuthenticatorKey, ChainRules};
 use portcullis_store::{AccountRecord, OperatorRecord, VersionedObject};
 
 use super::access::{Call, Operation, op};
 use super::authenticators::list::{AuthenticatorView, authenticator_key};
 use super::authenticators::status::AuthenticatorStatus;
-use super::diagnosis::denials::{ClusterDenial, DenialFilter};
+use super::diagnosis::denials::{DenialFilter, DenialList};
 use super::error::AdminError;
 use super::handle::Admin;
-use super::nodes::members::NodeList;
+use super::nodes::members::{MemberStatus, NodeList};
 use super::nodes::settings::SettingsView;
-use super::paging::ListPage;
 use super::users::import::{ImportFormat, PasswordType};
 use crate::audit::{AuditEvent, AuditFilter};
 
@@ -88,14 +86,14 @@ impl Admin {
         Ok(self.changes(call.role, filter))
     }
 
-    /// A page of the denials in the chain of the call, newest first. Denials before the returned time can be missing.
+    /// A page of the denials in the chain of the call, newest first.
     pub fn list_denials(
         &self,
         call: &Call<op::ListDenials>,
         mut filter: DenialFilter,
         size: i32,
         token: &str,
-    ) -> Result<(ListPage<ClusterDenial>, Timestamp), AdminError> {
+    ) -> Result<DenialList, AdminError> {
         filter.chain = call.target.name().to_owned();
         filter.namespace = call.namespace(&filter.namespace)?;
         self.collect_denials();
@@ -106,7 +104,10 @@ impl Admin {
                 denial.steps = Arc::default();
             }
         }
-        Ok((page, self.denials_known_since()))
+        Ok(DenialList {
+            page,
+            known_since: self.denials_known_since(),
+        })
     }
 
     pub fn get_nodes(&self, _: &Call<op::ListNodes>) -> NodeList {
@@ -114,7 +115,7 @@ impl Admin {
     }
 
     /// One member, and the end of the leader's log. 0 means this node.
-    pub fn get_node(&self, _: &Call<op::ListNodes>, id: u64) -> Result<(NodeStatus, u64), AdminError> {
+    pub fn get_node(&self, _: &Call<op::ListNodes>, id: u64) -> Result<MemberStatus, AdminError> {
         self.node_status(id)
     }
 

@@ -14,12 +14,23 @@ use super::paging::{ListPage, name_before, page_size, token_after};
 use super::rules::check_rules_inside;
 use crate::admin::users::prefixes::options_of_part;
 
-/// In one request.
+/// One request changes at most this many sets.
 const MAX_SETS: usize = 1000;
 const MAX_NAME_BYTES: usize = 512;
 
-/// The new rules of one set. None delete it.
-pub type NewRuleSet = (RuleSetKind, String, Vec<AclRule>);
+/// The new rules of one set. An empty list deletes the set.
+pub struct NewRuleSet {
+    pub kind: RuleSetKind,
+    pub name: String,
+    pub acl: Vec<AclRule>,
+}
+
+pub struct RuleSetList {
+    /// Each set stands behind its name.
+    pub page: ListPage<(String, RuleSet)>,
+    /// The number of sets on all pages.
+    pub total_size: u64,
+}
 
 impl Admin {
     /// A page of the sets of one kind, and their number, as this node has them.
@@ -28,8 +39,9 @@ impl Admin {
         call: &Call<op::ListRuleSets>,
         namespace: &str,
         kind: RuleSetKind,
-        (size, token): (i32, &str),
-    ) -> Result<(ListPage<(String, RuleSet)>, u64), AdminError> {
+        size: i32,
+        token: &str,
+    ) -> Result<RuleSetList, AdminError> {
         let mut violations = Vec::new();
         let size = page_size(size, &mut violations);
         let name = name_before(token, &mut violations);
@@ -43,21 +55,18 @@ impl Admin {
         let (mut sets, total) = self.store.rule_sets(&after, size + 1);
         let has_more = sets.len() > size;
         sets.truncate(size);
-        let next_page_token = sets
-            .last()
-            .filter(|_| has_more)
-            .map(|(key, _)| token_after(&key.name))
-            .unwrap_or_default();
-        Ok((
-            ListPage {
-                items: sets.into_iter().map(|(key, set)| (key.name, set)).collect(),
-                next_page_token,
-            },
-            total,
-        ))
+        let next_page_token = match sets.last() {
+            Some((key, _)) if has_more => token_after(&key.name),
+            _ => String::new(),
+        };
+        let items = sets.into_iter().map(|(key, set)| (key.name, set)).collect();
+        Ok(RuleSetList {
+            page: ListPage { items, next_page_token },
+            total_size: total,
+        })
     }
 
-    /// As this node has it.
+    /// Returns a set as this node has it.
     pub fn get_rule_set(
         &self,
         call: &Call<op::ListRuleSets>,
@@ -67,22 +76,18 @@ impl Admin {
     ) -> Result<RuleSet, AdminError> {
         let namespace = call.namespace(namespace)?;
         let chain = call.target.name();
-        let (own_namespace, own_name) = self.meant_name(chain, &namespace, kind, name);
-        let set = self.store.rule_set(chain, &own_namespace, kind, &own_name);
+        let meant = self.meant_set(chain, &namespace, kind, name);
+        let set = self.store.rule_set(chain, &meant.namespace, kind, &meant.name);
         let set = set.or_else(|| self.store.rule_set(chain, &namespace, kind, name));
-        set.ok_or_else(|| {
-            AdminError::not_found(
-                &format!("rule set of the {}", kind.noun()),
-                if kind == RuleSetKind::Namespace {
-                    &namespace
-                } else {
-                    name
-                },
-            )
-        })
+        let shown_name = if kind == RuleSetKind::Namespace {
+            &namespace
+        } else {
+            name
+        };
+        set.ok_or_else(|| AdminError::not_found(&format!("rule set of the {}", kind.noun()), shown_name))
     }
 
-    /// Returns the revision.
+    /// Replaces sets, in one write for each namespace, and returns the last revision. `only_new` refuses sets that exist.
     pub async fn set_rule_sets(
         &self,
         call: &Call<op::SetRuleSets>,
@@ -96,28 +101,25 @@ impl Admin {
             .await?;
         let chain = call.target.name();
         let mut by_namespace = BTreeMap::<String, Vec<NewRuleSet>>::new();
-        for (kind, name, acl) in sets {
-            let (own_namespace, own_name) = self.meant_name(chain, &namespace, kind, &name);
-            // Earlier releases have stored such a name as a whole. Its rules can still be removed.
-            let removes_whole_name = acl.is_empty() && self.store.rule_set(chain, &namespace, kind, &name).is_some();
+        for mut set in sets {
+            // Earlier releases have stored a name with its namespace as a whole. Its rules can still be removed.
+            let removes_whole_name =
+                set.acl.is_empty() && self.store.rule_set(chain, &namespace, set.kind, &set.name).is_some();
             if removes_whole_name {
-                by_namespace
-                    .entry(namespace.clone())
-                    .or_default()
-                    .push((kind, name, acl));
+                by_namespace.entry(namespace.clone()).or_default().push(set);
             } else {
-                by_namespace
-                    .entry(own_namespace)
-                    .or_default()
-                    .push((kind, own_name, acl));
+                let meant = self.meant_set(chain, &namespace, set.kind, &set.name);
+                set.name = meant.name;
+                by_namespace.entry(meant.namespace).or_default().push(set);
             }
         }
+
         let mut revision = 0;
         for (part, (namespace, sets)) in by_namespace.into_iter().enumerate() {
             let command = command::SetRuleSets {
                 chain: chain.to_owned(),
                 namespace,
-                sets,
+                sets: sets.into_iter().map(|set| (set.kind, set.name, set.acl)).collect(),
                 only_new,
             };
             revision = self
@@ -129,13 +131,26 @@ impl Admin {
     }
 
     /// The namespace and the name under which clients find the rules. A user name can begin with its namespace.
-    fn meant_name(&self, chain: &str, namespace: &str, kind: RuleSetKind, name: &str) -> (String, String) {
-        let claimed = (kind == RuleSetKind::Username).then(|| self.claimed_user_in(Some(chain), namespace, name));
-        match claimed.flatten() {
-            Some(user) => (user.owner().namespace().to_owned(), user.user_id),
-            None => (namespace.to_owned(), name.to_owned()),
+    fn meant_set(&self, chain: &str, namespace: &str, kind: RuleSetKind, name: &str) -> SetName {
+        if kind == RuleSetKind::Username
+            && let Some(user) = self.claimed_user_in(Some(chain), namespace, name)
+        {
+            let namespace = user.owner().namespace().to_owned();
+            return SetName {
+                namespace,
+                name: user.user_id,
+            };
+        }
+        SetName {
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
         }
     }
+}
+
+struct SetName {
+    namespace: String,
+    name: String,
 }
 
 pub(super) fn check_sets(call: &Call<op::SetRuleSets>, namespace: &str, sets: &[NewRuleSet]) -> Vec<Violation> {
@@ -144,14 +159,17 @@ pub(super) fn check_sets(call: &Call<op::SetRuleSets>, namespace: &str, sets: &[
     }
     let mut violations = Vec::new();
     let mut seen = BTreeSet::new();
-    for (at, (kind, name, acl)) in sets.iter().enumerate() {
-        let why = name_error(*kind, namespace, name).or((!seen.insert((kind, name))).then_some("is there twice"));
-        let found = why
-            .map(|why| Violation::new("name", why))
-            .into_iter()
-            .chain(check_rules(acl))
-            .chain(check_rules_inside(&call.scope, acl));
-        violations.extend(found.map(|violation| {
+    for (at, NewRuleSet { kind, name, acl }) in sets.iter().enumerate() {
+        let is_repeated = !seen.insert((kind, name));
+        let mut found = Vec::new();
+        if let Some(why) = name_error(*kind, namespace, name) {
+            found.push(Violation::new("name", why));
+        } else if is_repeated {
+            found.push(Violation::new("name", "is there twice"));
+        }
+        found.extend(check_rules(acl));
+        found.extend(check_rules_inside(&call.scope, acl));
+        violations.extend(found.into_iter().map(|violation| {
             if sets.len() == 1 {
                 violation
             } else {
@@ -168,10 +186,10 @@ pub(super) fn name_error(kind: RuleSetKind, namespace: &str, name: &str) -> Opti
         RuleSetKind::Namespace if namespace.is_empty() => {
             Some("needs a namespace: the rules for all clients are those of the chain")
         }
-        RuleSetKind::Namespace => (!name.is_empty()).then_some("must be empty for the rules of a namespace"),
+        RuleSetKind::Namespace if name.is_empty() => None,
+        RuleSetKind::Namespace => Some("must be empty for the rules of a namespace"),
         _ if name.is_empty() || name.len() > MAX_NAME_BYTES => Some("must have 1 to 512 bytes"),
-        _ => name
-            .contains(char::is_control)
-            .then_some("must not contain control characters"),
+        _ if name.contains(char::is_control) => Some("must not contain control characters"),
+        _ => None,
     }
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use portcullis_backends::user_source;
 use portcullis_client::pb::v1::{Finding, ImportTemplate, ObjectVersion};
-use portcullis_cluster::NodeStatus;
 use portcullis_model::auth::{
     AuthenticatorKey, ChainRules, ClientIdentity, ClientRules, Credentials, Timestamp, UserDirectory as _, UserKey,
     UserOwner,
@@ -19,8 +18,9 @@ use super::authenticators::status::AuthenticatorStatus;
 use super::diagnosis::denials::{ClusterDenial, DenialFilter};
 use super::error::AdminError;
 use super::handle::{Admin, Caller};
+use super::history::ObjectEdit;
 use super::nodes::health::{ClusterHealth, Quorum};
-use super::nodes::members::NodeList;
+use super::nodes::members::{MemberStatus, NodeList};
 use super::nodes::settings::SettingsView;
 use super::paging::ListPage;
 use super::users::import::{ImportFormat, ImportOptions, NodeImport, PasswordType};
@@ -111,7 +111,7 @@ impl ClusterView {
         let call = self
             .admin
             .call(op::ListDenials, self.caller.clone(), ChainName(filter.chain.clone()))?;
-        Ok(self.admin.list_denials(&call, filter.clone(), size, token)?.0)
+        Ok(self.admin.list_denials(&call, filter.clone(), size, token)?.page)
     }
 
     /// The view of the lowest role that has one, for parts of pages that are rendered once for all sessions.
@@ -137,13 +137,13 @@ impl ClusterView {
         cluster_health() -> ClusterHealth;
         quorum_without(node: u64) -> Quorum;
         list_nodes() -> NodeList;
-        node_status(id: u64) -> Result<(NodeStatus, u64), AdminError>;
+        node_status(id: u64) -> Result<MemberStatus, AdminError>;
         settings() -> SettingsView;
         diagnose() -> Vec<Finding>;
         collect_denials();
 
         denials_known_since() -> Timestamp;
-        setting_changes() -> impl Iterator<Item = (Timestamp, String, VersionedObject)>;
+        setting_changes() -> impl Iterator<Item = ObjectEdit>;
         changed_nothing(revision: u64) -> bool;
         changed_objects(revision: u64) -> Vec<VersionedObject>;
         author_name(by: &str) -> String;

@@ -7,7 +7,7 @@ use portcullis_model::fields::Violation;
 use tonic::Request;
 
 use super::convert::{RpcResult, optional_timestamp, timestamp, with_caller};
-use crate::admin::{Admin, AdminError, BanFilter, WholeCluster, ban_kind, ban_subject, op};
+use crate::admin::{AddedBans, Admin, AdminError, BanDraft, BanFilter, WholeCluster, ban_kind, ban_subject, op};
 
 #[tonic::async_trait]
 impl Bans for Admin {
@@ -36,14 +36,14 @@ impl Bans for Admin {
             .call(op::ChangeBans, caller, WholeCluster)?
             .request_id(request.request_id);
         let bans = read_each(request.bans, |ban| {
-            Ok((
-                ban_subject(ban.kind(), &ban.value)?,
-                optional_timestamp(ban.until, "until")?,
-                ban.reason,
-            ))
+            Ok(BanDraft {
+                subject: ban_subject(ban.kind(), &ban.value)?,
+                until: optional_timestamp(ban.until, "until")?,
+                reason: ban.reason,
+            })
         })?;
         let namespace_doubt = self.doubt_namespace(&call, &request.namespace)?;
-        let (bans, revision) = self.add_bans(&call, &request.namespace, bans, request.only_new).await?;
+        let AddedBans { bans, revision } = self.add_bans(&call, &request.namespace, bans, request.only_new).await?;
         let warning = |ban: &Ban| Some(ban.subject.doubt().or(namespace_doubt)?.warning(&ban.subject));
         let response = pb::AddBansResponse {
             warnings: bans.iter().filter_map(warning).collect(),
@@ -59,8 +59,8 @@ impl Bans for Admin {
             .call(op::ChangeBans, caller, WholeCluster)?
             .request_id(request.request_id);
         let subjects = read_each(request.bans, |ban| ban_subject(ban.kind(), &ban.value))?;
-        let (removed, revision) = self.remove_bans(&call, &request.namespace, subjects).await?;
-        Ok(pb::RemoveBansResponse { removed, revision }.into())
+        let response = self.remove_bans(&call, &request.namespace, subjects).await?;
+        Ok(response.into())
     }
 }
 

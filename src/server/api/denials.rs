@@ -8,7 +8,7 @@ use tonic::Request;
 
 use super::convert::{RpcResult, optional_timestamp, timestamp, with_caller};
 use super::login_messages::{reason, step};
-use crate::admin::{Admin, AdminError, ChainName, ClusterDenial, DenialFilter, WholeCluster, op};
+use crate::admin::{Admin, AdminError, ChainName, ClusterDenial, DenialFilter, DenialList, WholeCluster, op};
 
 #[tonic::async_trait]
 impl Denials for Admin {
@@ -32,7 +32,8 @@ impl Denials for Admin {
             id: request.id,
             namespace: request.namespace,
         };
-        let (page, known_since) = self.list_denials(&call, filter, request.page_size, &request.page_token)?;
+        let DenialList { page, known_since } =
+            self.list_denials(&call, filter, request.page_size, &request.page_token)?;
         let response = pb::ListDenialsResponse {
             denials: page.items.into_iter().map(denial).collect(),
             next_page_token: page.next_page_token,

@@ -34,8 +34,8 @@ impl Nodes for Admin {
     async fn get_node_status(&self, request: Request<pb::GetNodeStatusRequest>) -> RpcResult<pb::Node> {
         let (caller, request) = with_caller(request)?;
         let call = self.call(op::ListNodes, caller, WholeCluster)?;
-        let (status, leader_log_index) = self.get_node(&call, request.id)?;
-        Ok(node(status, leader_log_index).into())
+        let member = self.get_node(&call, request.id)?;
+        Ok(node(member.status, member.leader_log_index).into())
     }
 
     async fn diagnose(&self, request: Request<pb::DiagnoseRequest>) -> RpcResult<pb::DiagnoseResponse> {
@@ -95,8 +95,7 @@ impl Nodes for Admin {
     async fn take_snapshot(&self, request: Request<pb::TakeSnapshotRequest>) -> RpcResult<pb::TakeSnapshotResponse> {
         let (caller, _) = with_caller(request)?;
         let call = self.call(op::TakeSnapshot, caller, WholeCluster)?;
-        let (index, bytes) = self.take_snapshot(&call).await?;
-        Ok(pb::TakeSnapshotResponse { index, bytes }.into())
+        Ok(self.take_snapshot(&call).await?.into())
     }
 
     type BackupStream = MessageStream<pb::BackupResponse>;

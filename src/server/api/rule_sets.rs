@@ -7,7 +7,7 @@ use portcullis_model::auth::{RuleSet, RuleSetKind};
 use tonic::Request;
 
 use super::convert::{RpcResult, known_timestamp, revision_from, with_caller};
-use crate::admin::{Admin, AdminError, ChainName, NewRuleSet, chain_or_global, op};
+use crate::admin::{Admin, AdminError, ChainName, NewRuleSet, RuleSetList, chain_or_global, op};
 
 #[tonic::async_trait]
 impl RuleSets for Admin {
@@ -16,12 +16,8 @@ impl RuleSets for Admin {
         let call = self.call(op::ListRuleSets, caller, ChainName(chain_or_global(&request.chain)))?;
         let kind = kind_from(request.kind)?;
         self.ensure_linearizable().await?;
-        let (page, total_size) = self.list_rule_sets(
-            &call,
-            &request.namespace,
-            kind,
-            (request.page_size, &request.page_token),
-        )?;
+        let RuleSetList { page, total_size } =
+            self.list_rule_sets(&call, &request.namespace, kind, request.page_size, &request.page_token)?;
         let sets = page
             .items
             .into_iter()
@@ -63,11 +59,11 @@ impl RuleSets for Admin {
 }
 
 pub(super) fn new_set(sent: pb::RuleSet) -> Result<NewRuleSet, AdminError> {
-    Ok((
-        kind_from(sent.kind)?,
-        sent.name,
-        sent.acl.into_iter().map(Into::into).collect(),
-    ))
+    Ok(NewRuleSet {
+        kind: kind_from(sent.kind)?,
+        name: sent.name,
+        acl: sent.acl.into_iter().map(Into::into).collect(),
+    })
 }
 
 fn kind_from(sent: i32) -> Result<RuleSetKind, AdminError> {

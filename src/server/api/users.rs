@@ -132,11 +132,7 @@ impl Users for Admin {
         let call = self
             .call(op::DeleteNamespace, caller, WholeCluster)?
             .request_id(request.request_id);
-        let (users_deleted, revision) = self.delete_namespace(&call, &request.name).await?;
-        let response = pb::DeleteNamespaceResponse {
-            users_deleted,
-            revision,
-        };
+        let response = self.delete_namespace(&call, &request.name).await?;
         Ok(response.into())
     }
 

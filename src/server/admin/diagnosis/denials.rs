@@ -67,6 +67,13 @@ pub fn denial_id(login: &DeniedLogin) -> String {
     hex::encode(hash.get(..ID_BYTES).unwrap_or_default())
 }
 
+#[derive(Debug)]
+pub struct DenialList {
+    pub page: ListPage<ClusterDenial>,
+    /// Earlier denials can be missing.
+    pub known_since: Timestamp,
+}
+
 /// Empty fields match every denial.
 #[derive(Clone, Debug, Default)]
 pub struct DenialFilter {

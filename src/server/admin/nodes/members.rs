@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use portcullis_client::pb::v1::{JoinToken, MembershipResponse};
+use portcullis_client::pb::v1::{JoinToken, MembershipResponse, TakeSnapshotResponse};
 use portcullis_cluster::{NodeStatus, TokenAuthor, request};
 use portcullis_store::{NEWEST_VERSION, command};
 
@@ -26,6 +26,14 @@ pub struct NodeList {
     pub nodes: Vec<NodeStatus>,
 }
 
+/// One member with its latest report.
+#[derive(Debug)]
+pub struct MemberStatus {
+    pub status: NodeStatus,
+    /// See [`NodeList::leader_log_index`].
+    pub leader_log_index: u64,
+}
+
 impl Admin {
     /// All members. Needs no quorum.
     pub(crate) fn list_nodes(&self) -> NodeList {
@@ -40,12 +48,15 @@ impl Admin {
     }
 
     /// One member, and the end of the leader's log. 0 means this node.
-    pub(crate) fn node_status(&self, id: u64) -> Result<(NodeStatus, u64), AdminError> {
+    pub(crate) fn node_status(&self, id: u64) -> Result<MemberStatus, AdminError> {
         let id = if id == 0 { self.cluster.node_id() } else { id };
         let list = self.list_nodes();
         let status = list.nodes.into_iter().find(|node| node.id == id);
         let status = status.ok_or_else(|| AdminError::not_found("node", &id.to_string()))?;
-        Ok((status, list.leader_log_index))
+        Ok(MemberStatus {
+            status,
+            leader_log_index: list.leader_log_index,
+        })
     }
 
     /// Creates a token with which one node can join through this one. `None`: valid for ten minutes. The token works until the
@@ -95,7 +106,7 @@ impl Admin {
 
     /// Replaces the key of a node; 0 means this node. Returns its id.
     pub async fn rotate_identity(&self, _: &Call<op::RotateIdentity>, id: u64) -> Result<u64, AdminError> {
-        let id = self.node_status(id)?.0.id;
+        let id = self.node_status(id)?.status.id;
         let responses = self
             .cluster
             .send_to(Some(id), request::RotateIdentity {}, ROTATION_TIMEOUT)
@@ -169,10 +180,13 @@ impl Admin {
         Ok(self.cluster.transfer_leadership((to != 0).then_some(to)).await?)
     }
 
-    /// Takes a snapshot on this node. Returns its log index and its size in bytes.
-    pub async fn take_snapshot(&self, _: &Call<op::TakeSnapshot>) -> Result<(u64, u64), AdminError> {
+    /// Takes a snapshot on this node.
+    pub async fn take_snapshot(&self, _: &Call<op::TakeSnapshot>) -> Result<TakeSnapshotResponse, AdminError> {
         let taken = self.cluster.take_snapshot().await?;
-        Ok((taken.index, taken.bytes))
+        Ok(TakeSnapshotResponse {
+            index: taken.index,
+            bytes: taken.bytes,
+        })
     }
 
     /// Raises the cluster version to the newest one that a member knows, and returns it. The leader refuses unless all know it.

@@ -19,10 +19,10 @@ impl Admin {
         namespace: &str,
         sets: &[NewRuleSet],
     ) -> Option<String> {
-        let [(RuleSetKind::Group, group, rules)] = sets else {
+        let [set] = sets else {
             return None;
         };
-        if rules.is_empty() {
+        if set.kind != RuleSetKind::Group || set.acl.is_empty() {
             return None;
         }
         let namespace = call.namespace(namespace).ok()?;
@@ -36,6 +36,8 @@ impl Admin {
         if users > MAX_SEARCHED_USERS {
             return None;
         }
+
+        let group = &set.name;
         let store = self.store.clone();
         let name = group.clone();
         let search = spawn_blocking(move || owners.into_iter().any(|owner| may_have_member(&store, owner, &name)));

@@ -72,10 +72,14 @@ pub fn rehash_queue(per_second: u32) -> (RehashQueue, RehashWorker) {
 }
 
 impl RehashQueue {
-    /// The numbers of replaced hashes and of dropped requests since the start.
-    pub fn counts(&self) -> (u64, u64) {
-        let RehashState { replaced, dropped, .. } = &*self.state;
-        (replaced.load(Ordering::Relaxed), dropped.load(Ordering::Relaxed))
+    /// The number of hashes that were replaced since the start.
+    pub fn replaced(&self) -> u64 {
+        self.state.replaced.load(Ordering::Relaxed)
+    }
+
+    /// The number of requests that were dropped since the start.
+    pub fn dropped(&self) -> u64 {
+        self.state.dropped.load(Ordering::Relaxed)
     }
 }
 
@@ -223,7 +227,7 @@ mod tests {
         worker.state.finish(&user("ann"), RehashResult::Replaced);
         offer(&queue, "ann");
         assert_eq!(waiting(&mut worker), ["ann"]);
-        assert_eq!(queue.counts(), (1, 0));
+        assert_eq!((queue.replaced(), queue.dropped()), (1, 0));
     }
 
     #[test]
@@ -232,7 +236,7 @@ mod tests {
         for number in 0..=MAX_WAITING {
             offer(&queue, &format!("user-{number}"));
         }
-        assert_eq!(queue.counts(), (0, 1));
+        assert_eq!((queue.replaced(), queue.dropped()), (0, 1));
         assert_eq!(waiting(&mut worker).len(), MAX_WAITING);
         let dropped = format!("user-{MAX_WAITING}");
         offer(&queue, &dropped);
@@ -245,6 +249,6 @@ mod tests {
         drop(worker);
         offer(&queue, "ann");
         assert!(queue.state.pending.lock().is_empty());
-        assert_eq!(queue.counts(), (0, 0));
+        assert_eq!((queue.replaced(), queue.dropped()), (0, 0));
     }
 }
