@@ -27,13 +27,16 @@ pub use portcullis_model::auth::{NewUser, UserChange};
 use serde::{Deserialize, Serialize};
 
 pub use self::authenticators::{AuthenticatorChange, Position};
+pub use self::bans::{BanKey, NewBan};
 pub use self::cluster::SettingsChange;
+pub use self::configuration::ConfigurationStep;
 pub(super) use self::deleted_users::drop_expired;
 pub use self::import::{ImportCounts, OnConflict};
 pub use self::keys::RewrittenRecord;
 pub use self::last_logins::RecordedLogin;
 pub use self::matches::{DeclaredObject, MatchRecord, MatchedObject};
 pub use self::rotation::Rotation;
+pub use self::rule_sets::NewRuleSet;
 pub use self::users::PasswordUpgrade;
 pub(super) use self::users::to_key as user_place;
 use super::actor::Actor;

@@ -65,6 +65,7 @@ pub use self::reply::{Outcome, RecordLimit, Refusal, Reply};
 pub use self::requests::import_request_id;
 pub use self::restrictions::LiftedRestrictions;
 pub use self::revocations::{Revocation, RevocationCause, RevocationPage, Revoked};
+pub use self::rule_sets::RuleSetPage;
 pub use self::snapshot_file::{SNAPSHOT_FORMAT, SnapshotHeader, snapshot_format};
 pub use self::typed_reply::{
     AuthenticatorDeletion, DeletionCounts, RemovedBans, TypedCommand, TypedOutcome, TypedReply, WrittenUser,

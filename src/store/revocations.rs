@@ -1,7 +1,7 @@
 //! The log of changes after which connected clients must be disconnected. Apply writes it, so it is the same on every node.
 
 use portcullis_model::auth::{BanSubject, Moment, Timestamp, UserKey, UserOwner};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::error::StoreError;
 use super::handle::Store;
@@ -27,14 +27,35 @@ pub enum RevocationCause {
 }
 
 /// Whom a revocation concerns.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub enum Revoked {
     User(UserKey),
     /// Clients of an authenticator, or of one of its namespaces, that are not named. With the cause
     /// [`RevocationCause::UserDeleted`], too many users were deleted to name them.
     Owner(UserOwner),
-    /// With its namespace.
-    Ban(String, BanSubject),
+    Ban {
+        namespace: String,
+        subject: BanSubject,
+    },
+}
+
+/// The stored form of [`Revoked`]. Format 2 would write named fields with their numbers, but reads them from a tuple too.
+#[derive(Serialize)]
+enum StoredRevoked<'a> {
+    User(&'a UserKey),
+    Owner(&'a UserOwner),
+    Ban(&'a str, &'a BanSubject),
+}
+
+impl Serialize for Revoked {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let stored = match self {
+            Self::User(user) => StoredRevoked::User(user),
+            Self::Owner(owner) => StoredRevoked::Owner(owner),
+            Self::Ban { namespace, subject } => StoredRevoked::Ban(namespace, subject),
+        };
+        stored.serialize(serializer)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,6 +5,12 @@ use portcullis_model::auth::{RuleSet, RuleSetKey, RuleSetKind};
 use super::handle::Store;
 use super::{key, value};
 
+pub struct RuleSetPage {
+    pub sets: Vec<(RuleSetKey, RuleSet)>,
+    /// The number of all sets of this kind.
+    pub total: u64,
+}
+
 impl Store {
     /// Whether the cluster has any set, so that most authorizations need no further search.
     pub fn has_rule_sets(&self) -> bool {
@@ -21,14 +27,17 @@ impl Store {
             .read(&key::rule_set(chain, namespace, kind, name), |bytes| bytes.is_some())
     }
 
-    /// Up to `limit` sets of the kind of `after` that follow its name, and the number of all sets of that kind.
-    pub fn rule_sets(&self, after: &RuleSetKey, limit: usize) -> (Vec<(RuleSetKey, RuleSet)>, u64) {
+    /// Up to `limit` sets of the kind of `after` that follow its name.
+    pub fn rule_sets(&self, after: &RuleSetKey, limit: usize) -> RuleSetPage {
         let view = self.view_for_long();
         let table = key::rule_set(&after.chain, &after.namespace, after.kind, "");
         let from = key::page_start(&table, &after.name);
         let records = view.blocks.records_from(&table, &from).take(limit);
         let sets = records.filter_map(|(key, bytes)| Some((key::to_rule_set(&key)?, value::decode(&bytes).ok()?)));
-        (sets.collect(), view.blocks.count(&table))
+        RuleSetPage {
+            sets: sets.collect(),
+            total: view.blocks.count(&table),
+        }
     }
 
     /// Each chain, namespace and kind that has sets. The names are empty.

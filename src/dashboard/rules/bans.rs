@@ -7,9 +7,8 @@ use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_model::auth::{Ban, BanDoubt, BanSubject, DeniedLogin, namespace_error};
 use portcullis_model::fields::{Violation, parse_duration};
-use portcullis_server::admin::{
-    AdminError, BanDraft, BanFilter, BanKind, Call, WholeCluster, ban_kind, ban_subject, op,
-};
+use portcullis_server::admin::{AdminError, BanFilter, BanKind, Call, WholeCluster, ban_kind, ban_subject, op};
+use portcullis_store::command::NewBan;
 
 use crate::form::FormData;
 use crate::ui::navigation::Section;
@@ -225,7 +224,7 @@ async fn add_or_ask(
     }
 
     let until = lifetime.map(|lifetime| session.now().plus(lifetime));
-    let ban = BanDraft {
+    let ban = NewBan {
         subject,
         until,
         reason: input.text("reason").trim().to_owned(),

@@ -4,7 +4,8 @@ use axum::extract::Query;
 use axum::response::Response;
 use maud::html;
 use portcullis_model::auth::RuleSetKind;
-use portcullis_server::admin::{AdminError, ChainName, NewRuleSet, User, chain_or_global, op};
+use portcullis_server::admin::{AdminError, ChainName, User, chain_or_global, op};
+use portcullis_store::command::NewRuleSet;
 use serde::Deserialize;
 
 use super::permissions::{read_rules, rule_lines, rules_field};

@@ -7,6 +7,7 @@ pub use portcullis_client::pb::v1::ban::Kind as BanKind;
 use portcullis_model::auth::{Ban, BanDoubt, BanSubject, Timestamp, parse_network};
 use portcullis_model::fields::Violation;
 use portcullis_store::command;
+use portcullis_store::command::{BanKey, NewBan};
 use tokio::task::spawn_blocking;
 
 use super::access::{Call, op};
@@ -21,26 +22,6 @@ const MAX_BANS: u64 = 1_000_000;
 const MAX_VALUE_BYTES: usize = 1024;
 const MAX_REASON_BYTES: usize = 256;
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
-
-pub struct BanDraft {
-    pub subject: BanSubject,
-    /// `None` bans without an end.
-    pub until: Option<Timestamp>,
-    pub reason: String,
-}
-
-impl BanDraft {
-    fn check(&self, now: Timestamp) -> Result<(), Violation> {
-        if self.until.is_some_and(|end| end <= now) {
-            return Err(Violation::new("until", "must be in the future"));
-        }
-        if self.reason.len() > MAX_REASON_BYTES || self.reason.contains(char::is_control) {
-            let why = "must have at most 256 bytes, and no control characters";
-            return Err(Violation::new("reason", why));
-        }
-        Ok(())
-    }
-}
 
 #[derive(Debug)]
 pub struct AddedBans {
@@ -145,14 +126,14 @@ impl Admin {
         &self,
         call: &Call<op::ChangeBans>,
         namespace: &str,
-        bans: Vec<BanDraft>,
+        bans: Vec<NewBan>,
         only_new: bool,
     ) -> Result<AddedBans, AdminError> {
         let namespace = call.namespace(namespace)?;
         let now = self.clock.now();
         check_count(bans.len())?;
         for ban in &bans {
-            ban.check(now)?;
+            check_ban(ban, now)?;
         }
         self.require_finalised("bans need").await?;
         let limit = if call.scope.namespace.is_some() {
@@ -166,18 +147,15 @@ impl Admin {
             )));
         }
 
-        let entries = bans
-            .iter()
-            .map(|ban| (ban.subject.clone(), ban.until, ban.reason.clone()));
         let command = command::AddBans {
             namespace: namespace.clone(),
-            bans: entries.collect(),
+            bans: bans.clone(),
             only_new,
         };
         let revision = self.write(&call.options, command).await?.revision;
 
         // The store keeps an earlier ban that lasts longer.
-        let as_stored = |draft: BanDraft| match self.store.ban(&namespace, &draft.subject) {
+        let as_stored = |draft: NewBan| match self.store.ban(&namespace, &draft.subject) {
             Some(stored) => stored,
             None => Ban {
                 namespace: namespace.clone(),
@@ -203,7 +181,10 @@ impl Admin {
         self.require_finalised("bans need").await?;
         let bans = subjects
             .into_iter()
-            .map(|subject| (namespace.clone(), subject))
+            .map(|subject| BanKey {
+                namespace: namespace.clone(),
+                subject,
+            })
             .collect();
         let command = command::RemoveBans {
             bans,
@@ -233,7 +214,10 @@ impl Admin {
                 let mut expired = Vec::new();
                 store.visit_bans(None, "", |_, ban| {
                     if !ban.is_active(now) {
-                        expired.push((ban.namespace, ban.subject));
+                        expired.push(BanKey {
+                            namespace: ban.namespace,
+                            subject: ban.subject,
+                        });
                     }
                     true
                 });
@@ -250,6 +234,17 @@ impl Admin {
             }
         }
     }
+}
+
+fn check_ban(ban: &NewBan, now: Timestamp) -> Result<(), Violation> {
+    if ban.until.is_some_and(|end| end <= now) {
+        return Err(Violation::new("until", "must be in the future"));
+    }
+    if ban.reason.len() > MAX_REASON_BYTES || ban.reason.contains(char::is_control) {
+        let why = "must have at most 256 bytes, and no control characters";
+        return Err(Violation::new("reason", why));
+    }
+    Ok(())
 }
 
 fn check_count(count: usize) -> Result<(), AdminError> {

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use portcullis_model::auth::{AclRule, RuleSet, RuleSetKey, RuleSetKind, group_error};
+use portcullis_model::auth::{RuleSet, RuleSetKey, RuleSetKind, group_error};
 use portcullis_model::fields::Violation;
 use portcullis_model::rule_limits::check_rules;
-use portcullis_store::command;
+use portcullis_store::command::NewRuleSet;
+use portcullis_store::{RuleSetPage, command};
 
 use super::access::{Call, op};
 use super::error::AdminError;
@@ -17,13 +18,6 @@ use crate::admin::users::prefixes::options_of_part;
 /// One request changes at most this many sets.
 const MAX_SETS: usize = 1000;
 const MAX_NAME_BYTES: usize = 512;
-
-/// The new rules of one set. An empty list deletes the set.
-pub struct NewRuleSet {
-    pub kind: RuleSetKind,
-    pub name: String,
-    pub acl: Vec<AclRule>,
-}
 
 pub struct RuleSetList {
     /// Each set stands behind its name.
@@ -52,7 +46,7 @@ impl Admin {
             kind,
             name,
         };
-        let (mut sets, total) = self.store.rule_sets(&after, size + 1);
+        let RuleSetPage { mut sets, total } = self.store.rule_sets(&after, size + 1);
         let has_more = sets.len() > size;
         sets.truncate(size);
         let next_page_token = match sets.last() {
@@ -119,7 +113,7 @@ impl Admin {
             let command = command::SetRuleSets {
                 chain: chain.to_owned(),
                 namespace,
-                sets: sets.into_iter().map(|set| (set.kind, set.name, set.acl)).collect(),
+                sets,
                 only_new,
             };
             revision = self

@@ -4,10 +4,11 @@ use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::bans_server::Bans;
 use portcullis_model::auth::Ban;
 use portcullis_model::fields::Violation;
+use portcullis_store::command::NewBan;
 use tonic::Request;
 
 use super::convert::{RpcResult, optional_timestamp, timestamp, with_caller};
-use crate::admin::{AddedBans, Admin, AdminError, BanDraft, BanFilter, WholeCluster, ban_kind, ban_subject, op};
+use crate::admin::{AddedBans, Admin, AdminError, BanFilter, WholeCluster, ban_kind, ban_subject, op};
 
 #[tonic::async_trait]
 impl Bans for Admin {
@@ -36,7 +37,7 @@ impl Bans for Admin {
             .call(op::ChangeBans, caller, WholeCluster)?
             .request_id(request.request_id);
         let bans = read_each(request.bans, |ban| {
-            Ok(BanDraft {
+            Ok(NewBan {
                 subject: ban_subject(ban.kind(), &ban.value)?,
                 until: optional_timestamp(ban.until, "until")?,
                 reason: ban.reason,

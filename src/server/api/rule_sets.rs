@@ -4,10 +4,11 @@ use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::rule_set::Kind;
 use portcullis_client::pb::v1::rule_sets_server::RuleSets;
 use portcullis_model::auth::{RuleSet, RuleSetKind};
+use portcullis_store::command::NewRuleSet;
 use tonic::Request;
 
 use super::convert::{RpcResult, known_timestamp, revision_from, with_caller};
-use crate::admin::{Admin, AdminError, ChainName, NewRuleSet, RuleSetList, chain_or_global, op};
+use crate::admin::{Admin, AdminError, ChainName, RuleSetList, chain_or_global, op};
 
 #[tonic::async_trait]
 impl RuleSets for Admin {

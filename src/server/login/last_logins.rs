@@ -152,7 +152,11 @@ impl LoginService {
 }
 
 fn command(batch: &Batch) -> RecordLogins {
-    let recorded = |waiting: &WaitingLogin| RecordedLogin(waiting.user_id.clone(), waiting.revision, waiting.login);
+    let recorded = |waiting: &WaitingLogin| RecordedLogin {
+        user_id: waiting.user_id.clone(),
+        revision: waiting.revision,
+        login: waiting.login,
+    };
     let mut by_owner = Vec::new();
     for logins in batch.chunk_by(|one, other| one.owner == other.owner) {
         if let Some(first) = logins.first() {
@@ -196,7 +200,7 @@ mod tests {
             for command in &commands {
                 assert!(encoding::encode(2, command).unwrap().len() < MAX_BATCH_BYTES + 2 * length + 100);
                 for (owner, logins) in &command.0 {
-                    written.extend(logins.iter().map(|login| (owner.namespace(), login.0.clone())));
+                    written.extend(logins.iter().map(|login| (owner.namespace(), login.user_id.clone())));
                 }
             }
             names.sort();

@@ -113,7 +113,7 @@ impl LoginService {
                 namespace: owner.namespace().to_owned(),
                 clients: vec![None],
             },
-            Revoked::Ban(namespace, subject) => {
+            Revoked::Ban { namespace, subject } => {
                 let separators = self.authenticators.namespace_separators();
                 let is_name = !matches!(subject, BanSubject::Network(_));
                 // The name can stand behind that of any namespace.

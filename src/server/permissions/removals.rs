@@ -237,7 +237,7 @@ impl RemovalIndex {
             Revoked::Owner(owner) => {
                 self.revoked_owners.insert(owner, moment);
             }
-            Revoked::Ban(..) => {}
+            Revoked::Ban { .. } => {}
         }
     }
 

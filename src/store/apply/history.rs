@@ -33,11 +33,11 @@ pub(super) fn record(tx: &mut Transaction<'_>, command: &Command, reply: &Reply)
     };
     // Nodes of release 0.2.0 learn from these records whose clients have lost their authenticator.
     if let Command::ApplyConfiguration(all) = command {
-        let mut deletions = all
-            .steps
-            .iter()
-            .filter(|(_, step)| matches!(step, Command::DeleteAuthenticator(_)));
-        deletions.try_for_each(|(_, step)| record_change(tx, step, 0))?;
+        for step in &all.steps {
+            if matches!(step.command, Command::DeleteAuthenticator(_)) {
+                record_change(tx, &step.command, 0)?;
+            }
+        }
     }
     record_change(tx, command, users)?;
     let objects = command.versioned_objects();

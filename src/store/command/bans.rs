@@ -1,7 +1,7 @@
 //! Adds and removes bans.
 
 use portcullis_model::auth::{Ban, BanSubject, Timestamp, UserOwner};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::{ApplyResult, Definition, Secrets, check_name, check_namespace, check_note};
 use crate::history::ChangeSummary;
@@ -11,11 +11,27 @@ use crate::revocations::{RevocationCause, Revoked};
 use crate::transaction::Transaction;
 use crate::{key, revocations};
 
+/// A ban to be added. The log stores it as a tuple.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct NewBan {
+    pub subject: BanSubject,
+    /// `None` bans for good.
+    pub until: Option<Timestamp>,
+    pub reason: String,
+}
+
+impl Serialize for NewBan {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { subject, until, reason } = self;
+        (subject, until, reason).serialize(serializer)
+    }
+}
+
 /// Adds bans with their expiry and reason, or replaces them. A ban that lasts longer stays.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddBans {
     pub namespace: String,
-    pub bans: Vec<(BanSubject, Option<Timestamp>, String)>,
+    pub bans: Vec<NewBan>,
     /// Refuses bans that exist and have not expired.
     pub only_new: bool,
 }
@@ -27,13 +43,13 @@ impl Definition for AddBans {
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        let (subject, _, reason) = self.bans.first()?;
+        let NewBan { subject, reason, .. } = self.bans.first()?;
         Some(summary("banned", &self.namespace, subject, self.bans.len(), reason))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
         check_namespace(&self.namespace)?;
-        for (subject, until, reason) in &self.bans {
+        for NewBan { subject, until, reason } in &self.bans {
             check_name("value", &subject.to_string())?;
             check_note("reason", reason)?;
             let key = key::ban(&self.namespace, subject);
@@ -41,7 +57,9 @@ impl Definition for AddBans {
             if self.only_new && old.is_some() {
                 return Err(Refusal::already_exists("ban", &subject.to_string()).into());
             }
-            if until.is_some_and(|end| old.is_some_and(|old| old.is_active(end))) {
+            if let Some(old) = old
+                && until.is_some_and(|end| old.is_active(end))
+            {
                 continue;
             }
             let ban = Ban {
@@ -53,16 +71,37 @@ impl Definition for AddBans {
                 created_by: tx.author().to_owned(),
             };
             tx.put("reason", key, &ban)?;
-            revocations::record(tx, RevocationCause::Banned, Revoked::Ban(ban.namespace, ban.subject))?;
+            revocations::record(
+                tx,
+                RevocationCause::Banned,
+                Revoked::Ban {
+                    namespace: ban.namespace,
+                    subject: ban.subject,
+                },
+            )?;
         }
         Ok(Reply::Done)
     }
 }
 
-/// Removes bans, each with its namespace.
+/// The identity of a ban. The log stores it as a tuple.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct BanKey {
+    pub namespace: String,
+    pub subject: BanSubject,
+}
+
+impl Serialize for BanKey {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { namespace, subject } = self;
+        (namespace, subject).serialize(serializer)
+    }
+}
+
+/// Removes bans. An operator is refused if none of them is active.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoveBans {
-    pub bans: Vec<(String, BanSubject)>,
+    pub bans: Vec<BanKey>,
     /// Skips bans that have been renewed, and is not recorded as a change.
     pub only_expired: bool,
 }
@@ -74,25 +113,30 @@ impl Definition for RemoveBans {
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        let (namespace, subject) = self.bans.first().filter(|_| !self.only_expired)?;
+        if self.only_expired {
+            return None;
+        }
+        let BanKey { namespace, subject } = self.bans.first()?;
         Some(summary("unbanned", namespace, subject, self.bans.len(), ""))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
         let mut removed = 0;
-        for (namespace, subject) in &self.bans {
+        for BanKey { namespace, subject } in &self.bans {
             let key = key::ban(namespace, subject);
-            if tx
-                .get::<Ban>(&key)?
-                .is_some_and(|ban| ban.is_active(tx.at) != self.only_expired)
-            {
+            let Some(ban) = tx.get::<Ban>(&key)? else {
+                continue;
+            };
+            // For an operator, an expired ban no longer exists.
+            let has_expired = !ban.is_active(tx.at);
+            if has_expired == self.only_expired {
                 tx.remove(key);
                 removed += 1;
             }
         }
         match self.bans.first() {
-            Some((_, first)) if removed == 0 && !self.only_expired => {
-                Err(Refusal::not_found("ban", &first.to_string()).into())
+            Some(first) if removed == 0 && !self.only_expired => {
+                Err(Refusal::not_found("ban", &first.subject.to_string()).into())
             }
             _ => Ok(Reply::Removed(removed)),
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::{ApplyResult, Command, Definition, Secrets};
 use crate::history::{ChangeSummary, VersionedObject};
@@ -12,11 +12,25 @@ use crate::{Refusal, Reply, Role, key};
 /// The record of one change has at most this many bytes of names.
 const MAX_NAME_BYTES: usize = 8 << 10;
 
+/// One change of a configuration. The log stores it as a tuple.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct ConfigurationStep {
+    /// The revision that the object must have.
+    pub if_revision: Option<u64>,
+    pub command: Command,
+}
+
+impl Serialize for ConfigurationStep {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { if_revision, command } = self;
+        (if_revision, command).serialize(serializer)
+    }
+}
+
 /// Applies all steps in their order, or none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApplyConfiguration {
-    /// Each with the revision that its object must have.
-    pub steps: Vec<(Option<u64>, Command)>,
+    pub steps: Vec<ConfigurationStep>,
     /// Whether authenticators that have users may be deleted.
     pub deletes_users: bool,
     /// The changed objects, for people.
@@ -36,10 +50,10 @@ impl ApplyConfiguration {
             .into_iter()
             .flat_map(VersionedObject::names)
             .collect();
-        for (_, step) in &self.steps {
-            if let Command::SetRuleSets(step) = step {
+        for step in &self.steps {
+            if let Command::SetRuleSets(step) = &step.command {
                 names.extend([step.chain.clone(), step.namespace.clone()]);
-                names.extend(step.sets.iter().map(|(_, name, _)| name.clone()));
+                names.extend(step.sets.iter().map(|set| set.name.clone()));
             }
         }
         let mut seen = BTreeSet::new();
@@ -56,14 +70,19 @@ impl ApplyConfiguration {
 impl Definition for ApplyConfiguration {
     const SINCE: u32 = 2;
     const ROLE: Option<Role> = Some(Role::Editor);
-    const SECRETS: Secrets<Self> =
-        Some(|command| command.steps.iter_mut().flat_map(|(_, step)| step.secrets()).collect());
+    const SECRETS: Secrets<Self> = Some(|command| {
+        command
+            .steps
+            .iter_mut()
+            .flat_map(|step| step.command.secrets())
+            .collect()
+    });
 
     fn required_role(&self, _by: &str) -> Option<Role> {
         let has_settings = self
             .steps
             .iter()
-            .any(|(_, step)| matches!(step, Command::UpdateSettings(_)));
+            .any(|step| matches!(step.command, Command::UpdateSettings(_)));
         if has_settings {
             super::UpdateSettings::ROLE
         } else {
@@ -79,30 +98,27 @@ impl Definition for ApplyConfiguration {
         let objects: BTreeSet<_> = self
             .steps
             .iter()
-            .flat_map(|(_, step)| step.versioned_objects())
+            .flat_map(|step| step.command.versioned_objects())
             .collect();
         objects.into_iter().collect()
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
         let mut records: Vec<_> = self.versioned_objects().iter().map(VersionedObject::key).collect();
-        for (if_revision, step) in &self.steps {
-            tx.if_revision = *if_revision;
-            if matches!(step.apply(tx)?, Reply::AuthenticatorDeleted { users: 1.., .. }) && !self.deletes_users {
-                return Err(Refusal::invalid(
-                    "delete_users",
-                    "is needed, because an authenticator to delete has users",
-                )
-                .into());
+        for step in &self.steps {
+            tx.if_revision = step.if_revision;
+            let reply = step.command.apply(tx)?;
+            if matches!(reply, Reply::AuthenticatorDeleted { users: 1.., .. }) && !self.deletes_users {
+                let why = "is needed, because an authenticator to delete has users";
+                return Err(Refusal::invalid("delete_users", why).into());
             }
-            if let Command::SetRuleSets(step) = step {
-                records.extend(
-                    step.sets
-                        .iter()
-                        .map(|(kind, name, _)| key::rule_set(&step.chain, &step.namespace, *kind, name)),
-                );
+            if let Command::SetRuleSets(command) = &step.command {
+                for set in &command.sets {
+                    records.push(key::rule_set(&command.chain, &command.namespace, set.kind, &set.name));
+                }
             }
         }
+
         let revision = tx.index;
         for record in records {
             tx.put("revision", key::applied(&record), &revision)?;

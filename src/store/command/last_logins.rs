@@ -1,7 +1,7 @@
 //! Records the last logins of users, without a new revision and without a record of the change.
 
 use portcullis_model::auth::{LastLogin, OldPassword, UserOwner, UserRecord};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::{ApplyResult, Definition, Secrets};
 use crate::history::ChangeSummary;
@@ -10,9 +10,25 @@ use crate::reply::Reply;
 use crate::transaction::Transaction;
 use crate::{key, value};
 
-/// A user ID, the revision of that user at the login, and the login.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RecordedLogin(pub String, pub u64, pub LastLogin);
+/// The last login of one user. The log stores it as a tuple.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct RecordedLogin {
+    pub user_id: String,
+    /// The revision of the user at the login.
+    pub revision: u64,
+    pub login: LastLogin,
+}
+
+impl Serialize for RecordedLogin {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self {
+            user_id,
+            revision,
+            login,
+        } = self;
+        (user_id, revision, login).serialize(serializer)
+    }
+}
 
 /// Records logins, grouped by owner. Skips users that no longer exist.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,7 +45,12 @@ impl Definition for RecordLogins {
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
         for (owner, logins) in &self.0 {
-            for RecordedLogin(user_id, revision, login) in logins {
+            for RecordedLogin {
+                user_id,
+                revision,
+                login,
+            } in logins
+            {
                 let key = key::user(owner.chain(), owner.stored_id(), user_id);
                 let Some(mut user) = tx
                     .get::<UserRecord>(&key)?
@@ -41,7 +62,8 @@ impl Definition for RecordLogins {
                     user.old_password = OldPassword::default();
                 }
                 // A rotation since the login can have made its password the old one.
-                let is_old = login.is_old_password || user.revision != *revision && user.uses_old_password(tx.at);
+                let was_rotated = user.revision != *revision && user.uses_old_password(tx.at);
+                let is_old = login.is_old_password || was_rotated;
                 user.last_login = LastLogin {
                     is_old_password: is_old && user.old_password.hash.is_some(),
                     ..*login

@@ -1,7 +1,7 @@
 //! Changes the rules of groups, names and namespaces.
 
 use portcullis_model::auth::{AclRule, RuleSet, RuleSetKind, UserOwner};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::rules::check_chain;
 use super::{ApplyResult, Definition, Secrets, check_namespace, check_note};
@@ -11,12 +11,28 @@ use crate::reply::{Refusal, Reply};
 use crate::transaction::{ApplyError, Transaction};
 use crate::{key, validity};
 
+/// The new content of one set. The log stores it as a tuple.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct NewRuleSet {
+    pub kind: RuleSetKind,
+    pub name: String,
+    /// An empty list deletes the set.
+    pub acl: Vec<AclRule>,
+}
+
+impl Serialize for NewRuleSet {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { kind, name, acl } = self;
+        (kind, name, acl).serialize(serializer)
+    }
+}
+
 /// Replaces the rules of all sets or of none. A set without rules is deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetRuleSets {
     pub chain: String,
     pub namespace: String,
-    pub sets: Vec<(RuleSetKind, String, Vec<AclRule>)>,
+    pub sets: Vec<NewRuleSet>,
     /// Refuses sets that exist.
     pub only_new: bool,
 }
@@ -28,7 +44,7 @@ impl Definition for SetRuleSets {
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        let ((kind, name, _), others) = self.sets.split_first()?;
+        let (NewRuleSet { kind, name, .. }, others) = self.sets.split_first()?;
         let owner = UserOwner::from_stored(&self.chain, "").in_namespace(&self.namespace);
         let more = (!others.is_empty()).then(|| format!("and {} more", others.len()));
         Some(ChangeSummary::new(&format!("changed permissions of {}", kind.noun()), owner, name).with_detail([more]))
@@ -36,7 +52,7 @@ impl Definition for SetRuleSets {
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
         check_namespace(&self.namespace)?;
-        for (kind, name, acl) in &self.sets {
+        for NewRuleSet { kind, name, acl } in &self.sets {
             check_note("name", name)?;
             let key = key::rule_set(&self.chain, &self.namespace, *kind, name);
             let old: Option<RuleSet> = tx.get(&key)?;

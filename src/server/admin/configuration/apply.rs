@@ -6,12 +6,12 @@ use portcullis_client::pb::v1::planned_change::Action;
 use portcullis_client::pb::v1::{ApplyRequest, ApplyResponse, DeclaredRules};
 use portcullis_model::auth::{AuthenticatorFeed as _, ClusterSettings, GLOBAL_CHAIN, NoAuthenticator};
 use portcullis_model::fields::{Violation, closest};
-use portcullis_store::command::{DeclaredObject, MatchedObject};
+use portcullis_store::command::{ConfigurationStep, DeclaredObject, MatchedObject};
 use portcullis_store::{Role, SettingsChange, VersionContent, VersionedObject, command};
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
-use super::plan::{ChangeStamp, ObjectChange, Plan, PlanStep, object_name};
+use super::plan::{ChangeStamp, ObjectChange, Plan, object_name};
 use crate::admin::differences::field_differences;
 use crate::admin::nodes::settings;
 use crate::admin::{Admin, AdminError, AuthenticatorDraft, Call, ChainRulesPatch, EffectiveChain, effective_chain, op};
@@ -45,7 +45,7 @@ pub struct DeclaredChain {
 
 struct FinishedPlan {
     response: ApplyResponse,
-    steps: Vec<PlanStep>,
+    steps: Vec<ConfigurationStep>,
     matches: Vec<MatchedObject>,
 }
 
@@ -95,7 +95,7 @@ impl Admin {
     async fn write_steps(
         &self,
         call: &Call<op::ApplyConfiguration>,
-        steps: Vec<PlanStep>,
+        steps: Vec<ConfigurationStep>,
         response: &ApplyResponse,
         request: &ApplyRequest,
     ) -> Result<u64, AdminError> {
@@ -103,10 +103,7 @@ impl Admin {
         check_changes(response, request)?;
         let objects = response.changes.iter().map(|change| change.object.clone()).collect();
         let command = command::ApplyConfiguration {
-            steps: steps
-                .into_iter()
-                .map(|step| (Some(step.expected_revision), step.command))
-                .collect(),
+            steps,
             deletes_users: request.delete_users,
             objects,
         };

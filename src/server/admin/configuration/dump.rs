@@ -72,7 +72,7 @@ impl Admin {
         let is_declarable = |table: &RuleSetKey| table.chain == chain && table.kind.is_declarable();
         let tables = self.store.rule_set_tables().into_iter().filter(is_declarable);
         tables
-            .flat_map(|table| self.store.rule_sets(&table, usize::MAX).0)
+            .flat_map(|table| self.store.rule_sets(&table, usize::MAX).sets)
             .collect()
     }
 }

@@ -5,16 +5,10 @@ use portcullis_client::pb::v1::planned_change::Action;
 use portcullis_client::pb::v1::{ApplyRequest, Conflict, Difference, PlannedChange};
 use portcullis_model::auth::{AuthenticatorRecord, GLOBAL_CHAIN, Timestamp};
 use portcullis_model::fields::Violation;
-use portcullis_store::command::{DeclaredObject, MatchRecord, MatchedObject, RecordMatches};
+use portcullis_store::command::{ConfigurationStep, DeclaredObject, MatchRecord, MatchedObject, RecordMatches};
 use portcullis_store::{Command, VersionedObject};
 
 use crate::admin::{Admin, AdminError, Call, op};
-
-pub(super) struct PlanStep {
-    /// The revision that the object of the command must have.
-    pub(super) expected_revision: u64,
-    pub(super) command: Command,
-}
 
 /// What must happen to one object.
 pub(super) struct ObjectChange<'a> {
@@ -54,7 +48,7 @@ pub(super) struct Plan<'a> {
     /// The revision of the dump that the files come from, if they come from one.
     pub(super) dumped_at: Option<u64>,
     pub(super) changes: Vec<PlannedChange>,
-    pub(super) steps: Vec<PlanStep>,
+    pub(super) steps: Vec<ConfigurationStep>,
     /// These objects equal the files, and the cluster has yet to record that.
     pub(super) matches: Vec<MatchedObject>,
     pub(super) violations: Vec<Violation>,
@@ -158,8 +152,8 @@ impl Plan<'_> {
             conflict,
         });
         let expected_revision = if last.is_deletion { 0 } else { last.revision };
-        self.steps.push(PlanStep {
-            expected_revision,
+        self.steps.push(ConfigurationStep {
+            if_revision: Some(expected_revision),
             command: change.command,
         });
     }

@@ -7,7 +7,7 @@ use portcullis_client::pb::v1::{DeclaredRules, Difference};
 use portcullis_model::auth::{AclRule, ChainRules, RuleSetKey, RuleSetKind, namespace_error};
 use portcullis_model::fields::Violation;
 use portcullis_model::rule_limits::check_rules;
-use portcullis_store::command::DeclaredObject;
+use portcullis_store::command::{DeclaredObject, NewRuleSet};
 use portcullis_store::{VersionedObject, command};
 
 use super::plan::{ChangeStamp, LastChange, ObjectChange, Plan, object_name, of_chain};
@@ -130,7 +130,11 @@ impl Plan<'_> {
         let command = command::SetRuleSets {
             chain: key.chain,
             namespace: key.namespace,
-            sets: vec![(key.kind, key.name, acl)],
+            sets: vec![NewRuleSet {
+                kind: key.kind,
+                name: key.name,
+                acl,
+            }],
             only_new: false,
         };
         let planned = ObjectChange {

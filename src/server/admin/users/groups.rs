@@ -1,12 +1,12 @@
 //! Finds groups that have rules but no members, which often means that a name is misspelt.
 
 use portcullis_model::auth::{AuthenticatorFeed as _, RuleSetKind, UserOwner};
+use portcullis_store::command::NewRuleSet;
 use portcullis_store::{Store, UserQuery};
 use tokio::task::spawn_blocking;
 
 use crate::admin::access::{Call, op};
 use crate::admin::handle::Admin;
-use crate::admin::rule_sets::NewRuleSet;
 
 /// A search through more users would delay the change of the rules.
 const MAX_SEARCHED_USERS: u64 = 200_000;

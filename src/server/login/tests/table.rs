@@ -224,7 +224,11 @@ impl Event {
             }),
             Self::Ban => node.write(command::AddBans {
                 namespace: String::new(),
-                bans: vec![(BanSubject::Username(key.user_id.clone()), None, String::new())],
+                bans: vec![command::NewBan {
+                    subject: BanSubject::Username(key.user_id.clone()),
+                    until: None,
+                    reason: String::new(),
+                }],
                 only_new: false,
             }),
             _ => {}

@@ -150,7 +150,11 @@ pub(super) async fn make_change(node: &TestNode, change: &Change, now: Duration)
         Change::SetRules(owner, rules) => Command::from(command::SetRuleSets {
             chain: owner.chain.to_owned(),
             namespace: owner.namespace.to_owned(),
-            sets: vec![(owner.kind, owner.name.to_owned(), acl(rules))],
+            sets: vec![command::NewRuleSet {
+                kind: owner.kind,
+                name: owner.name.to_owned(),
+                acl: acl(rules),
+            }],
             only_new: false,
         }),
     };
@@ -162,12 +166,19 @@ fn ban(namespace: &str, username: &str, is_banned: bool) -> Command {
     if is_banned {
         Command::from(command::AddBans {
             namespace: namespace.to_owned(),
-            bans: vec![(subject, None, String::new())],
+            bans: vec![command::NewBan {
+                subject,
+                until: None,
+                reason: String::new(),
+            }],
             only_new: false,
         })
     } else {
         Command::from(command::RemoveBans {
-            bans: vec![(namespace.to_owned(), subject)],
+            bans: vec![command::BanKey {
+                namespace: namespace.to_owned(),
+                subject,
+            }],
             only_expired: false,
         })
     }
