@@ -17,15 +17,22 @@ use crate::disk::Disk;
 
 mod accounts;
 mod applying;
+mod bans;
 mod bootstraps;
+mod configuration;
 mod damage;
 mod deleted_users;
 mod history;
+mod keys;
 mod merging;
 mod model;
+mod namespaces;
 mod paging;
 mod refusals;
 mod reused_ids;
+mod revocations;
+mod rotation;
+mod rules;
 mod sessions;
 mod snapshots;
 mod upgrades;
@@ -42,6 +49,42 @@ fn new_store() -> (TempDir, Store) {
     let (store, damage) = open(dir.path(), None);
     assert_eq!(damage, None);
     (dir, store)
+}
+
+/// A store of the newest cluster version, with a built-in database.
+fn finalised_store() -> (TempDir, Store) {
+    let (dir, store) = new_store();
+    accept(&store, command::SetClusterVersion(NEWEST_VERSION));
+    accept(&store, create_authenticator(BUILT_IN));
+    (dir, store)
+}
+
+/// Applies a command that must not be refused, and returns its revision.
+#[track_caller]
+fn accept(store: &Store, command: impl Into<Command>) -> u64 {
+    let reply = apply(store, command.into());
+    assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
+    store.applied().index
+}
+
+/// Applies a command that must be refused and change nothing.
+#[track_caller]
+fn refusal_of(store: &Store, command: impl Into<Command>) -> Refusal {
+    let hash_before = store.applied().state_hash;
+    let Reply::Refused(refusal) = apply(store, command.into()) else {
+        panic!("the command was accepted");
+    };
+    assert_eq!(store.applied().state_hash, hash_before);
+    refusal
+}
+
+/// The revocations that the last command has recorded.
+fn last_revocations(store: &Store) -> Vec<(RevocationCause, Revoked)> {
+    let page = store.revocations_after(store.applied().index - 1, usize::MAX);
+    page.revocations
+        .into_iter()
+        .map(|found| (found.cause, found.revoked))
+        .collect()
 }
 
 fn write_snapshot(store: &Store, dir: &Path) -> std::path::PathBuf {
@@ -87,6 +130,7 @@ fn without_record(reply: Reply) -> Reply {
         Reply::AuthenticatorDeleted { .. }
         | Reply::UsersDeleted { .. }
         | Reply::Imported { .. }
+        | Reply::Removed(_)
         | Reply::Refused(_) => reply,
         _ => Reply::Done,
     }
