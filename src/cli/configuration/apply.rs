@@ -16,8 +16,10 @@ use tonic_types::StatusExt as _;
 
 use super::difference::{FileOutcome, describe};
 use super::files::Files;
+use super::lists::UploadMode;
+use super::mistakes::Mistakes;
+use super::place::Place;
 use super::shared_chains;
-use super::source::Mistakes;
 use crate::cli::confirmation::Confirmation;
 use crate::cli::error::Hint;
 use crate::cli::options::GlobalOptions;
@@ -62,21 +64,32 @@ pub(in crate::cli) struct ApplyOptions {
 }
 
 #[derive(Serialize)]
-struct Outcome {
+struct ApplyOutcome {
     #[serde(flatten)]
     response: pb::ApplyResponse,
     files: Vec<FileOutcome>,
 }
 
-pub(in crate::cli) async fn apply(options: ApplyOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
-    let mut files = Files::read(&options.file)?;
-    let mut mistakes = Mistakes::default();
-    files.lists.iter().for_each(|list| list.check(&mut mistakes));
-    for users in &mut files.users {
-        users.check(&mut mistakes).await?;
+impl ApplyOutcome {
+    fn changes(&self) -> usize {
+        self.response.changes.len() + self.files.iter().filter(|file| file.changes()).count()
     }
-    mistakes.check()?;
 
+    fn summary(&self, files: &Files, options: &ApplyOptions) -> String {
+        let changes = count(self.changes() as u64, "change");
+        let mut lines: Vec<_> = self.files.iter().map(FileOutcome::line).collect();
+        lines.push(match self.changes() {
+            0 if files.users.is_empty() => "No changes: the cluster matches the files".to_owned(),
+            0 => "No changes; users that exist were not compared".to_owned(),
+            _ if options.dry_run => format!("Dry run: {changes} to apply"),
+            _ => format!("Applied {changes}"),
+        });
+        lines.join("\n")
+    }
+}
+
+pub(in crate::cli) async fn apply(options: ApplyOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+    let files = read_and_check(&options.file).await?;
     let client = global.connect().await?;
     let mut request = pb::ApplyRequest {
         state: Some(files.state.clone()),
@@ -89,53 +102,30 @@ pub(in crate::cli) async fn apply(options: ApplyOptions, global: &GlobalOptions)
     };
     let mut response = send(&client, request.clone(), &files, &options.file).await?;
     if global.output == OutputFormat::Table {
-        response
-            .changes
-            .iter()
-            .try_for_each(|change| print(&describe(change)))?;
-    }
-    warn(&response.warnings);
-    let mut open: Vec<_> = response
-        .open_chains
-        .iter()
-        .map(|chain| format!("chain `{chain}` will allow every client, with any password"))
-        .collect();
-    let mut obstacles = obstacles(&response, &options);
-    if !options.confirmation.yes {
-        for chain in shared_chains::find(&client, &files, &response).await? {
-            // A script is not asked, and a warning would reach its author too late.
-            if chain.changes_rules && !options.confirmation.will_ask() {
-                obstacles.0.push(chain.warning());
-            } else {
-                open.push(chain.warning());
-            }
+        for change in &response.changes {
+            print(&describe(change))?;
         }
     }
-    for list in &files.lists {
-        let planned = list.add(&client, true, options.overwrite).await?;
-        obstacles.0.extend(planned.conflicts().filter(|_| !options.overwrite));
-    }
+    warn(&response.warnings);
+
+    let PlanReview { obstacles, risks } = review_plan(&client, &files, &response, &options).await?;
     if options.dry_run {
-        warn(obstacles.0.iter().chain(&open));
+        warn(obstacles.lines.iter().chain(&risks));
     } else {
         obstacles.check()?;
     }
     if !options.no_test {
         test_backends(&client, &files, &response).await?;
     }
+
     // Files without a difference are sent too, so that the cluster counts their objects as applied.
     if !options.dry_run {
-        let deleted = response.changes.iter().filter(|change| change.users_deleted > 0);
-        let deleted = deleted.map(|change| {
-            format!(
-                "the {} loses {} for good",
-                change.object,
-                count(change.users_deleted, "user")
-            )
-        });
-        options.confirmation.accept(&deleted.chain(open).collect::<Vec<_>>())?;
+        let mut questions = lost_users(&response);
+        questions.extend(risks);
+        options.confirmation.accept(&questions)?;
         let shown = response.warnings;
-        (request.dry_run, request.plan) = (false, response.plan);
+        request.dry_run = false;
+        request.plan = response.plan;
         response = send(&client, request, &files, &options.file).await?;
         warn(response.warnings.iter().filter(|warning| !shown.contains(warning)));
     }
@@ -147,27 +137,78 @@ pub(in crate::cli) async fn apply(options: ApplyOptions, global: &GlobalOptions)
         added
             .context("the configuration is applied, but not all of its files; run the command again to add the rest")?
     };
-    let outcome = Outcome { response, files: added };
-    let changes = outcome.response.changes.len() + outcome.files.iter().filter(|file| file.changes()).count();
-    global.show(&outcome, |outcome| {
-        let last = match (changes, count(changes as u64, "change")) {
-            (0, _) if !files.users.is_empty() => "No changes; users that exist were not compared".to_owned(),
-            (0, _) => "No changes: the cluster matches the files".to_owned(),
-            (_, changes) if options.dry_run => format!("Dry run: {changes} to apply"),
-            (_, changes) => format!("Applied {changes}"),
-        };
-        outcome
-            .files
-            .iter()
-            .map(|file| file.line() + "\n")
-            .chain([last])
-            .collect()
-    })?;
-    Ok(ExitCode::from(if options.dry_run && changes > 0 {
-        HAS_DIFFERENCE
-    } else {
-        0
-    }))
+    let outcome = ApplyOutcome { response, files: added };
+    global.show(&outcome, |outcome| outcome.summary(&files, &options))?;
+    if options.dry_run && outcome.changes() > 0 {
+        return Ok(ExitCode::from(HAS_DIFFERENCE));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Finds the mistakes that can be found without the cluster.
+pub(super) async fn read_and_check(path: &Path) -> anyhow::Result<Files> {
+    let mut files = Files::read(path)?;
+    let mut mistakes = Mistakes::default();
+    for list in &files.lists {
+        list.check(&mut mistakes);
+    }
+    for users in &mut files.users {
+        users.check(&mut mistakes).await?;
+    }
+    mistakes.check()?;
+    Ok(files)
+}
+
+struct PlanReview {
+    /// An obstacle stops the command until the operator adds a flag or changes the files.
+    obstacles: Mistakes,
+    /// The operator is asked to accept the risks.
+    risks: Vec<String>,
+}
+
+async fn review_plan(
+    client: &Client,
+    files: &Files,
+    planned: &pb::ApplyResponse,
+    options: &ApplyOptions,
+) -> anyhow::Result<PlanReview> {
+    let mut risks: Vec<_> = planned
+        .open_chains
+        .iter()
+        .map(|chain| format!("chain `{chain}` will allow every client, with any password"))
+        .collect();
+    let mut obstacles = obstacles(planned, options);
+    if !options.confirmation.yes {
+        for chain in shared_chains::find(client, files, planned).await? {
+            // A script is not asked, and a warning would reach its author too late.
+            if chain.changes_rules && !options.confirmation.will_ask() {
+                obstacles.lines.push(chain.warning());
+            } else {
+                risks.push(chain.warning());
+            }
+        }
+    }
+
+    let mode = UploadMode {
+        dry_run: true,
+        overwrite: options.overwrite,
+    };
+    for list in &files.lists {
+        let outcome = list.add(client, mode).await?;
+        if !options.overwrite {
+            obstacles.lines.extend(outcome.conflicts());
+        }
+    }
+    Ok(PlanReview { obstacles, risks })
+}
+
+fn lost_users(planned: &pb::ApplyResponse) -> Vec<String> {
+    let mut losses = Vec::new();
+    for change in planned.changes.iter().filter(|change| change.users_deleted > 0) {
+        let users = count(change.users_deleted, "user");
+        losses.push(format!("the {} loses {users} for good", change.object));
+    }
+    losses
 }
 
 async fn send(
@@ -211,18 +252,21 @@ fn located(error: Status, files: &Files) -> anyhow::Error {
         .field_violations
         .iter()
         .map(|violation| match files.place_of(&violation.field) {
+            // The API sends a violation only as text.
             Some(place) if violation.description == "must be text" => place.mistake("must be text: put it in quotes"),
             Some(place) => place.mistake(&violation.description),
             None => format!("`{}`: {}", violation.field, violation.description),
         });
-    Mistakes(lines.collect()).into_error()
+    Mistakes { lines: lines.collect() }.into_error()
 }
 
 /// The changes that need another flag.
 fn obstacles(planned: &pb::ApplyResponse, options: &ApplyOptions) -> Mistakes {
     let mut lines = Vec::new();
     for change in &planned.changes {
-        if let Some(conflict) = change.conflict.as_ref().filter(|_| !options.overwrite) {
+        if !options.overwrite
+            && let Some(conflict) = &change.conflict
+        {
             lines.push(conflict_advice(change, conflict));
         }
         if change.users_deleted > 0 && !options.delete_users {
@@ -233,7 +277,7 @@ fn obstacles(planned: &pb::ApplyResponse, options: &ApplyOptions) -> Mistakes {
             ));
         }
     }
-    Mistakes(lines)
+    Mistakes { lines }
 }
 
 fn conflict_advice(change: &pb::PlannedChange, conflict: &pb::Conflict) -> String {
@@ -255,44 +299,49 @@ fn conflict_advice(change: &pb::PlannedChange, conflict: &pb::Conflict) -> Strin
 async fn test_backends(client: &Client, files: &Files, planned: &pb::ApplyResponse) -> anyhow::Result<()> {
     let mut mistakes = Mistakes::default();
     for (chain_at, chain) in files.state.chains.iter().enumerate() {
-        for (at, authenticator) in chain
-            .authenticators
-            .iter()
-            .enumerate()
-            .filter(|(_, one)| one.enabled != Some(false))
-        {
+        for (at, authenticator) in chain.authenticators.iter().enumerate() {
             let path = format!("chains[{chain_at}].authenticators[{at}]");
-            let Some(place) = files
-                .place_of(&path)
-                .filter(|_| planned.changes.iter().any(|change| change.path == path))
-            else {
-                continue;
-            };
-            let request = pb::TestAuthenticatorRequest {
-                authenticator: Some(authenticator.clone()),
-                warnings_only: false,
-            };
-            for node in client.authenticators().test(request).await?.into_inner().nodes {
-                if !node.answered {
-                    note(&format!(
-                        "warning: node {} has not tested {}: {}",
-                        node.node,
-                        place.line(),
-                        node.error
-                    ));
-                } else if node.status() != BackendStatus::Connected {
-                    mistakes.add(
-                        &place,
-                        &format!(
-                            "fails on node {}: {} (--no-test skips this test)",
-                            node.node, node.error
-                        ),
-                    );
-                }
+            let is_changed = planned.changes.iter().any(|change| change.path == path);
+            if is_changed
+                && authenticator.enabled != Some(false)
+                && let Some(place) = files.place_of(&path)
+            {
+                test_backend(client, authenticator, &place, &mut mistakes).await?;
             }
         }
     }
     mistakes.check()
+}
+
+async fn test_backend(
+    client: &Client,
+    authenticator: &pb::Authenticator,
+    place: &Place,
+    mistakes: &mut Mistakes,
+) -> anyhow::Result<()> {
+    let request = pb::TestAuthenticatorRequest {
+        authenticator: Some(authenticator.clone()),
+        warnings_only: false,
+    };
+    for node in client.authenticators().test(request).await?.into_inner().nodes {
+        if !node.answered {
+            note(&format!(
+                "warning: node {} has not tested {}: {}",
+                node.node,
+                place.line(),
+                node.error
+            ));
+        } else if node.status() != BackendStatus::Connected {
+            mistakes.add(
+                place,
+                &format!(
+                    "fails on node {}: {} (--no-test skips this test)",
+                    node.node, node.error
+                ),
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Rules and bans come first, so that no user can log in without them.
@@ -304,8 +353,12 @@ async fn add_files(
 ) -> anyhow::Result<Vec<FileOutcome>> {
     let mut outcomes = Vec::new();
     let dry_run = options.dry_run;
+    let mode = UploadMode {
+        dry_run,
+        overwrite: options.overwrite,
+    };
     for list in &files.lists {
-        outcomes.push(list.add(client, dry_run, options.overwrite).await?);
+        outcomes.push(list.add(client, mode).await?);
     }
     for users in &files.users {
         let request = pb::GetAuthenticatorRequest {

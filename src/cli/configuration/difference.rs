@@ -16,7 +16,7 @@ pub(super) struct FileOutcome {
     pub(super) kind: &'static str,
     pub(super) added: u64,
     pub(super) replaced: u64,
-    /// They exist, and stay as they are.
+    /// The number of entries that exist, and stay as they are.
     pub(super) kept: u64,
     /// The first names that the cluster has with other rules, or with another end of their ban.
     #[serde(skip)]
@@ -51,16 +51,15 @@ impl FileOutcome {
     }
 
     pub(super) fn line(&self) -> String {
-        let others = [(self.replaced, "replaced"), (self.kept, "left as in the cluster")]
-            .into_iter()
-            .filter(|(number, _)| *number > 0);
-        let others: String = others.map(|(number, what)| format!(", {number} {what}")).collect();
-        format!(
-            "{} {}: {}{others}",
-            if self.changes() { '+' } else { '=' },
-            self.file,
-            count(self.added, &format!("new {}", self.kind))
-        )
+        let sign = if self.changes() { '+' } else { '=' };
+        let mut counts = vec![count(self.added, &format!("new {}", self.kind))];
+        if self.replaced > 0 {
+            counts.push(format!("{} replaced", self.replaced));
+        }
+        if self.kept > 0 {
+            counts.push(format!("{} left as in the cluster", self.kept));
+        }
+        format!("{sign} {}: {}", self.file, counts.join(", "))
     }
 }
 
@@ -75,15 +74,11 @@ pub(super) fn describe(change: &PlannedChange) -> String {
     } else {
         String::new()
     };
-    let lines = change
-        .differences
-        .iter()
-        .flat_map(lines)
-        .map(|line| format!("\n    {}", printable(&line)));
-    [format!("{sign} {}{users}", printable(&change.object))]
-        .into_iter()
-        .chain(lines)
-        .collect()
+    let mut all = vec![format!("{sign} {}{users}", printable(&change.object))];
+    for line in change.differences.iter().flat_map(lines) {
+        all.push(format!("    {}", printable(&line)));
+    }
+    all.join("\n")
 }
 
 fn lines(Difference { field, before, after }: &Difference) -> Vec<String> {
@@ -92,8 +87,7 @@ fn lines(Difference { field, before, after }: &Difference) -> Vec<String> {
     } else {
         format!("{field}: ")
     };
-    let signed = [('-', before), ('+', after)]
-        .into_iter()
-        .flat_map(|(sign, text)| text.lines().map(move |line| (sign, line)));
-    signed.map(|(sign, line)| format!("{sign} {label}{line}")).collect()
+    let removed = before.lines().map(|line| format!("- {label}{line}"));
+    let added = after.lines().map(|line| format!("+ {label}{line}"));
+    removed.chain(added).collect()
 }

@@ -2,31 +2,27 @@
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
 use portcullis_backends::HIDDEN;
 use portcullis_client::pb::v1 as pb;
-use portcullis_client::pb::v1::authenticator::OnFailure;
-use portcullis_foreign::apply_files::chain_file;
 use portcullis_foreign::yaml;
-use portcullis_model::auth::{AclRule, default_id};
 use portcullis_model::text;
 use portcullis_model::text::{MAX_SETTINGS_BYTES, shown_path};
-use portcullis_server::admin::DEFAULT_TIMEOUT;
-use portcullis_server::cluster_settings::{SETTINGS, SettingKind};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
+use super::dump_content::dumped_files;
 use super::source::yaml_files;
 use crate::cli::options::GlobalOptions;
-use crate::cli::output::{normalize, note};
+use crate::cli::output::note;
 use crate::cli::output_file::OutputFile;
 
 const HEAD: &str = "# Written by `portcullis dump`, which replaces this file. `portcullis apply` reads it.\n";
 /// Begins the line by which a later dump sees whether the file was edited.
 const CHECKSUM: &str = "# Checksum: ";
+const CHECKSUM_DIGITS: usize = 16;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -52,23 +48,12 @@ pub(in crate::cli) async fn dump(
         .configuration()
         .max_decoding_message_size(usize::MAX);
     let state = client.dump(pb::DumpRequest {}).await?.into_inner();
-    let settings = (
-        "settings.yaml".to_owned(),
-        Map::from_iter([(
-            "settings".to_owned(),
-            settings(&state.settings.clone().unwrap_or_default()),
-        )]),
-    );
-    let chains = state.chains.iter().map(|one| (chain_file(&one.name), chain(one)));
+
     std::fs::create_dir_all(&folder).with_context(|| format!("cannot create `{}`", shown_path(&folder)))?;
     let mut written = Vec::new();
-    for (name, fields) in [settings].into_iter().chain(chains) {
-        let mut origin = vec![("revision".to_owned(), state.revision.into())];
-        if !state.cluster_id.is_empty() {
-            origin.push(("cluster_id".to_owned(), state.cluster_id.clone().into()));
-        }
-        let path = folder.join(name);
-        let text = yaml::write(&origin.into_iter().chain(fields).collect());
+    for dumped in dumped_files(&state) {
+        let path = folder.join(dumped.name);
+        let text = dumped.content.to_yaml()?;
         let checksum = checksum(&text);
         if earlier.contains(&path) {
             keep_edits(&path, Some(&checksum))?;
@@ -98,7 +83,7 @@ pub(in crate::cli) async fn dump(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Of what a text declares: its layout, its comments and its revision do not count.
+/// The checksum of what a text declares. Its layout, its comments and its revision do not count.
 fn checksum(text: &str) -> String {
     let mut value = yaml::read(text).unwrap_or_default().value;
     if let Some(fields) = value.as_object_mut() {
@@ -108,7 +93,7 @@ fn checksum(text: &str) -> String {
     value.sort_all_objects();
     hex::encode(Sha256::digest(value.to_string()))
         .chars()
-        .take(16)
+        .take(CHECKSUM_DIGITS)
         .collect()
 }
 
@@ -130,7 +115,7 @@ fn keep_edits(path: &Path, new: Option<&str>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Its files. Fails if the folder has something that a dump would lose or contradict.
+/// Returns the files of an earlier dump. Fails if the folder has something that a dump would lose or contradict.
 fn earlier_dump(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let files = if folder.exists() {
         yaml_files(folder)?
@@ -139,21 +124,9 @@ fn earlier_dump(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     };
     for file in &files {
         let text = text::read_text_file(file, MAX_SETTINGS_BYTES).unwrap_or_default();
-        let value = yaml::read(&text).unwrap_or_default().value;
-        let mut objects = value
-            .get("authenticators")
-            .and_then(Value::as_array)
-            .into_iter()
-            .flatten()
-            .chain([&value]);
         // Linters put `---` above the first comment.
-        if !text.lines().any(|line| line.trim_end() == HEAD.trim_end())
-            || objects.any(|object| {
-                ["users", "name_rules", "bans"]
-                    .iter()
-                    .any(|key| object.get(key).is_some())
-            })
-        {
+        let is_from_dump = text.lines().any(|line| line.trim_end() == HEAD.trim_end());
+        if !is_from_dump || names_other_files(&text) {
             bail!(
                 "`{}` is not from a dump, or names other files: dump into a new folder",
                 shown_path(file)
@@ -163,116 +136,13 @@ fn earlier_dump(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-fn settings(settings: &pb::ClusterSettings) -> Value {
-    let mut values = Map::new();
-    for setting in SETTINGS {
-        let value = match &setting.kind {
-            SettingKind::Decision(field) => json!(field.sent_word(settings)),
-            SettingKind::Switch(field) => json!(field.sent(settings)),
-            SettingKind::Duration(field, _) => json!(exact(field.sent(settings))),
-            SettingKind::Limit(field) => json!(field.sent(settings)),
-            SettingKind::Networks(field) => json!(field.sent(settings).unwrap_or_default().networks),
-        };
-        let Some(group) = setting.group() else {
-            values.insert(setting.path.to_owned(), value);
-            continue;
-        };
-        if let Value::Object(members) = values.entry(group).or_insert_with(|| json!({})) {
-            members.insert(setting.name().to_owned(), value);
-        }
-    }
-    Value::Object(values)
-}
-
-fn chain(chain: &pb::DeclaredChain) -> Map<String, Value> {
-    let lines =
-        |acl: &[pb::AclRule]| -> Value { acl.iter().map(|rule| AclRule::from(rule.clone()).to_string()).collect() };
-    let rules = chain.rules.clone().unwrap_or_default();
-    let mut fields = Map::from_iter([
-        ("chain".to_owned(), chain.name.clone().into()),
-        (
-            "authenticators".to_owned(),
-            chain.authenticators.iter().map(authenticator).collect(),
-        ),
-        ("rules".to_owned(), lines(&rules.acl)),
-        (
-            "no_match".to_owned(),
-            rules.no_match().as_str_name().to_ascii_lowercase().into(),
-        ),
-    ]);
-    if rules.deny_forgotten() {
-        fields.insert("forgotten".to_owned(), "deny".into());
-    }
-    if let Some(prefix) = rules.client_id_prefix {
-        fields.insert("client_id_prefix".to_owned(), prefix.into());
-    }
-    for set in &chain.rule_sets {
-        let mut path = if set.namespace.is_empty() {
-            Vec::new()
-        } else {
-            vec!["namespaces", &set.namespace]
-        };
-        path.extend(if set.group.is_empty() {
-            vec!["rules"]
-        } else {
-            vec!["groups", &set.group]
-        });
-        let last = path.pop().unwrap_or_default();
-        let parent = path.into_iter().try_fold(&mut fields, |fields, key| {
-            fields.entry(key).or_insert_with(|| json!({})).as_object_mut()
-        });
-        parent.map(|fields| fields.insert(last.to_owned(), lines(&set.acl)));
-    }
-    fields
-}
-
-/// Without the fields that have their default.
-fn authenticator(one: &pb::Authenticator) -> Value {
-    let mut settings = serde_json::to_value(&one.settings).unwrap_or_default();
-    normalize(&mut settings);
-    let fields = [
-        ("id", json!(one.id), json!(default_id(&one.mechanism, &one.backend))),
-        ("mechanism", json!(one.mechanism), json!("")),
-        ("backend", json!(one.backend), json!("")),
-        ("enabled", json!(one.enabled()), json!(true)),
-        ("precondition", json!(one.precondition), json!("")),
-        (
-            "on_failure",
-            json!(if one.on_failure() == OnFailure::Deny {
-                "deny"
-            } else {
-                "next"
-            }),
-            json!("next"),
-        ),
-        (
-            "timeout",
-            json!(exact(one.timeout)),
-            json!(exact(Some(DEFAULT_TIMEOUT.into()))),
-        ),
-        ("settings", settings, json!({})),
-    ];
-    fields
-        .into_iter()
-        .filter(|(_, value, default)| value != default)
-        .map(|(name, value, _)| (name, value))
-        .collect()
-}
-
-/// In the largest unit that loses nothing.
-fn exact(duration: Option<pbjson_types::Duration>) -> String {
-    let nanos = duration
-        .and_then(|duration| Duration::try_from(duration).ok())
-        .unwrap_or_default()
-        .as_nanos();
-    let units = [
-        ("h", 3_600_000_000_000),
-        ("m", 60_000_000_000),
-        ("s", 1_000_000_000),
-        ("ms", 1_000_000),
-    ];
-    match units.into_iter().find(|(_, length)| nanos.is_multiple_of(*length)) {
-        Some((unit, length)) => format!("{}{unit}", nanos / length),
-        None => format!("{}.{:06}ms", nanos / 1_000_000, nanos % 1_000_000),
-    }
+fn names_other_files(text: &str) -> bool {
+    let names_a_file = |object: &Value| {
+        ["users", "name_rules", "bans"]
+            .iter()
+            .any(|key| object.get(key).is_some())
+    };
+    let document = yaml::read(text).unwrap_or_default().value;
+    let authenticators = document.get("authenticators").and_then(Value::as_array);
+    names_a_file(&document) || authenticators.is_some_and(|list| list.iter().any(names_a_file))
 }

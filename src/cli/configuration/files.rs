@@ -4,35 +4,31 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use portcullis_client::pb::v1 as pb;
-use portcullis_model::auth::{AclRule, GLOBAL_CHAIN};
-use serde_json::Value;
+use portcullis_foreign::apply_files::{FileKey, Forgotten};
+use portcullis_model::auth::GLOBAL_CHAIN;
+use serde_json::{Map, Value};
 
-use super::lists::{ListFile, ListKind};
+use super::lists::{BanFile, ListFile, NameRulesFile};
+use super::mistakes::{Field, Mistakes};
+use super::place::Place;
+use super::rules::read_rules;
 use super::source;
-use super::source::{Mistakes, Place};
 use super::users::UserFile;
 use crate::cli::authenticators::from_object;
 use crate::cli::output::note;
 
-const KEYS: [&str; 14] = [
-    "revision",
-    "cluster_id",
-    "settings",
-    "chain",
-    "authenticators",
-    "rules",
-    "no_match",
-    "forgotten",
-    "client_id_prefix",
-    "groups",
-    "namespaces",
-    "name_rules",
-    "bans",
-    "migrated",
-];
+/// The chain that a file is about.
+struct OpenChain {
+    declared: pb::DeclaredChain,
+    /// The path of the chain in the request, such as `chains[0]`.
+    path: String,
+}
 
-const CUT_OFF_RULE: &str = "is cut off at ` #`, which begins a comment in YAML. Put the rule in single quotes, \
-    and a topic with spaces in double quotes, as in 'deny all \"eq #\"'";
+impl OpenChain {
+    fn rules(&mut self) -> &mut pb::ChainRules {
+        self.declared.rules.get_or_insert_default()
+    }
+}
 
 #[derive(Default)]
 pub(super) struct Files {
@@ -41,7 +37,7 @@ pub(super) struct Files {
     pub(super) lists: Vec<ListFile>,
     /// The chains whose files `migrate` has written.
     pub(super) migrated_chains: BTreeSet<String>,
-    /// By the path in `state`.
+    /// Where each part was declared, by its path in `state`.
     places: BTreeMap<String, Place>,
     /// The clusters from which the files were dumped.
     cluster_ids: BTreeSet<String>,
@@ -65,118 +61,45 @@ impl Files {
 
     /// Finds a path of the request in the files.
     pub(super) fn place_of(&self, path: &str) -> Option<Place> {
-        let (_, place, rest) = self
-            .places
-            .iter()
-            .filter_map(|(start, place)| Some((start.len(), place, path.strip_prefix(start)?)))
-            .max_by_key(|(length, ..)| *length)?;
+        let around = self.places.iter().filter(|(start, _)| path.starts_with(start.as_str()));
+        let (start, place) = around.max_by_key(|(start, _)| start.len())?;
+        let rest = path.strip_prefix(start.as_str())?;
         Some(place.key(rest.trim_start_matches('.')))
     }
 
-    /// Fails if another file has declared the same.
-    fn claim(&mut self, path: String, place: &Place) -> bool {
-        let other = self.places.insert(path, place.clone());
-        other
-            .inspect(|other| {
-                self.mistakes
-                    .add(place, &format!("is also in {}: keep it in one file", other.line()))
-            })
-            .is_none()
+    /// Records where a part is declared. Fails if another file has declared it too.
+    fn claim(&mut self, path: String, place: &Place) -> Result<(), String> {
+        match self.places.insert(path, place.clone()) {
+            Some(other) => Err(format!("is also in {}: keep it in one file", other.line())),
+            None => Ok(()),
+        }
     }
 
     fn document(&mut self, place: &Place, value: &Value) {
         let name = value.get("chain").map_or(Ok(GLOBAL_CHAIN), text);
-        let name = self
-            .mistakes
-            .take(&place.key("chain"), name)
-            .filter(|name| !name.is_empty())
-            .unwrap_or(GLOBAL_CHAIN);
-        let at = self
-            .state
-            .chains
-            .iter()
-            .position(|chain| chain.name == name)
-            .unwrap_or(self.state.chains.len());
-        if at == self.state.chains.len() {
-            self.state.chains.push(pb::DeclaredChain {
-                name: name.to_owned(),
-                ..Default::default()
-            });
-        }
-        let mut chain = self.state.chains.remove(at);
-        let path = format!("chains[{at}]");
+        let name = match self.mistakes.take(&place.key("chain"), name) {
+            None | Some("") => GLOBAL_CHAIN,
+            Some(name) => name,
+        };
+        let at = self.find_or_add_chain(name);
+        let mut chain = OpenChain {
+            declared: self.state.chains.remove(at),
+            path: format!("chains[{at}]"),
+        };
         self.places
-            .entry(format!("{path}.name"))
+            .entry(format!("{}.name", chain.path))
             .or_insert_with(|| place.key("chain"));
-        for (key, place, value) in self.mistakes.fields(place, value, &KEYS) {
-            match key {
-                "revision" => {
-                    let revision = self.mistakes.take(
-                        &place,
-                        value.as_u64().ok_or("must be the number that `dump` has written"),
-                    );
-                    self.state.revision = revision
-                        .into_iter()
-                        .chain([self.state.revision])
-                        .filter(|known| *known > 0)
-                        .min()
-                        .unwrap_or(0);
-                }
-                "cluster_id" => {
-                    let id = self.mistakes.take(&place, text(value));
-                    self.cluster_ids.extend(id.map(str::to_owned));
-                }
-                "migrated" => {
-                    let is_migrated = value.as_bool().ok_or("must be true or false");
-                    if self.mistakes.take(&place, is_migrated) == Some(true) {
-                        self.migrated_chains.insert(name.to_owned());
-                    }
-                }
-                "settings" if self.claim("settings".into(), &place) => self.settings(&place, value),
-                "authenticators" if self.claim(format!("{path}.authenticators"), &place) => {
-                    self.authenticators(&mut chain, &place, value)
-                }
-                "rules" if self.claim(format!("{path}.rules.acl"), &place) => {
-                    chain.rules.get_or_insert_default().acl = self.rules(&place, value)
-                }
-                "no_match" if self.claim(format!("{path}.rules.no_match"), &place) => {
-                    let decision = self.mistakes.take(&place, allows(value)).map(|allows| {
-                        if allows {
-                            pb::Decision::Allow
-                        } else {
-                            pb::Decision::Deny
-                        }
-                    });
-                    chain.rules.get_or_insert_default().no_match = decision.unwrap_or_default().into();
-                }
-                "forgotten" if self.claim(format!("{path}.rules.deny_forgotten"), &place) => {
-                    let denies = match value.as_str() {
-                        Some("deny") => Ok(true),
-                        Some("least") => Ok(false),
-                        _ => Err("must be `least` or `deny`"),
-                    };
-                    chain.rules.get_or_insert_default().deny_forgotten = self.mistakes.take(&place, denies);
-                }
-                "client_id_prefix" if self.claim(format!("{path}.rules.client_id_prefix"), &place) => {
-                    let prefix = value.as_str().ok_or("must be text, such as `${namespace}:`");
-                    chain.rules.get_or_insert_default().client_id_prefix =
-                        self.mistakes.take(&place, prefix).map(str::to_owned);
-                }
-                "groups" => self.groups(&mut chain, &path, "", &place, value),
-                "namespaces" => self.namespaces(&mut chain, &path, &place, value),
-                "name_rules" | "bans" => {
-                    let kind = if key == "bans" {
-                        ListKind::Bans
-                    } else {
-                        ListKind::NameRules { chain: name.to_owned() }
-                    };
-                    let file = self.mistakes.take(&place, text(value)).map(|name| place.beside(name));
-                    self.lists.extend(file.map(|path| ListFile { path, kind }));
-                }
-                _ => {}
+
+        for field in self.mistakes.fields(place, value, &FileKey::NAMES) {
+            if let Some(key) = FileKey::parse(field.key)
+                && let Err(why) = self.field(&mut chain, key, &field.place, field.value)
+            {
+                self.mistakes.add(&field.place, &why);
             }
         }
-        // Otherwise a file with such a key alone would remove the rules.
+        self.state.chains.insert(at, chain.declared);
+
+        // A file with such a key alone would remove the rules.
         for key in ["no_match", "forgotten", "client_id_prefix"] {
             if value.get(key).is_some() && value.get("rules").is_none() {
                 self.mistakes.add(
@@ -185,127 +108,162 @@ impl Files {
                 );
             }
         }
-        self.state.chains.insert(at, chain);
     }
 
-    fn settings(&mut self, place: &Place, value: &Value) {
-        let settings = super::settings::read(place, value, &mut self.mistakes);
-        self.state.settings = Some(settings);
-    }
-
-    fn authenticators(&mut self, chain: &mut pb::DeclaredChain, place: &Place, value: &Value) {
-        for (place, value) in self.mistakes.list(place, value) {
-            if value.get("timeout").is_some_and(Value::is_number) {
-                self.mistakes
-                    .add(&place.key("timeout"), "must have a unit, as in `5s` or `500ms`");
-                continue;
-            }
-            let fields = self
-                .mistakes
-                .entries(&place, value)
-                .into_iter()
-                .filter(|(key, _, value)| *key != "users" && !value.is_null());
-            match from_object(fields.map(|(key, _, value)| (key.to_owned(), value.clone())).collect()) {
-                Err(errors) => errors
-                    .iter()
-                    .for_each(|(field, why)| self.mistakes.add(&place.key(field), why)),
-                Ok(mut authenticator) => {
-                    if authenticator.chain.is_empty() {
-                        authenticator.chain.clone_from(&chain.name);
-                    }
-                    for (place, file) in self
-                        .mistakes
-                        .list(&place.key("users"), value.get("users").unwrap_or(&Value::Null))
-                    {
-                        self.users
-                            .extend(UserFile::new(&authenticator, &place, file, &mut self.mistakes));
-                    }
-                    chain.authenticators.push(authenticator);
-                }
-            }
+    fn find_or_add_chain(&mut self, name: &str) -> usize {
+        let chains = &mut self.state.chains;
+        if let Some(at) = chains.iter().position(|chain| chain.name == name) {
+            return at;
         }
-    }
-
-    fn namespaces(&mut self, chain: &mut pb::DeclaredChain, path: &str, place: &Place, value: &Value) {
-        for (namespace, place, value) in self.mistakes.entries(place, value) {
-            for (key, place, value) in self.mistakes.fields(&place, value, &["rules", "groups"]) {
-                match key {
-                    "rules" => self.rule_set(chain, path, (namespace, ""), &place, value),
-                    _ => self.groups(chain, path, namespace, &place, value),
-                }
-            }
-        }
-    }
-
-    fn groups(&mut self, chain: &mut pb::DeclaredChain, path: &str, namespace: &str, place: &Place, value: &Value) {
-        for (group, place, value) in self.mistakes.entries(place, value) {
-            if group.is_empty() {
-                self.mistakes.add(&place, "a group needs a name");
-            }
-            self.rule_set(chain, path, (namespace, group), &place, value);
-        }
-    }
-
-    fn rule_set(
-        &mut self,
-        chain: &mut pb::DeclaredChain,
-        path: &str,
-        (namespace, group): (&str, &str),
-        place: &Place,
-        value: &Value,
-    ) {
-        for field in ["acl", "group", "namespace"] {
-            self.places.insert(
-                format!("{path}.rule_sets[{}].{field}", chain.rule_sets.len()),
-                place.clone(),
-            );
-        }
-        chain.rule_sets.push(pb::DeclaredRules {
-            namespace: namespace.to_owned(),
-            group: group.to_owned(),
-            acl: self.rules(place, value),
+        chains.push(pb::DeclaredChain {
+            name: name.to_owned(),
+            ..Default::default()
         });
+        chains.len() - 1
     }
 
-    fn rules(&mut self, place: &Place, value: &Value) -> Vec<pb::AclRule> {
-        let parse = |place: &Place, value: &Value| {
-            let line = value
-                .as_str()
-                .ok_or("must be one line, such as `allow publish a/#`; quote a rule that contains `: `")?;
-            match line.parse::<AclRule>() {
-                Err(_) if line.split_whitespace().count() == 2 => {
-                    Err("has no topic; if it is `#`, put the whole rule in quotes".to_owned())
+    /// Reads one key of a file. The error is about the whole value; mistakes inside it are collected.
+    fn field(&mut self, chain: &mut OpenChain, key: FileKey, place: &Place, value: &Value) -> Result<(), String> {
+        match key {
+            FileKey::Chain => {}
+            FileKey::Revision => self.add_revision(value.as_u64().ok_or("must be the number that `dump` has written")?),
+            FileKey::ClusterId => {
+                self.cluster_ids.insert(text(value)?.to_owned());
+            }
+            FileKey::Migrated => {
+                if value.as_bool().ok_or("must be true or false")? {
+                    self.migrated_chains.insert(chain.declared.name.clone());
                 }
-                _ if place
-                    .comment_after(line)
-                    .is_some_and(|comment| is_cut_off(line, comment)) =>
-                {
-                    Err(CUT_OFF_RULE.to_owned())
+            }
+            FileKey::Settings => {
+                self.claim("settings".into(), place)?;
+                self.state.settings = Some(super::settings::read(place, value, &mut self.mistakes));
+            }
+            FileKey::Authenticators => {
+                self.claim(format!("{}.authenticators", chain.path), place)?;
+                for (place, value) in self.mistakes.list(place, value) {
+                    self.authenticator(&mut chain.declared, &place, value);
                 }
-                rule => rule.map(Into::into),
+            }
+            FileKey::Rules => {
+                self.claim(format!("{}.rules.acl", chain.path), place)?;
+                chain.rules().acl = read_rules(place, value, &mut self.mistakes);
+            }
+            FileKey::NoMatch => {
+                self.claim(format!("{}.rules.no_match", chain.path), place)?;
+                let decision = if allows(value)? {
+                    pb::Decision::Allow
+                } else {
+                    pb::Decision::Deny
+                };
+                chain.rules().no_match = decision.into();
+            }
+            FileKey::Forgotten => {
+                self.claim(format!("{}.rules.deny_forgotten", chain.path), place)?;
+                let choice = value
+                    .as_str()
+                    .and_then(Forgotten::parse)
+                    .ok_or("must be `least` or `deny`")?;
+                chain.rules().deny_forgotten = Some(choice == Forgotten::Deny);
+            }
+            FileKey::ClientIdPrefix => {
+                self.claim(format!("{}.rules.client_id_prefix", chain.path), place)?;
+                let prefix = value.as_str().ok_or("must be text, such as `${namespace}:`")?;
+                chain.rules().client_id_prefix = Some(prefix.to_owned());
+            }
+            FileKey::Groups => self.groups(chain, "", place, value),
+            FileKey::Namespaces => self.namespaces(chain, place, value),
+            FileKey::NameRules => self.lists.push(ListFile::NameRules(NameRulesFile {
+                path: place.beside(text(value)?),
+                chain: chain.declared.name.clone(),
+            })),
+            FileKey::Bans => self.lists.push(ListFile::Bans(BanFile {
+                path: place.beside(text(value)?),
+            })),
+        }
+        Ok(())
+    }
+
+    /// The oldest dump counts. In the request, the revision 0 means that no file is from a dump.
+    fn add_revision(&mut self, revision: u64) {
+        let is_oldest = self.state.revision == 0 || revision < self.state.revision;
+        if revision > 0 && is_oldest {
+            self.state.revision = revision;
+        }
+    }
+
+    fn authenticator(&mut self, chain: &mut pb::DeclaredChain, place: &Place, value: &Value) {
+        if value.get("timeout").is_some_and(Value::is_number) {
+            self.mistakes
+                .add(&place.key("timeout"), "must have a unit, as in `5s` or `500ms`");
+            return;
+        }
+        let mut fields = Map::new();
+        for field in self.mistakes.entries(place, value) {
+            if field.key != "users" && !field.value.is_null() {
+                fields.insert(field.key.to_owned(), field.value.clone());
+            }
+        }
+        let mut authenticator = match from_object(fields) {
+            Ok(authenticator) => authenticator,
+            Err(errors) => {
+                for (field, why) in errors {
+                    self.mistakes.add(&place.key(&field), &why);
+                }
+                return;
             }
         };
-        self.mistakes
-            .list(place, value)
-            .into_iter()
-            .filter_map(|(place, value)| self.mistakes.take(&place, parse(&place, value)))
-            .collect()
+        if authenticator.chain.is_empty() {
+            authenticator.chain.clone_from(&chain.name);
+        }
+
+        let user_files = value.get("users").unwrap_or(&Value::Null);
+        for (place, value) in self.mistakes.list(&place.key("users"), user_files) {
+            self.users
+                .extend(UserFile::new(&authenticator, &place, value, &mut self.mistakes));
+        }
+        chain.authenticators.push(authenticator);
+    }
+
+    fn namespaces(&mut self, chain: &mut OpenChain, place: &Place, value: &Value) {
+        for namespace in self.mistakes.entries(place, value) {
+            for field in self
+                .mistakes
+                .fields(&namespace.place, namespace.value, &["rules", "groups"])
+            {
+                if field.key == "rules" {
+                    self.rule_set(chain, namespace.key, None, &field);
+                } else {
+                    self.groups(chain, namespace.key, &field.place, field.value);
+                }
+            }
+        }
+    }
+
+    fn groups(&mut self, chain: &mut OpenChain, namespace: &str, place: &Place, value: &Value) {
+        for group in self.mistakes.entries(place, value) {
+            if group.key.is_empty() {
+                self.mistakes.add(&group.place, "a group needs a name");
+            }
+            self.rule_set(chain, namespace, Some(group.key), &group);
+        }
+    }
+
+    /// Adds the rules of a group, or else those of the whole namespace.
+    fn rule_set(&mut self, chain: &mut OpenChain, namespace: &str, group: Option<&str>, rules: &Field<'_>) {
+        let path = format!("{}.rule_sets[{}]", chain.path, chain.declared.rule_sets.len());
+        for field in ["acl", "group", "namespace"] {
+            self.places.insert(format!("{path}.{field}"), rules.place.clone());
+        }
+        chain.declared.rule_sets.push(pb::DeclaredRules {
+            namespace: namespace.to_owned(),
+            group: group.unwrap_or_default().to_owned(),
+            acl: read_rules(&rules.place, rules.value, &mut self.mistakes),
+        });
     }
 }
 
-/// Whether the `#` of a comment was probably meant as the end of the rule's topic.
-fn is_cut_off(line: &str, comment: &str) -> bool {
-    let is_valid_with_comment = format!("{line} {comment}").parse::<AclRule>().is_ok();
-    let Ok(rule) = line.parse::<AclRule>() else {
-        return is_valid_with_comment;
-    };
-    if rule.topic.ends_with('#') {
-        return false;
-    }
-    rule.topic == "eq" || !is_valid_with_comment
-}
-
-pub(super) fn text(value: &Value) -> Result<&str, &'static str> {
+fn text(value: &Value) -> Result<&str, &'static str> {
     value.as_str().ok_or("must be text")
 }
 

@@ -3,8 +3,12 @@
 mod apply;
 mod difference;
 mod dump;
+mod dump_content;
 mod files;
 mod lists;
+mod mistakes;
+mod place;
+mod rules;
 mod settings;
 mod shared_chains;
 mod source;

@@ -6,7 +6,8 @@ use portcullis_server::cluster_settings::{SETTINGS, Setting, SettingKind};
 use serde_json::Value;
 
 use super::files::allows;
-use super::source::{Mistakes, Place};
+use super::mistakes::{Field, Mistakes};
+use super::place::Place;
 use crate::cli::options::duration;
 
 pub(super) fn read(place: &Place, value: &Value, mistakes: &mut Mistakes) -> pb::ClusterSettings {
@@ -19,7 +20,7 @@ pub(super) fn read(place: &Place, value: &Value, mistakes: &mut Mistakes) -> pb:
         .map(|setting| setting.group().unwrap_or(setting.path))
         .collect();
     keys.dedup();
-    for (key, place, value) in reader.mistakes.fields(place, value, &keys) {
+    for Field { key, place, value } in reader.mistakes.fields(place, value, &keys) {
         reader.read_path(key, &place, value);
     }
     reader.settings
@@ -42,7 +43,12 @@ impl SettingsReader<'_> {
 
         let members = SETTINGS.iter().filter(|setting| setting.group() == Some(path));
         let names: Vec<_> = members.map(Setting::name).collect();
-        for (name, place, value) in self.mistakes.fields(place, value, &names) {
+        for Field {
+            key: name,
+            place,
+            value,
+        } in self.mistakes.fields(place, value, &names)
+        {
             self.read_path(&format!("{path}.{name}"), &place, value);
         }
     }

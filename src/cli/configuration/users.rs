@@ -14,8 +14,8 @@ use portcullis_server::admin::{AdminError, check_user_file};
 use serde_json::Value;
 
 use super::difference::FileOutcome;
-use super::files::text;
-use super::source::{Mistakes, Place};
+use super::mistakes::{Field, Mistakes};
+use super::place::Place;
 use crate::cli::options::GlobalOptions;
 use crate::cli::output::normalize;
 use crate::cli::users::import_file;
@@ -24,9 +24,9 @@ pub(super) struct UserFile {
     path: PathBuf,
     place: Place,
     pub(super) header: pb::ImportUsersHeader,
-    /// Of the authenticator.
+    /// The hash algorithm of the authenticator.
     algorithm: Algorithm,
-    /// Known after the check.
+    /// [`Self::check`] counts the rows.
     rows: u64,
 }
 
@@ -40,32 +40,21 @@ impl UserFile {
     ) -> Option<Self> {
         let mut header = pb::ImportUsersHeader {
             chain: authenticator.chain.clone(),
-            authenticator: Some(authenticator.id.clone())
-                .filter(|id| !id.is_empty())
-                .unwrap_or_else(|| default_id(&authenticator.mechanism, &authenticator.backend)),
+            authenticator: if authenticator.id.is_empty() {
+                default_id(&authenticator.mechanism, &authenticator.backend)
+            } else {
+                authenticator.id.clone()
+            },
             format: Format::Csv.into(),
             on_conflict: OnConflict::Skip.into(),
             ..Default::default()
         };
-        let options = if value.is_string() {
-            Vec::new()
-        } else {
-            mistakes.fields(place, value, &["file", "algorithm", "on_conflict"])
-        };
-        for (key, place, value) in options {
-            match (key, value.as_str()) {
-                ("algorithm", name) => header.algorithm = name.map_or_else(|| value.to_string(), str::to_owned),
-                ("on_conflict", Some("replace")) => header.set_on_conflict(OnConflict::Replace),
-                ("on_conflict", Some("merge")) => header.set_on_conflict(OnConflict::Merge),
-                ("on_conflict", word) if word != Some("skip") => {
-                    mistakes.add(&place, "must be `skip`, `merge` or `replace`")
-                }
-                _ => {}
-            }
+        if !value.is_string() {
+            read_options(&mut header, place, value, mistakes);
         }
         let name = mistakes.take(
             place,
-            text(value.get("file").unwrap_or(value)).map_err(|_| "must name a file"),
+            value.get("file").unwrap_or(value).as_str().ok_or("must name a file"),
         )?;
         let mut settings = serde_json::to_value(&authenticator.settings).unwrap_or_default();
         normalize(&mut settings);
@@ -99,18 +88,9 @@ impl UserFile {
         match tokio::task::spawn_blocking(move || check_user_file(file, &options, algorithm)).await? {
             Ok((rows, bad_rows)) => {
                 self.rows = rows;
-                let column = |row: &pb::BadRow| {
-                    if row.column.is_empty() {
-                        String::new()
-                    } else {
-                        format!("`{}` ", row.column)
-                    }
-                };
-                mistakes.0.extend(
-                    bad_rows
-                        .iter()
-                        .map(|row| format!("{name}:{}: {}{}", row.line, column(row), row.reason)),
-                );
+                for row in &bad_rows {
+                    mistakes.lines.push(describe_bad_row(&name, row));
+                }
             }
             Err(AdminError::Invalid(violations)) => {
                 for violation in violations {
@@ -157,5 +137,31 @@ impl UserFile {
             kept: counts.skipped + counts.unchanged,
             ..FileOutcome::new(&self.path, "user")
         })
+    }
+}
+
+fn read_options(header: &mut pb::ImportUsersHeader, place: &Place, value: &Value, mistakes: &mut Mistakes) {
+    for Field { key, place, value } in mistakes.fields(place, value, &["file", "algorithm", "on_conflict"]) {
+        if key == "algorithm" {
+            header.algorithm = match value {
+                Value::String(name) => name.clone(),
+                object => object.to_string(),
+            };
+        } else if key == "on_conflict" {
+            match value.as_str() {
+                Some("skip") => header.set_on_conflict(OnConflict::Skip),
+                Some("merge") => header.set_on_conflict(OnConflict::Merge),
+                Some("replace") => header.set_on_conflict(OnConflict::Replace),
+                _ => mistakes.add(&place, "must be `skip`, `merge` or `replace`"),
+            }
+        }
+    }
+}
+
+fn describe_bad_row(file: &str, row: &pb::BadRow) -> String {
+    if row.column.is_empty() {
+        format!("{file}:{}: {}", row.line, row.reason)
+    } else {
+        format!("{file}:{}: `{}` {}", row.line, row.column, row.reason)
     }
 }
