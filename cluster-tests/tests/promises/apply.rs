@@ -71,12 +71,6 @@ async fn a_mistake_names_its_file_and_line_and_changes_nothing() -> Result<()> {
         (
             "main.yaml",
             "90s",
-            "90",
-            "main.yaml:2: `settings.max_staleness`: must have a unit",
-        ),
-        (
-            "main.yaml",
-            "90s",
             "9000h",
             "main.yaml:2: `settings.max_staleness`: must be between",
         ),
@@ -84,34 +78,17 @@ async fn a_mistake_names_its_file_and_line_and_changes_nothing() -> Result<()> {
         ("main.yaml", "{name: sha256}", "{name: sha257}", "main.yaml:11:"),
         (
             "main.yaml",
-            "'deny subscribe #'",
-            "deny subscribe #",
-            "main.yaml:15: `rules[1]`: has no topic",
-        ),
-        (
-            "main.yaml",
             "groups:\n",
             "gruops:\n",
             "main.yaml:16: `gruops`: is not known; did you mean `groups`?",
         ),
-        ("main.yaml", "'deny subscribe #'", "deny subscribe eq #", "is cut off"),
-        ("main.yaml", "'deny subscribe #'", "deny all \"eq #\"", "is cut off"),
-        ("main.yaml", "'deny subscribe #'", "deny all a/ # qos=1", "is cut off"),
-        ("main.yaml", "1500ms", "5", "timeout`: must have a unit"),
         ("main.yaml", "  acme:", "  a/b:", "main.yaml:20:"),
-        (
-            "main.yaml",
-            "  staff: [allow",
-            "\tstaff: [allow",
-            "main.yaml:17: invalid YAML",
-        ),
         (
             "main.yaml",
             "\nrules:",
             &format!("\n{unreachable}"),
             "main.yaml:13: `authenticators[2]`: fails on node 1",
         ),
-        ("main.yaml", FILE, "# nothing", "only empty files"),
         ("users.csv", "eve,pw", "eve,", "users.csv:3:"),
         ("users.csv", "eve,pw", "eve,${EVE_PASSWORD}", "users.csv:3:"),
         (

@@ -12,6 +12,8 @@ mod rules;
 mod settings;
 mod shared_chains;
 mod source;
+#[cfg(test)]
+mod tests;
 mod users;
 
 pub(super) use self::apply::{ApplyOptions, apply};
