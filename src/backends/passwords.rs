@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use portcullis_hash::{Algorithm, Digest, HashError, Hasher, Lane, PasswordCheck, SaltedDigest, StoredHash};
 use portcullis_model::auth::{
-    AuthenticatorKey, Credentials, Deadline, LoginTrace, Phase, ProviderError, Reason, Rejection, Standing,
+    AuthenticatorKey, Credentials, Deadline, GuessStanding, LoginTrace, Phase, ProviderError, Reason, Rejection,
 };
 use portcullis_model::fields::{KEEPS_SECRETS, marked};
 use schemars::JsonSchema;
@@ -72,7 +72,7 @@ pub(super) struct PasswordAttempt<'a> {
     pub(super) password: &'a [u8],
     pub(super) trace: &'a LoginTrace,
     pub(super) deadline: &'a Deadline,
-    pub(super) standing: &'a Standing,
+    pub(super) standing: &'a GuessStanding,
 }
 
 impl<'a> PasswordAttempt<'a> {

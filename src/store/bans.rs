@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ipnet::IpNet;
 use parking_lot::RwLock;
-use portcullis_model::auth::{Ban, BanSubject, Timestamp, parse_address};
+use portcullis_model::auth::{Ban, ClientSelector, Timestamp, parse_address};
 
 use super::handle::Store;
 use super::{key, value};
@@ -38,7 +38,7 @@ struct BanExpiries {
 }
 
 impl BanExpiries {
-    fn set(&mut self, subject: BanSubject, end: Option<Timestamp>) {
+    fn set(&mut self, subject: ClientSelector, end: Option<Timestamp>) {
         fn set<K: std::hash::Hash + Eq>(ends: &mut HashMap<K, Timestamp>, key: K, end: Option<Timestamp>) {
             match end {
                 Some(end) => ends.insert(key, end),
@@ -46,9 +46,9 @@ impl BanExpiries {
             };
         }
         match subject {
-            BanSubject::Username(name) => set(&mut self.usernames, name, end),
-            BanSubject::ClientId(id) => set(&mut self.client_ids, id, end),
-            BanSubject::Network(network) => {
+            ClientSelector::Username(name) => set(&mut self.usernames, name, end),
+            ClientSelector::ClientId(id) => set(&mut self.client_ids, id, end),
+            ClientSelector::Network(network) => {
                 let size = NetworkSize {
                     is_ipv6: network.addr().is_ipv6(),
                     prefix_length: network.prefix_len(),
@@ -59,13 +59,13 @@ impl BanExpiries {
         }
     }
 
-    fn find(&self, names: BannedNames<'_>, now: Timestamp) -> Option<BanSubject> {
+    fn find(&self, names: BannedNames<'_>, now: Timestamp) -> Option<ClientSelector> {
         let is_active = |end: Option<&Timestamp>| end.is_some_and(|end| now < *end);
         if is_active(self.usernames.get(names.username)) {
-            return Some(BanSubject::Username(names.username.to_owned()));
+            return Some(ClientSelector::Username(names.username.to_owned()));
         }
         if is_active(self.client_ids.get(names.client_id)) {
-            return Some(BanSubject::ClientId(names.client_id.to_owned()));
+            return Some(ClientSelector::ClientId(names.client_id.to_owned()));
         }
         if self.networks.is_empty() {
             return None;
@@ -77,7 +77,7 @@ impl BanExpiries {
             }
             let network = IpNet::new(address, size.prefix_length).ok()?.trunc();
             if is_active(ends.get(&network)) {
-                return Some(BanSubject::Network(network));
+                return Some(ClientSelector::Network(network));
             }
         }
         None
@@ -138,7 +138,7 @@ impl Store {
         self.get(&key::ban(namespace, &subject))
     }
 
-    pub fn ban(&self, namespace: &str, subject: &BanSubject) -> Option<Ban> {
+    pub fn ban(&self, namespace: &str, subject: &ClientSelector) -> Option<Ban> {
         self.get(&key::ban(namespace, subject))
     }
 

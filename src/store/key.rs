@@ -1,6 +1,6 @@
 //! Keys of the database: a byte for the table, then names with a NUL between them, so that a scan returns records in the order of names.
 
-use portcullis_model::auth::{AuthenticatorKey, BanSubject, RuleSetKey, RuleSetKind, UserKey, UserOwner};
+use portcullis_model::auth::{AuthenticatorKey, ClientSelector, RuleSetKey, RuleSetKind, UserKey, UserOwner};
 
 /// How far the log has been applied. The only record that differs between nodes.
 pub(super) const META: u8 = 0;
@@ -109,11 +109,11 @@ pub(super) fn to_rule_set(key: &[u8]) -> Option<RuleSetKey> {
     })
 }
 
-pub(super) fn ban(namespace: &str, subject: &BanSubject) -> Vec<u8> {
+pub(super) fn ban(namespace: &str, subject: &ClientSelector) -> Vec<u8> {
     let kind = match subject {
-        BanSubject::Username(_) => "1",
-        BanSubject::ClientId(_) => "2",
-        BanSubject::Network(_) => "3",
+        ClientSelector::Username(_) => "1",
+        ClientSelector::ClientId(_) => "2",
+        ClientSelector::Network(_) => "3",
     };
     named(BANS, &[namespace, kind, &subject.to_string()])
 }

@@ -1,6 +1,6 @@
 //! The log of changes after which connected clients must be disconnected. Apply writes it, so it is the same on every node.
 
-use portcullis_model::auth::{BanSubject, Moment, Timestamp, UserKey, UserOwner};
+use portcullis_model::auth::{ClientSelector, Moment, Timestamp, UserKey, UserOwner};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::error::StoreError;
@@ -35,7 +35,7 @@ pub enum Revoked {
     Owner(UserOwner),
     Ban {
         namespace: String,
-        subject: BanSubject,
+        subject: ClientSelector,
     },
 }
 
@@ -44,7 +44,7 @@ pub enum Revoked {
 enum StoredRevoked<'a> {
     User(&'a UserKey),
     Owner(&'a UserOwner),
-    Ban(&'a str, &'a BanSubject),
+    Ban(&'a str, &'a ClientSelector),
 }
 
 impl Serialize for Revoked {

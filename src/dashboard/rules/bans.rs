@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
-use portcullis_model::auth::{Ban, BanDoubt, BanSubject, DeniedLogin, namespace_error};
+use portcullis_model::auth::{Ban, BanDoubt, ClientSelector, DeniedLogin, namespace_error};
 use portcullis_model::fields::{Violation, parse_duration};
 use portcullis_server::admin::{AdminError, BanFilter, BanKind, Call, WholeCluster, ban_kind, ban_subject, op};
 use portcullis_store::command::NewBan;
@@ -161,7 +161,7 @@ fn page(session: &Session, form: &FormData, errors: &FormErrors, question: Optio
     )
 }
 
-fn read_subject(input: &FormData) -> Result<BanSubject, Violation> {
+fn read_subject(input: &FormData) -> Result<ClientSelector, Violation> {
     let (kind, name, _) = KINDS
         .iter()
         .find(|(_, name, _)| *name == input.text("kind"))
@@ -171,7 +171,7 @@ fn read_subject(input: &FormData) -> Result<BanSubject, Violation> {
 }
 
 /// A ban in words, such as "user name ada in acme".
-fn described(subject: &BanSubject, namespace: &str) -> String {
+fn described(subject: &ClientSelector, namespace: &str) -> String {
     let ban = format!("{} {}", subject.kind(), subject.visible());
     if namespace.is_empty() {
         return ban;

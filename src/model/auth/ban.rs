@@ -11,7 +11,7 @@ use super::name_kind::NameKind;
 
 /// Selects the clients of a ban or a revocation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum BanSubject {
+pub enum ClientSelector {
     Username(String),
     ClientId(String),
     Network(IpNet),
@@ -21,7 +21,7 @@ pub enum BanSubject {
 pub struct Ban {
     /// A ban without a namespace applies in every namespace, because a client could otherwise escape into one.
     pub namespace: String,
-    pub subject: BanSubject,
+    pub subject: ClientSelector,
     pub until: Option<Timestamp>,
     pub reason: String,
     pub created_at: Timestamp,
@@ -34,7 +34,7 @@ impl Ban {
     }
 }
 
-impl BanSubject {
+impl ClientSelector {
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::Username(_) => NameKind::Username.noun(),
@@ -45,7 +45,7 @@ impl BanSubject {
 }
 
 /// The name, or the network. A single address has no prefix length.
-impl fmt::Display for BanSubject {
+impl fmt::Display for ClientSelector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Username(name) | Self::ClientId(name) => f.write_str(name),
@@ -57,7 +57,7 @@ impl fmt::Display for BanSubject {
 
 /// Writes a single address without its prefix length.
 pub fn network_name(network: IpNet) -> String {
-    BanSubject::Network(network).to_string()
+    ClientSelector::Network(network).to_string()
 }
 
 /// Reads an address as brokers and proxies write it: also with a port, brackets or a zone.
@@ -99,7 +99,7 @@ mod tests {
             ("10.0.0.0/33", None),
             ("example.com", None),
         ] {
-            let found = parse_network(text).map(|network| BanSubject::Network(network).to_string());
+            let found = parse_network(text).map(|network| ClientSelector::Network(network).to_string());
             assert_eq!(found.as_deref(), expected, "{text}");
         }
     }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::ban::{BanSubject, parse_network};
+use super::ban::{ClientSelector, parse_network};
 use crate::text::is_direction_control;
 
 /// Why a ban probably matches no client.
@@ -43,7 +43,7 @@ impl BanDoubt {
     }
 
     /// The text for the API and the command line.
-    pub fn warning(self, subject: &BanSubject) -> String {
+    pub fn warning(self, subject: &ClientSelector) -> String {
         format!("The ban of the {} may match no client. {self}", subject.with_kind())
     }
 }
@@ -63,7 +63,7 @@ impl fmt::Display for BanDoubt {
     }
 }
 
-impl BanSubject {
+impl ClientSelector {
     pub fn doubt(&self) -> Option<BanDoubt> {
         match self {
             Self::Username(name) | Self::ClientId(name) => BanDoubt::of_name(name),
@@ -116,7 +116,7 @@ mod tests {
             ("'ada'", BanDoubt::Quotes),
             ("ada,bob", BanDoubt::List),
         ] {
-            assert_eq!(BanSubject::ClientId(name.into()).doubt(), Some(expected), "{name}");
+            assert_eq!(ClientSelector::ClientId(name.into()).doubt(), Some(expected), "{name}");
         }
         for name in [
             "ada",
@@ -126,9 +126,9 @@ mod tests {
             "00:1a:2b:3c:4d:5e",
             "1234",
         ] {
-            assert_eq!(BanSubject::Username(name.into()).doubt(), None, "{name}");
+            assert_eq!(ClientSelector::Username(name.into()).doubt(), None, "{name}");
         }
-        let of_network = |text| BanSubject::Network(parse_network(text).unwrap()).doubt();
+        let of_network = |text| ClientSelector::Network(parse_network(text).unwrap()).doubt();
         assert_eq!(of_network("0.0.0.0"), Some(BanDoubt::UnspecifiedAddress));
         assert_eq!(of_network("0.0.0.0/0"), None);
     }

@@ -40,7 +40,7 @@ pub use self::activity::{Denial, DeniedLogin, FirstLogin, LoginActivity, LoginCo
 pub use self::authenticator::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, OnFailure, default_id,
 };
-pub use self::ban::{Ban, BanSubject, network_name, parse_address, parse_network};
+pub use self::ban::{Ban, ClientSelector, network_name, parse_address, parse_network};
 pub use self::ban_doubt::BanDoubt;
 pub use self::cause::FailureCause;
 pub use self::chain::{Chain, Decision, Link, LiveChains, LoginOutcome, LoginStep, StepVerdict};
@@ -72,7 +72,7 @@ pub use self::scope::{Adapter, KeyScope};
 pub use self::secrets::{ClusterKey, KeyRing, SealingKey, Secret, SharedKeys, without_token};
 pub use self::settings::{ClusterSettings, NoAuthenticator};
 pub use self::shared_cache::{CachePage, CachePages, CacheTag, SharedCache};
-pub use self::standing::{GuessRefusal, Standing};
+pub use self::standing::{GuessRefusal, GuessStanding};
 pub use self::status::{AuthenticatorReport, BackendUsage, CacheUsage, Health, ProviderStatus, TrustedAuthority};
 pub use self::testing::TestClock;
 pub use self::topic::{covers, overlaps};

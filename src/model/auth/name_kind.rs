@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{BanSubject, ClientNames, RuleSetKind};
+use super::{ClientNames, ClientSelector, RuleSetKind};
 
 /// Which value of a client is the user ID.
 #[derive(
@@ -25,10 +25,10 @@ impl NameKind {
     }
 
     /// Selects the clients that have this name.
-    pub const fn select(self, name: String) -> BanSubject {
+    pub const fn select(self, name: String) -> ClientSelector {
         match self {
-            Self::Username => BanSubject::Username(name),
-            Self::ClientId => BanSubject::ClientId(name),
+            Self::Username => ClientSelector::Username(name),
+            Self::ClientId => ClientSelector::ClientId(name),
         }
     }
 

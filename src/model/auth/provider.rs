@@ -14,7 +14,7 @@ use super::reason::Reason;
 use super::rule::{AclRule, ClientNames};
 use super::rule_set::groups_in;
 use super::secrets::Secret;
-use super::standing::Standing;
+use super::standing::GuessStanding;
 use super::status::{BackendUsage, Health, TrustedAuthority};
 use super::trace::LoginTrace;
 use super::user_fields::UserRecord;
@@ -54,7 +54,7 @@ pub struct Credentials {
     pub namespace: RequestedNamespace,
     /// Records the login if an operator wants an explanation.
     pub trace: LoginTrace,
-    pub standing: Standing,
+    pub standing: GuessStanding,
     pub deadline: Deadline,
 }
 

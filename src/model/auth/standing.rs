@@ -40,7 +40,7 @@ impl GuessRefusal {
 
 /// What the limits know about one login.
 #[derive(Debug, Default)]
-pub struct Standing {
+pub struct GuessStanding {
     /// The client has logged in with this name before. Its password is hashed before those of unknown clients.
     pub is_known: bool,
     /// A number that is equal for all logins with the same name; `None` without one.
@@ -55,7 +55,7 @@ pub struct Standing {
     compared_links: AtomicU64,
 }
 
-impl Standing {
+impl GuessStanding {
     /// Authenticators call this before they compare the password with a hash or a cache. From then on, even an error tells the
     /// client that its password is not the remembered one.
     pub fn mark_compared(&self) {
@@ -89,7 +89,7 @@ fn bit_of(link: usize) -> u64 {
     1 << link.min(63)
 }
 
-impl Clone for Standing {
+impl Clone for GuessStanding {
     fn clone(&self) -> Self {
         Self {
             pass_only: self.pass_only.clone(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::extract::Request;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use portcullis_model::auth::{Action, BanSubject, Credentials, LoginOutcome, Reason, Secret};
+use portcullis_model::auth::{Action, ClientSelector, Credentials, LoginOutcome, Reason, Secret};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -150,10 +150,10 @@ async fn revocations(call: &AdapterCall<'_>, request: Request) -> CallResult<Val
     let mut everybody = news.check_everybody;
     for revocation in news.revocations {
         match revocation.clients {
-            Some(BanSubject::Username(name) | BanSubject::ClientId(name)) => {
+            Some(ClientSelector::Username(name) | ClientSelector::ClientId(name)) => {
                 names.insert(name);
             }
-            Some(BanSubject::Network(_)) | None => everybody = true,
+            Some(ClientSelector::Network(_)) | None => everybody = true,
         }
     }
     if everybody || json!(names).to_string().len() > MAX_NAME_BYTES {

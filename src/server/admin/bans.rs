@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use portcullis_client::pb::v1::RemoveBansResponse;
 pub use portcullis_client::pb::v1::ban::Kind as BanKind;
-use portcullis_model::auth::{Ban, BanDoubt, BanSubject, Timestamp, parse_network};
+use portcullis_model::auth::{Ban, BanDoubt, ClientSelector, Timestamp, parse_network};
 use portcullis_model::fields::Violation;
 use portcullis_store::command;
 use portcullis_store::command::{BanKey, NewBan};
@@ -45,25 +45,25 @@ impl BanFilter {
     }
 }
 
-pub fn ban_subject(kind: BanKind, value: &str) -> Result<BanSubject, Violation> {
+pub fn ban_subject(kind: BanKind, value: &str) -> Result<ClientSelector, Violation> {
     let invalid = |why: &str| Violation::new("value", why);
     match kind {
         BanKind::Unspecified => Err(Violation::new("kind", "must be USERNAME, CLIENT_ID or ADDRESS")),
         BanKind::Address => parse_network(value)
-            .map(BanSubject::Network)
+            .map(ClientSelector::Network)
             .ok_or_else(|| invalid("must be an IP address, or a network such as 10.0.0.0/8")),
         _ if value.is_empty() || value.len() > MAX_VALUE_BYTES => Err(invalid("must have 1 to 1024 bytes")),
         _ if value.contains('\0') => Err(invalid("must not contain NUL")),
-        BanKind::Username => Ok(BanSubject::Username(value.to_owned())),
-        BanKind::ClientId => Ok(BanSubject::ClientId(value.to_owned())),
+        BanKind::Username => Ok(ClientSelector::Username(value.to_owned())),
+        BanKind::ClientId => Ok(ClientSelector::ClientId(value.to_owned())),
     }
 }
 
-pub const fn ban_kind(subject: &BanSubject) -> BanKind {
+pub const fn ban_kind(subject: &ClientSelector) -> BanKind {
     match subject {
-        BanSubject::Username(_) => BanKind::Username,
-        BanSubject::ClientId(_) => BanKind::ClientId,
-        BanSubject::Network(_) => BanKind::Address,
+        ClientSelector::Username(_) => BanKind::Username,
+        ClientSelector::ClientId(_) => BanKind::ClientId,
+        ClientSelector::Network(_) => BanKind::Address,
     }
 }
 
@@ -174,7 +174,7 @@ impl Admin {
         &self,
         call: &Call<op::ChangeBans>,
         namespace: &str,
-        subjects: Vec<BanSubject>,
+        subjects: Vec<ClientSelector>,
     ) -> Result<RemoveBansResponse, AdminError> {
         let namespace = call.namespace(namespace)?;
         check_count(subjects.len())?;

@@ -8,7 +8,7 @@ use futures_util::stream::Stream;
 use portcullis_client::pb::v1::revocation::Cause;
 use portcullis_client::pb::{millis, v1};
 use portcullis_cluster::ReadRequirement;
-use portcullis_model::auth::{Adapter, BanSubject, Credentials, RequestedNamespace};
+use portcullis_model::auth::{Adapter, ClientSelector, Credentials, RequestedNamespace};
 use portcullis_store::RevocationCause;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
@@ -97,9 +97,9 @@ fn revocation(revocation: ClientRevocation) -> v1::Revocation {
         ..v1::Revocation::default()
     };
     match revocation.clients {
-        Some(BanSubject::Username(name)) => message.username = name,
-        Some(BanSubject::ClientId(id)) => message.client_id = id,
-        Some(network @ BanSubject::Network(_)) => message.network = network.to_string(),
+        Some(ClientSelector::Username(name)) => message.username = name,
+        Some(ClientSelector::ClientId(id)) => message.client_id = id,
+        Some(network @ ClientSelector::Network(_)) => message.network = network.to_string(),
         None => {}
     }
     message

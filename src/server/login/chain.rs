@@ -50,12 +50,12 @@ impl LimitedChain<'_> {
             return bans::denial(&ban, Vec::new()).into();
         }
         credentials.deadline = Deadline::at(deadline.into_std());
-        let mut ticket = self.admit(credentials, deadline).await;
+        let mut reservation = self.admit(credentials, deadline).await;
         let standing = &mut credentials.standing;
-        standing.is_known = ticket.is_known();
-        standing.name = ticket.name();
-        standing.refusal = ticket.refusal;
-        standing.pass_only.clone_from(&ticket.pass_only);
+        standing.is_known = reservation.is_known();
+        standing.name = reservation.name();
+        standing.refusal = reservation.refusal;
+        standing.pass_only.clone_from(&reservation.pass_only);
         let credentials = &*credentials;
 
         let mut is_right = false;
@@ -71,12 +71,12 @@ impl LimitedChain<'_> {
                 // A dummy hash that fails changes the steps, so they are read before it.
                 let answer_at = |link| link_answer(self.chain, credentials, &decision, link);
                 is_right = (0..decision.steps.len()).any(|link| answer_at(link) == LinkAnswer::Right);
-                ticket.note_answers(answer_at);
+                reservation.note_answers(answer_at);
                 decision
             });
             with_dummy_hash(credentials, self.clock, decision).await
         };
-        ticket.end(attempt_result(credentials, &decision, is_right));
+        reservation.end(attempt_result(credentials, &decision, is_right));
         self.check_client(credentials, decision)
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use portcullis_cluster::{Freshness, ReadRequirement};
-use portcullis_model::auth::{BanSubject, Timestamp, UserKey, UserOwner};
+use portcullis_model::auth::{ClientSelector, Timestamp, UserKey, UserOwner};
 use portcullis_store::{Revocation, RevocationCause, Revoked};
 
 use super::service::{LoginError, LoginService};
@@ -31,7 +31,7 @@ pub struct ClientRevocation {
     pub user: UserKey,
     pub namespace: String,
     /// Without a selector, any client can be meant.
-    pub clients: Option<BanSubject>,
+    pub clients: Option<ClientSelector>,
 }
 
 #[derive(Clone, Debug)]
@@ -48,7 +48,7 @@ pub struct RevocationNews {
 struct AffectedClients {
     user: UserKey,
     namespace: String,
-    clients: Vec<Option<BanSubject>>,
+    clients: Vec<Option<ClientSelector>>,
 }
 
 impl LoginService {
@@ -115,7 +115,7 @@ impl LoginService {
             },
             Revoked::Ban { namespace, subject } => {
                 let separators = self.authenticators.namespace_separators();
-                let is_name = !matches!(subject, BanSubject::Network(_));
+                let is_name = !matches!(subject, ClientSelector::Network(_));
                 // The name can stand behind that of any namespace.
                 news.check_everybody |= is_name && namespace.is_empty() && !separators.is_empty();
                 let clients = banned_names(&namespace, subject, &separators);
@@ -151,7 +151,7 @@ impl LoginService {
     }
 
     /// The names that the clients of a user can have sent.
-    fn sent_names(&self, user: &UserKey) -> Vec<Option<BanSubject>> {
+    fn sent_names(&self, user: &UserKey) -> Vec<Option<ClientSelector>> {
         let chain = self.authenticators.chain(&user.chain);
         let owner = user.owner();
         let link = chain.links.iter().find(|link| link.id == owner.authenticator_id());
@@ -169,12 +169,12 @@ impl LoginService {
 }
 
 /// The names that the clients of a ban can have sent.
-fn banned_names(namespace: &str, subject: BanSubject, separators: &BTreeSet<char>) -> Vec<Option<BanSubject>> {
+fn banned_names(namespace: &str, subject: ClientSelector, separators: &BTreeSet<char>) -> Vec<Option<ClientSelector>> {
     let with_prefix = |separator: &char| match &subject {
         _ if namespace.is_empty() => None,
-        BanSubject::Username(name) => Some(BanSubject::Username(format!("{namespace}{separator}{name}"))),
-        BanSubject::ClientId(id) => Some(BanSubject::ClientId(format!("{namespace}{separator}{id}"))),
-        BanSubject::Network(_) => None,
+        ClientSelector::Username(name) => Some(ClientSelector::Username(format!("{namespace}{separator}{name}"))),
+        ClientSelector::ClientId(id) => Some(ClientSelector::ClientId(format!("{namespace}{separator}{id}"))),
+        ClientSelector::Network(_) => None,
     };
     let mut names: Vec<_> = separators.iter().filter_map(with_prefix).map(Some).collect();
     names.push(Some(subject));

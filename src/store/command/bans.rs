@@ -1,6 +1,6 @@
 //! Adds and removes bans.
 
-use portcullis_model::auth::{Ban, BanSubject, Timestamp, UserOwner};
+use portcullis_model::auth::{Ban, ClientSelector, Timestamp, UserOwner};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::{ApplyResult, Definition, Secrets, check_name, check_namespace, check_note};
@@ -14,7 +14,7 @@ use crate::{key, revocations};
 /// A ban to be added. The log stores it as a tuple.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct NewBan {
-    pub subject: BanSubject,
+    pub subject: ClientSelector,
     /// `None` bans for good.
     pub until: Option<Timestamp>,
     pub reason: String,
@@ -88,7 +88,7 @@ impl Definition for AddBans {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct BanKey {
     pub namespace: String,
-    pub subject: BanSubject,
+    pub subject: ClientSelector,
 }
 
 impl Serialize for BanKey {
@@ -143,7 +143,7 @@ impl Definition for RemoveBans {
     }
 }
 
-fn summary(verb: &str, namespace: &str, first: &BanSubject, count: usize, reason: &str) -> ChangeSummary {
+fn summary(verb: &str, namespace: &str, first: &ClientSelector, count: usize, reason: &str) -> ChangeSummary {
     let detail = [
         (count > 1).then(|| format!("and {} more", count - 1)),
         (!reason.is_empty()).then(|| reason.to_owned()),

@@ -1,14 +1,14 @@
 //! Adding, finding and removing bans.
 
-use portcullis_model::auth::BanSubject;
+use portcullis_model::auth::ClientSelector;
 
 use super::*;
 
-pub(super) fn username(name: &str) -> BanSubject {
-    BanSubject::Username(name.into())
+pub(super) fn username(name: &str) -> ClientSelector {
+    ClientSelector::Username(name.into())
 }
 
-pub(super) fn add_ban(namespace: &str, subject: BanSubject, until: Option<u64>) -> command::AddBans {
+pub(super) fn add_ban(namespace: &str, subject: ClientSelector, until: Option<u64>) -> command::AddBans {
     command::AddBans {
         namespace: namespace.into(),
         bans: vec![command::NewBan {
@@ -47,7 +47,10 @@ fn a_ban_applies_in_its_namespace_until_it_ends() {
 fn a_ban_without_a_namespace_covers_its_network_in_all_namespaces() {
     let (_dir, store) = finalised_store();
     for network in ["192.0.2.0/24", "2001:db8::/48"] {
-        accept(&store, add_ban("", BanSubject::Network(network.parse().unwrap()), None));
+        accept(
+            &store,
+            add_ban("", ClientSelector::Network(network.parse().unwrap()), None),
+        );
     }
     for (address, is_banned) in [
         ("192.0.2.7", true),

@@ -1,6 +1,6 @@
 //! Ending logins, and keeping removed nodes out.
 
-use portcullis_model::auth::{BanSubject, UserOwner};
+use portcullis_model::auth::{ClientSelector, UserOwner};
 
 use super::*;
 
@@ -58,11 +58,11 @@ fn revocations_have_the_bytes_of_release_0_2_0() {
     enum Released {
         User(UserKey),
         Owner(UserOwner),
-        Ban(String, BanSubject),
+        Ban(String, ClientSelector),
     }
 
     let user = user_key("ann");
-    let subject = BanSubject::Username("ann".into());
+    let subject = ClientSelector::Username("ann".into());
     for (released, revoked) in [
         (Released::Owner(user.owner()), Revoked::Owner(user.owner())),
         (Released::User(user.clone()), Revoked::User(user)),

@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::Context as _;
 use portcullis_client::pb::v1::ban;
 use portcullis_foreign::apply_files::{Line, ListedName, MAX_LINE_BYTES};
-use portcullis_model::auth::{BanSubject, namespace_error};
+use portcullis_model::auth::{ClientSelector, namespace_error};
 use portcullis_model::text::{TextReader, byte_size, shown_path};
 use portcullis_server::admin::ban_subject;
 
@@ -84,7 +84,7 @@ pub(super) fn check_lines(file: &impl ListFormat, mistakes: &mut Mistakes) {
 }
 
 /// Checks the name and the namespace of a line, and returns the name in the cluster's spelling.
-pub(super) fn checked_subject(line: &Line) -> Result<BanSubject, String> {
+pub(super) fn checked_subject(line: &Line) -> Result<ClientSelector, String> {
     let name = line.name().ok_or(NEEDS_ONE_NAME)?;
     let kind = match name {
         ListedName::Username(_) => ban::Kind::Username,

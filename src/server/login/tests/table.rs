@@ -3,7 +3,9 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use portcullis_model::auth::{AclRule, AuthenticatorKey, BanSubject, NewUser, Reason, Timestamp, UserChange, UserKey};
+use portcullis_model::auth::{
+    AclRule, AuthenticatorKey, ClientSelector, NewUser, Reason, Timestamp, UserChange, UserKey,
+};
 use portcullis_store::{AuthenticatorChange, command};
 use serde_json::json;
 
@@ -225,7 +227,7 @@ impl Event {
             Self::Ban => node.write(command::AddBans {
                 namespace: String::new(),
                 bans: vec![command::NewBan {
-                    subject: BanSubject::Username(key.user_id.clone()),
+                    subject: ClientSelector::Username(key.user_id.clone()),
                     until: None,
                     reason: String::new(),
                 }],

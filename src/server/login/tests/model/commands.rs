@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use portcullis_model::auth::{
-    AclRule, AuthenticatorKey, BanSubject, NewUser, RuleAction, RulePermission, Timestamp, UserChange, UserKey,
+    AclRule, AuthenticatorKey, ClientSelector, NewUser, RuleAction, RulePermission, Timestamp, UserChange, UserKey,
     UserOwner,
 };
 use portcullis_store::command::Rotation;
@@ -162,7 +162,7 @@ pub(super) async fn make_change(node: &TestNode, change: &Change, now: Duration)
 }
 
 fn ban(namespace: &str, username: &str, is_banned: bool) -> Command {
-    let subject = BanSubject::Username(username.to_owned());
+    let subject = ClientSelector::Username(username.to_owned());
     if is_banned {
         Command::from(command::AddBans {
             namespace: namespace.to_owned(),
