@@ -132,7 +132,8 @@ impl Builtin {
         let name = self.source.id_type.pick(credentials.names());
         self.source.locate(
             &*self.context.users,
-            (&self.key.chain, &self.key.id),
+            &self.key.chain,
+            &self.key.id,
             &credentials.namespace,
             name,
         )

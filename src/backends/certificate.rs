@@ -112,7 +112,7 @@ impl Certificates {
             .iter()
             .find(|name| **name == credentials.username)
             .or(names.first());
-        let name = proven.map(|name| self.source.locate(users, (chain, id), &credentials.namespace, name));
+        let name = proven.map(|name| self.source.locate(users, chain, id, &credentials.namespace, name));
         let user = name.and_then(|name| name.find(users, chain, id));
         let pin = user
             .as_deref()

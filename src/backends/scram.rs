@@ -150,7 +150,8 @@ impl ScramAuthenticator {
         match self.users {
             ScramUsers::BuiltIn(source) => source.locate(
                 &*self.context.users,
-                (&self.key.chain, &self.key.id),
+                &self.key.chain,
+                &self.key.id,
                 &credentials.namespace,
                 username,
             ),

@@ -96,7 +96,8 @@ impl UserSource {
     pub fn locate<'a>(
         self,
         users: &dyn UserDirectory,
-        (chain, id): (&str, &str),
+        chain: &str,
+        id: &str,
         requested: &'a RequestedNamespace,
         name: &'a str,
     ) -> UserName<'a> {
@@ -161,7 +162,7 @@ mod tests {
                 name: requested.into(),
                 is_from_key,
             };
-            let found = source.locate(&Acme, ("global", id), &requested, name);
+            let found = source.locate(&Acme, "global", id, &requested, name);
             assert_eq!((found.namespace, found.user_id), expected, "{requested:?} {name}");
         }
     }

@@ -188,7 +188,7 @@ impl ClusterView {
                 .subject
                 .clone()
                 .unwrap_or_else(|| source.id_type.pick(client.names()).to_owned());
-            let name = source.locate(store, (&key.chain, &key.id), &client.namespace, &sent);
+            let name = source.locate(store, &key.chain, &key.id, &client.namespace, &sent);
             identity.user = name
                 .find(store, &key.chain, &key.id)
                 .and_then(|user| ClientIdentity::of_user(name, &user, user.last_login).user);

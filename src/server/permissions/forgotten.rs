@@ -87,7 +87,7 @@ pub(super) fn located_user(link: &Link, question: Question<'_>) -> Option<Client
     let users = link.users?;
     let view = question.view;
     let name = users.id_type.pick(view.sent.names());
-    let located = users.locate(view.store, (&question.chain.name, &link.id), &view.sent.namespace, name);
+    let located = users.locate(view.store, &question.chain.name, &link.id, &view.sent.namespace, name);
     existing_user(link, located, question)
 }
 

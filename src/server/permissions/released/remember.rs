@@ -140,7 +140,7 @@ fn is_guessed(memory: &LoginMemory, login: NewLogin<'_>, granted: &GrantedClient
         }
         let users = link.users?;
         let name = users.id_type.pick(view.sent.names());
-        Some(users.locate(view.store, (&chain.name, &link.id), &view.sent.namespace, name))
+        Some(users.locate(view.store, &chain.name, &link.id, &view.sent.namespace, name))
     };
     let has_user =
         |link: &Link| locate(link).is_some_and(|name| name.find(view.store, &chain.name, &link.id).is_some());
