@@ -23,7 +23,7 @@ const COLUMNS: &[Column<RuleSet>] = &[
 
 /// Selects rules for some clients instead of those of the chain.
 #[derive(Args, Debug)]
-pub(super) struct RuleOwner {
+pub(super) struct RuleOwnerArgs {
     /// The rules of this group instead of those of the chain
     #[arg(long, value_name = "NAME", conflicts_with_all = ["username", "client_id"])]
     group: Option<String>,
@@ -38,7 +38,7 @@ pub(super) struct RuleOwner {
     namespace: Option<String>,
 }
 
-impl RuleOwner {
+impl RuleOwnerArgs {
     /// `None` if the rules of the chain are meant.
     pub(super) fn key(&self, chain: &str) -> Option<GetRuleSetRequest> {
         let (kind, name) = if let Some(group) = &self.group {

@@ -17,7 +17,7 @@ use super::input::read_text;
 use super::options::{GlobalOptions, IfRevision, NamespaceOption, one_of};
 use super::output::{fields, note, table, time};
 use super::rule_sets;
-use super::rule_sets::RuleOwner;
+use super::rule_sets::RuleOwnerArgs;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum RulesCommand {
@@ -26,7 +26,7 @@ pub(super) enum RulesCommand {
         #[command(flatten)]
         chain: ChainName,
         #[command(flatten)]
-        owner: RuleOwner,
+        owner: RuleOwnerArgs,
     },
     /// List the groups and names that have rules
     List {
@@ -92,7 +92,7 @@ pub(super) struct RuleChanges {
     #[arg(long, default_value = GLOBAL_CHAIN)]
     chain: String,
     #[command(flatten)]
-    owner: RuleOwner,
+    owner: RuleOwnerArgs,
     #[command(flatten)]
     condition: IfRevision,
     #[command(flatten)]
@@ -121,7 +121,7 @@ pub(super) async fn run(mut command: RulesCommand, global: &GlobalOptions) -> an
     Ok(ExitCode::SUCCESS)
 }
 
-async fn get(client: &Client, chain: String, owner: &RuleOwner, global: &GlobalOptions) -> anyhow::Result<()> {
+async fn get(client: &Client, chain: String, owner: &RuleOwnerArgs, global: &GlobalOptions) -> anyhow::Result<()> {
     if let Some(key) = owner.key(&chain) {
         return rule_sets::get(key, global).await;
     }

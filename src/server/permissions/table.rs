@@ -21,11 +21,11 @@ const EXPIRED_PER_WRITE: usize = 4;
 
 pub(crate) struct LoginTable {
     max_bytes: usize,
-    entries: RwLock<Entries>,
+    entries: RwLock<TableEntries>,
 }
 
 #[derive(Default)]
-struct Entries {
+struct TableEntries {
     by_key: BTreeMap<LoginEntryKey, Slot>,
     /// The keys in the order in which they were written.
     by_position: BTreeMap<u64, LoginEntryKey>,
@@ -117,9 +117,9 @@ impl LoginTable {
     /// Forgets all entries. Positions go on, so that readers miss no later entry.
     pub(super) fn clear(&self) {
         let mut entries = self.entries.write();
-        *entries = Entries {
+        *entries = TableEntries {
             next_position: entries.next_position,
-            ..Entries::default()
+            ..TableEntries::default()
         };
     }
 }
@@ -144,7 +144,7 @@ impl Slot {
     }
 }
 
-impl Entries {
+impl TableEntries {
     fn put(&mut self, entry: LoginEntry, is_copy: bool, max_bytes: usize, now: Timestamp) {
         let key = entry.key;
         let is_newer = |old: &Slot| (entry.written_at, entry.kept_until) > (old.written_at, old.kept_until);
