@@ -41,9 +41,10 @@ impl OpenSslFiles {
     pub fn create() -> io::Result<Self> {
         let folder = tempfile::tempdir()?;
         let output = Command::new("sh").args(["-ec", SCRIPT]).current_dir(&folder).output()?;
-        match output.status.success() {
-            true => Ok(Self(folder)),
-            false => Err(io::Error::other(String::from_utf8_lossy(&output.stderr).into_owned())),
+        if output.status.success() {
+            Ok(Self(folder))
+        } else {
+            Err(io::Error::other(String::from_utf8_lossy(&output.stderr).into_owned()))
         }
     }
 

@@ -209,9 +209,10 @@ async fn new_settings_are_tested_on_every_node_first(test: &mut BrowserTest) -> 
     // Every third health check fails, so one of three nodes reports an error.
     let requests = AtomicU32::new(0);
     let server = AuthServer::start(move |request| {
-        match request.line() == "GET /health" && requests.fetch_add(1, Ordering::SeqCst) % 3 == 2 {
-            true => Reply::status("503 Service Unavailable"),
-            false => Reply::status("204 No Content"),
+        if request.line() == "GET /health" && requests.fetch_add(1, Ordering::SeqCst) % 3 == 2 {
+            Reply::status("503 Service Unavailable")
+        } else {
+            Reply::status("204 No Content")
         }
     })
     .await?;

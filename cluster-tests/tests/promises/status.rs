@@ -87,9 +87,10 @@ async fn a_frozen_node_is_listed_with_its_last_metrics_and_delays_no_call() -> R
 /// An OAuth 2.0 server that issues tokens for the right secret, and accepts logins with them.
 fn by_token(request: &Request) -> Reply {
     if request.line() == "POST /token" {
-        return match request.text().contains("client_secret=right") {
-            true => Reply::json(json!({"access_token": "t", "expires_in": 3600})),
-            false => Reply::status("401 Unauthorized"),
+        return if request.text().contains("client_secret=right") {
+            Reply::json(json!({"access_token": "t", "expires_in": 3600}))
+        } else {
+            Reply::status("401 Unauthorized")
         };
     }
     match request.header("authorization") {

@@ -199,9 +199,10 @@ async fn vernemq(test: &AdapterTest, http: &Client) -> Result<()> {
             }
         } else {
             let topics = |qos: u8| json!([{"topic": "devices/ada/#", "qos": 1}, {"topic": "#", "qos": qos}]);
-            let expected = match hook.ends_with("_m5") {
-                true => json!({"result": {"error": "not_allowed"}}),
-                false => json!({"result": "ok", "topics": topics(128)}),
+            let expected = if hook.ends_with("_m5") {
+                json!({"result": {"error": "not_allowed"}})
+            } else {
+                json!({"result": "ok", "topics": topics(128)})
             };
             assert_eq!(
                 ask(json!({"username": "ada", "topics": topics(0)})).await?,

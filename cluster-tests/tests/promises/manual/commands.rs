@@ -63,9 +63,10 @@ impl Checker {
 
     /// In running text, a command need not be complete, and can leave out the program's name.
     fn mistakes(&mut self, code: &str, is_complete: bool) -> Vec<String> {
-        let code = match !is_complete && self.begins_with_command(code) {
-            true => format!("portcullis {code}"),
-            false => code.replace("\\\n", " "),
+        let code = if !is_complete && self.begins_with_command(code) {
+            format!("portcullis {code}")
+        } else {
+            code.replace("\\\n", " ")
         };
         let mut mistakes = Vec::new();
         for found in self.pattern.captures_iter(&code) {

@@ -102,8 +102,9 @@ fn value(argument: &Arg) -> String {
         clap::ArgAction::Append => "...",
         _ => "",
     };
-    match argument.is_required_set() {
-        true => format!(" {name}{more}"),
-        false => format!(" [{name}{more}]"),
+    if argument.is_required_set() {
+        format!(" {name}{more}")
+    } else {
+        format!(" [{name}{more}]")
     }
 }

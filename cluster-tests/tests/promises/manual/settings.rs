@@ -65,9 +65,10 @@ fn settings(prefix: &str, object: &Value) -> Vec<(String, String)> {
         if schema["deprecated"] == true || schema.get("const").is_some() {
             continue;
         }
-        let default = match lists(&object["required"], name) {
-            true => "required".to_owned(),
-            false => default(schema),
+        let default = if lists(&object["required"], name) {
+            "required".to_owned()
+        } else {
+            default(schema)
         };
         let texts = ["title", "description"].map(|field| schema[field].as_str().filter(|text| !text.is_empty()));
         let is_repeated = name == "ssl" && !prefix.is_empty();

@@ -59,9 +59,12 @@ async fn a_stalled_http2_connection_is_replaced() {
 async fn a_request_whose_connection_closes_is_repeated_twice() {
     for (hang_ups, expected) in [(2, "allow"), (3, "fail BACKEND_UNAVAILABLE")] {
         let requests = AtomicUsize::new(0);
-        let decide = move |_: &Request| match requests.fetch_add(1, Ordering::SeqCst) < hang_ups {
-            true => Reply::HangUp,
-            false => Reply::status("204 No Content"),
+        let decide = move |_: &Request| {
+            if requests.fetch_add(1, Ordering::SeqCst) < hang_ups {
+                Reply::HangUp
+            } else {
+                Reply::status("204 No Content")
+            }
         };
         assert_eq!(start(decide, json!({})).await.login("ann", "pw").await, expected);
     }

@@ -46,9 +46,12 @@ async fn an_error_response_for_one_client_does_not_affect_others() {
         "500 Internal Server Error",
         "503 Service Unavailable",
     ] {
-        let decide = move |request: &Request| match request.text().contains("boom") {
-            true => Reply::status(status),
-            false => Reply::status("204 No Content"),
+        let decide = move |request: &Request| {
+            if request.text().contains("boom") {
+                Reply::status(status)
+            } else {
+                Reply::status("204 No Content")
+            }
         };
         let test = start(decide, json!({})).await;
         let results = join_all((0..10).map(|_| test.login("boom", "pw"))).await;
@@ -62,9 +65,12 @@ async fn an_error_response_for_one_client_does_not_affect_others() {
 
 #[tokio::test]
 async fn slow_requests_of_one_client_do_not_delay_others() {
-    let decide = |request: &Request| match request.text().contains("slow") {
-        true => Reply::Silence,
-        false => Reply::status("204 No Content"),
+    let decide = |request: &Request| {
+        if request.text().contains("slow") {
+            Reply::Silence
+        } else {
+            Reply::status("204 No Content")
+        }
     };
     let test = start(decide, json!({})).await;
     let slow = client("slow", "pw");
@@ -116,9 +122,12 @@ async fn single_logins_test_a_server_that_accepts_connections_but_does_not_respo
 
 #[tokio::test]
 async fn logins_beyond_the_queue_fail_at_once() {
-    let decide = |request: &Request| match request.text().contains("slow") {
-        true => Reply::Silence,
-        false => Reply::status("204 No Content"),
+    let decide = |request: &Request| {
+        if request.text().contains("slow") {
+            Reply::Silence
+        } else {
+            Reply::status("204 No Content")
+        }
     };
     let more = json!({"pool_size": 2, "max_waiting": 2});
     let test = start(decide, more).await;

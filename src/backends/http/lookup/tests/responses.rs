@@ -97,9 +97,12 @@ async fn responses_are_read_as_in_emqx() {
     let test = start(|_| Reply::status("204 No Content"), json!({})).await;
     for (head, body, expected) in RESPONSES {
         let reply = Reply::Raw((*head).to_owned(), body.as_bytes().to_vec());
-        test.server.decide(move |request| match request.text().contains("ann") {
-            true => reply.clone(),
-            false => Reply::status("204 No Content"),
+        test.server.decide(move |request| {
+            if request.text().contains("ann") {
+                reply.clone()
+            } else {
+                Reply::status("204 No Content")
+            }
         });
         assert_eq!(test.login("ann", "pw").await, *expected, "{head} {body}");
         assert_eq!(test.login("bob", "pw").await, "allow");

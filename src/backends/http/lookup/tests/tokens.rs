@@ -84,9 +84,12 @@ async fn counting_issuer(expires_in: Value) -> AuthServer {
 }
 
 fn accept_only(token: &'static str) -> impl Fn(&Request) -> Reply + Send + Sync + 'static {
-    move |request| match request.header("authorization").strip_prefix("Bearer ") == Some(token) {
-        true => Reply::json(json!({"result": "allow"})),
-        false => Reply::status("401 Unauthorized"),
+    move |request| {
+        if request.header("authorization").strip_prefix("Bearer ") == Some(token) {
+            Reply::json(json!({"result": "allow"}))
+        } else {
+            Reply::status("401 Unauthorized")
+        }
     }
 }
 
