@@ -96,7 +96,7 @@ impl Admin {
     }
 
     /// Secrets and their receiver come back together.
-    fn restore_authenticator(
+    pub(super) fn restore_authenticator(
         &self,
         old: AuthenticatorRecord,
         options: &mut WriteOptions,
@@ -107,6 +107,9 @@ impl Admin {
         let after = ParsedSettings::stored(&old);
         self.check_references(options.by.name(), &old.key, before.as_ref(), &after)?;
         self.check_hash_cost(&after)?;
+        if before.as_ref().is_none_or(|before| before.json() != after.json()) {
+            self.check_cluster_version(&after)?;
+        }
         AdminError::unless_empty(after.unfilled_secrets())?;
         let Some(present) = present else {
             warnings.push(

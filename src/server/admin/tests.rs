@@ -24,6 +24,7 @@ use crate::admin::{
 mod access;
 mod accounts;
 mod apply;
+mod authenticators;
 mod first_admin;
 mod interfaces;
 mod keys;

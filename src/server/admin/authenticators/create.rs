@@ -124,7 +124,7 @@ impl Admin {
     }
 
     /// Refuses a setting that a node of the previous release would not obey.
-    pub(super) fn check_cluster_version(&self, settings: &ParsedSettings) -> Result<(), AdminError> {
+    pub(in crate::admin) fn check_cluster_version(&self, settings: &ParsedSettings) -> Result<(), AdminError> {
         let why = "cannot be used until the upgrade is finalised: run `portcullis cluster finalise`";
         match settings.newer_than(self.store.cluster_version()) {
             Some(setting) => Err(AdminError::invalid(format!("settings.{setting}"), why)),

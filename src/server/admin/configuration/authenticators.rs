@@ -79,6 +79,7 @@ impl Plan<'_> {
         if has_new_settings {
             admin.check_references(self.call.options.by.name(), &record.key, before.as_ref(), &settings)?;
             admin.check_hash_cost(&settings)?;
+            admin.check_cluster_version(&settings)?;
         }
         let name = object_name(&object);
         let weaker = before.and_then(|before| settings.weaker_passwords(&before));
