@@ -176,7 +176,12 @@ pub(super) fn names_password_column(cell: &str) -> bool {
     let has_initial = letters
         .next()
         .is_some_and(|first| PASSWORD_INITIALS.contains(&first.to_ascii_lowercase()));
-    if !has_initial || letters.any(|letter| letter.is_ascii_digit()) {
+    if !has_initial {
+        return false;
+    }
+    // Only `certificate_sha256` has digits.
+    let mut digits = letters.filter(u8::is_ascii_digit).peekable();
+    if digits.peek().is_some() && !digits.eq(*b"256") {
         return false;
     }
     Column::of(&simplified(cell)).is_some_and(Column::is_password)

@@ -417,3 +417,13 @@ fn the_file_of_another_program_is_recognised() {
     );
     assert!(error_of(CSV, b"\x1f\x8b\x08\0").contains("gzip"));
 }
+
+#[test]
+fn a_repeated_header_of_pinned_certificates_is_left_out() {
+    let header = "user_id,certificate_sha256";
+    let pin = "ab".repeat(32);
+    let rows = read(CSV, HASH, format!("{header}\nann,{pin}\n{header}\nbob,{pin}\n"));
+    assert!(rows.bad.is_empty(), "{:?}", rows.bad());
+    assert_eq!(rows.users.len(), 2);
+    assert!(rows.warnings.concat().contains("line 3: the header is repeated"));
+}
