@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
-use std::io::{Read as _, Seek as _};
+use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Seek as _, Write as _};
 
 use portcullis_client::pb::v1::{BadRow, ImportLosses, ImportPreview, PreviewRow};
 use portcullis_hash::Algorithm;
@@ -14,7 +14,7 @@ use portcullis_store::{ImportCounts, NewUser, StatedFields};
 use serde_json::Value;
 use tokio::sync::mpsc;
 
-use super::lines::MAX_FILE_BYTES;
+use super::lines::{MAX_FILE_BYTES, read_error};
 use super::options::{Algorithms, ImportFile, ImportOptions};
 use super::recognise::read_file;
 use super::rows::{ImportedUser, RowChecker, RowError};
@@ -107,7 +107,19 @@ pub(super) fn read_batches(
 /// Saves a file that has to be read twice. It has no name, and is deleted when it is closed.
 fn save(file: ImportFile) -> Result<File, AdminError> {
     let mut saved = tempfile::tempfile().map_err(not_saved)?;
-    io::copy(&mut file.take(MAX_FILE_BYTES as u64 + 1), &mut saved).map_err(not_saved)?;
+    let mut upload = BufReader::new(file.take(MAX_FILE_BYTES as u64 + 1));
+    // `io::copy` would not tell a failed upload from a full disk.
+    loop {
+        let piece = match upload.fill_buf() {
+            Ok([]) => break,
+            Ok(piece) => piece,
+            Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+            Err(error) => return Err(read_error(error)),
+        };
+        saved.write_all(piece).map_err(not_saved)?;
+        let length = piece.len();
+        upload.consume(length);
+    }
     saved.rewind().map_err(not_saved)?;
     Ok(saved)
 }

@@ -106,3 +106,17 @@ fn all_or_nothing_passes_on_a_sound_file_or_its_bad_rows_alone() {
         );
     }
 }
+
+#[test]
+fn all_or_nothing_does_not_blame_the_disk_for_a_failed_upload() {
+    let options = ImportOptions {
+        all_or_nothing: true,
+        ..ImportOptions::default()
+    };
+    let file = SlowFile {
+        rest: b"user_id,password\nann,x\n".to_vec(),
+        is_broken: true,
+    };
+    let error = batches_of(json!("sha256"), &options, file).map(drop).unwrap_err();
+    assert!(error.contains("cannot be read to its end: connection reset"), "{error}");
+}
