@@ -67,11 +67,7 @@ pub(crate) async fn list(session: Session, Query(query): Query<FormData>) -> Res
         .await?;
     let body = html! {
         div.stack {
-            form.filters role="search" action="/bans" {
-                (text(Field::new("contains", "Name or address").value(contains)))
-                (Button::new("Filter"))
-                @if !contains.is_empty() { (link("/bans", "Show all")) }
-            }
+            (filter_form(&query))
             @if !bans.items.is_empty() {
                 div.folding { (table("Bans", &["Banned", "Kind", "Until", "Reason", "Added", "Actions"], &html! { @for ban in &bans.items { (row(&session, ban)) } })) }
             } @else if contains.is_empty() {
@@ -86,6 +82,20 @@ pub(crate) async fn list(session: Session, Query(query): Query<FormData>) -> Res
             .lead(html! { "Banned clients can neither log in nor use a topic." })
             .actions(add),
     ))
+}
+
+fn filter_form(query: &FormData) -> Markup {
+    let namespace = query.text("namespace");
+    let contains = query.text("contains");
+    let unfiltered = urls::with("/bans", &[("namespace", namespace)]);
+    html! {
+        form.filters role="search" action="/bans" {
+            @if !namespace.is_empty() { (hidden("namespace", namespace)) }
+            (text(Field::new("contains", "Name or address").value(contains)))
+            (Button::new("Filter"))
+            @if !contains.is_empty() { (link(&unfiltered, "Show all")) }
+        }
+    }
 }
 
 /// The address of the next page, with the filter of this one.
@@ -254,7 +264,7 @@ pub(crate) async fn remove(session: Session, input: FormData) -> Result<Response
 
 #[cfg(test)]
 mod tests {
-    use super::{FormData, next_page_url};
+    use super::{FormData, filter_form, next_page_url};
 
     #[test]
     fn the_next_page_stays_in_the_namespace() {
@@ -264,5 +274,13 @@ mod tests {
             "/bans?namespace=acme&contains=car&after=two"
         );
         assert_eq!(next_page_url(&FormData::default(), "two"), "/bans?after=two");
+    }
+
+    #[test]
+    fn the_filter_stays_in_the_namespace() {
+        let form = filter_form(&FormData::new(&[("namespace", "acme"), ("contains", "car")])).into_string();
+        assert!(form.contains(r#"name="namespace" value="acme""#), "{form}");
+        assert!(form.contains(r#"href="/bans?namespace=acme""#), "{form}");
+        assert!(!filter_form(&FormData::default()).into_string().contains("namespace"));
     }
 }
