@@ -9,7 +9,6 @@ use portcullis_model::auth::{
 };
 use portcullis_server::admin::{AdminError, AuthenticatorView, NodeLoginTest, WholeCluster, op};
 use portcullis_server::words;
-use serde_json::Value;
 
 use super::login_result;
 use crate::authenticators::drafts;
@@ -288,14 +287,8 @@ fn without_password(
 /// Whether the step `id` has the user of the form. `None` if the step stores no users, or the form names none.
 fn has_user(session: &Session, form: &FormData, steps: &[AuthenticatorView], id: &str) -> Option<bool> {
     let view = steps.iter().find(|view| view.keeps_users && view.record.key.id == id)?;
-    let settings: Value = serde_json::from_str(&view.record.settings).ok()?;
-    let is_client_id = settings.get("user_id_type").is_some_and(|kind| kind == "clientid");
-    let name = form.text(if is_client_id { "client_id" } else { "username" });
-    if name.is_empty() {
-        return None;
-    }
-    let owner = view.record.key.clone().into();
-    Some(session.admin().user_of_login(&owner, name).is_ok())
+    let client = read_test(form, &mut FormErrors::default()).credentials();
+    session.admin().has_user_of_client(&view.record.key, &client)
 }
 
 fn node_choice(session: &Session, selected: &str) -> Markup {

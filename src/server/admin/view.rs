@@ -213,6 +213,20 @@ impl ClusterView {
         self.admin.claimed_user(&self.within_scope(owner).ok()?, name)
     }
 
+    /// Whether a login of this client finds a built-in user. `None` if the authenticator stores no users, the client has no name,
+    /// or the caller may not see that namespace.
+    pub fn has_user_of_client(&self, key: &AuthenticatorKey, client: &Credentials) -> Option<bool> {
+        let store = &self.admin.store;
+        let source = user_source(&store.authenticator(key)?)?;
+        let name = source.id_type.pick(client.names());
+        if name.is_empty() {
+            return None;
+        }
+        let user = source.locate(store, &key.chain, &key.id, &client.namespace, name);
+        let owner = self.within_scope(&UserOwner::new(key, user.namespace)).ok()?;
+        Some(store.has_user(owner.chain(), owner.stored_id(), user.user_id))
+    }
+
     /// The user that a login with this name finds.
     pub fn user_of_login(&self, owner: &UserOwner, name: &str) -> Result<User, AdminError> {
         match self.claimed_user(owner, name) {

@@ -1,11 +1,12 @@
 //! The settings of authenticators, and their effect on other operations.
 
 use portcullis_client::pb::v1::ApplyRequest;
+use portcullis_model::auth::{Credentials, RequestedNamespace, UserOwner};
 use serde_json::json;
 
-use super::{TestNode, call, fields_at_fault, options};
+use super::{TestNode, call, fields_at_fault, options, secret};
 use crate::admin::authenticators::create::check_draft;
-use crate::admin::{AuthenticatorDraft, DeclaredChain, DeclaredState};
+use crate::admin::{AuthenticatorDraft, Call, ClusterView, DeclaredChain, DeclaredState, NewPassword, UserDraft};
 
 /// The separator needs cluster version 2.
 fn database_with_separator() -> AuthenticatorDraft {
@@ -56,4 +57,55 @@ async fn an_authenticator_that_needs_a_newer_cluster_version_is_not_restored() {
     assert_eq!(fields_at_fault(restore(&unfinalised)), ["settings.namespace_separator"]);
     let (finalised, _) = TestNode::start().await;
     restore(&finalised).unwrap();
+}
+
+#[tokio::test]
+async fn the_user_of_a_client_is_looked_up_in_its_namespace() {
+    let (node, cookie) = TestNode::with_ann().await;
+    let draft = database_with_separator();
+    let creation = Call::system(draft.key());
+    let key = node
+        .admin
+        .create_authenticator(&creation, draft)
+        .await
+        .unwrap()
+        .record
+        .key;
+    for (namespace, name) in [("", "ada"), ("acme", "bob")] {
+        let user = UserDraft {
+            user_id: name.into(),
+            password: NewPassword {
+                password: Some(secret("pw")),
+                ..NewPassword::default()
+            },
+            ..UserDraft::default()
+        };
+        let creation = Call::system(UserOwner::new(&key, namespace));
+        node.admin.create_user(&creation, user).await.unwrap();
+    }
+
+    let caller = node.admin.session(cookie.reveal()).unwrap().caller();
+    let view = ClusterView::new(&node.admin, caller).unwrap();
+    for (namespace, name, expected) in [
+        ("acme", "bob", Some(true)),
+        ("acme", "ada", Some(false)),
+        ("", "bob", Some(false)),
+        ("", "acme:bob", Some(true)),
+        ("without-users", "ada", Some(true)),
+        ("acme", "", None),
+    ] {
+        let client = Credentials {
+            username: name.into(),
+            namespace: RequestedNamespace {
+                name: namespace.into(),
+                is_from_key: false,
+            },
+            ..Credentials::default()
+        };
+        assert_eq!(
+            view.has_user_of_client(&key, &client),
+            expected,
+            "{name} in {namespace}"
+        );
+    }
 }
