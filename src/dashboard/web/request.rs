@@ -209,7 +209,7 @@ fn page_url(parts: &Parts) -> String {
     let referer = parts.headers.get(REFERER).and_then(|referer| referer.to_str().ok());
     let referer: Option<Uri> = referer.and_then(|referer| referer.parse().ok());
     let page = referer.as_ref().and_then(path);
-    page.filter(|page| !page.starts_with("//")).unwrap_or(requested)
+    page.filter(|page| urls::is_local(page)).unwrap_or(requested)
 }
 
 /// Redirects to the sign-in page, which returns to the requested page.
@@ -246,5 +246,6 @@ mod tests {
         assert_eq!(page("POST", settings, ""), settings);
         assert_eq!(page("POST", apply, &format!("https://n1:7602{review}")), review);
         assert_eq!(page("POST", apply, "http://n1//evil.example/"), apply);
+        assert_eq!(page("POST", apply, "http://n1/\\evil.example/"), apply);
     }
 }
