@@ -105,7 +105,7 @@ fn advertised_address(advertise: &str, listen: &str, bound: std::io::Result<Sock
 
 #[cfg(test)]
 mod tests {
-    use super::{Listeners, Settings, advertised_address};
+    use super::{Listeners, Settings, advertised_address, bind};
 
     #[tokio::test]
     async fn the_dashboard_has_an_address_unless_it_or_http_is_disabled() {
@@ -136,5 +136,14 @@ mod tests {
         assert_eq!(advertised_address("node1:7601", "0.0.0.0:7601", bound()), "node1:7601");
         assert_eq!(advertised_address("", "localhost:7601", bound()), "localhost:7601");
         assert_eq!(advertised_address("", "127.0.0.1:0", bound()), "127.0.0.1:4711");
+    }
+
+    #[tokio::test]
+    async fn an_address_in_use_is_named_once_with_its_key() {
+        let first = bind("api.listen", "127.0.0.1:0").await.unwrap();
+        let address = first.local_addr().unwrap().to_string();
+        let error = bind("peer.listen", &address).await.unwrap_err().to_string();
+        assert!(error.contains(&format!("`{address}` (`peer.listen`)")), "{error}");
+        assert_eq!(error.matches("cannot listen on").count(), 1, "{error}");
     }
 }

@@ -8,17 +8,16 @@ use tokio::net::{TcpListener, TcpSocket, lookup_host};
 /// Length of the kernel's accept queue. A whole fleet can reconnect at once.
 const BACKLOG: u32 = 4096;
 
-/// Binds a listener with `TCP_NODELAY`. An error contains the address.
+/// Binds a listener with `TCP_NODELAY`.
 pub async fn listen(address: &str) -> Result<TcpListener, io::Error> {
-    let named = |e: io::Error| io::Error::new(e.kind(), format!("cannot listen on `{address}`: {e}"));
     let mut last = io::Error::new(io::ErrorKind::AddrNotAvailable, "the name has no address");
-    for candidate in lookup_host(address).await.map_err(named)? {
+    for candidate in lookup_host(address).await? {
         match bind(candidate) {
             Ok(listener) => return Ok(listener),
             Err(e) => last = e,
         }
     }
-    Err(named(last))
+    Err(last)
 }
 
 fn bind(address: SocketAddr) -> Result<TcpListener, io::Error> {
@@ -40,12 +39,11 @@ mod tests {
     use super::listen;
 
     #[tokio::test]
-    async fn an_address_in_use_is_named() {
+    async fn an_address_in_use_is_refused() {
         let first = listen("127.0.0.1:0").await.unwrap();
         let address = first.local_addr().unwrap().to_string();
         let error = listen(&address).await.unwrap_err();
         assert_eq!(error.kind(), std::io::ErrorKind::AddrInUse);
-        assert!(error.to_string().contains(&address), "{error}");
     }
 
     #[tokio::test]
