@@ -68,19 +68,19 @@ pub(super) async fn run(mut options: RotateOptions, global: &GlobalOptions) -> a
     } else {
         new_password(options.password_stdin)?
     };
+    for id in &mut options.also_in {
+        resolve_authenticator(global, &options.database.chain, id).await?;
+    }
+    let has_scram = names_scram_database(&options.database, &options.also_in);
+    if options.scram && !has_scram {
+        options.also_in.push(SCRAM_DATABASE.to_owned());
+    }
+
     let DatabaseOptions {
         chain,
         authenticator,
         namespace,
     } = options.database;
-    for id in &mut options.also_in {
-        resolve_authenticator(global, &chain, id).await?;
-    }
-    let has_scram = authenticator.starts_with(SCRAM_DATABASE) || options.also_in.iter().any(|id| id == SCRAM_DATABASE);
-    if options.scram && !has_scram {
-        options.also_in.push(SCRAM_DATABASE.to_owned());
-    }
-
     let scram_user = GetUserRequest {
         chain: chain.clone(),
         authenticator: SCRAM_DATABASE.to_owned(),
@@ -123,4 +123,26 @@ pub(super) async fn run(mut options: RotateOptions, global: &GlobalOptions) -> a
         .wait
         .show(global, &user, user_details(&user), user.revision, &effect)
         .await
+}
+
+fn names_scram_database(database: &DatabaseOptions, also_in: &[String]) -> bool {
+    database.authenticator_id() == SCRAM_DATABASE || also_in.iter().any(|id| id == SCRAM_DATABASE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{DatabaseOptions, SCRAM_DATABASE, names_scram_database};
+
+    #[test]
+    fn an_id_that_only_begins_like_the_scram_database_is_another_one() {
+        for (suffix, expected) in [("", true), ("/acme", true), ("_512", false), ("_512/acme", false)] {
+            let database = DatabaseOptions {
+                chain: String::new(),
+                authenticator: format!("{SCRAM_DATABASE}{suffix}"),
+                namespace: Default::default(),
+            };
+            assert_eq!(names_scram_database(&database, &[]), expected, "{suffix}");
+            assert!(names_scram_database(&database, &[SCRAM_DATABASE.to_owned()]));
+        }
+    }
 }
