@@ -26,9 +26,9 @@ fn domain_reason(reason: Reason) -> Option<auth::Reason> {
 /// A reason in words, which name the authenticator if its backend has failed.
 pub(super) fn reason_at(reason: Reason, authenticator: &str, step: Option<&Step>) -> String {
     let detail = step.map(|step| step.detail.as_str());
-    domain_reason(reason).map_or_else(String::new, |reason| {
-        words::reason_of_step(reason, authenticator, detail)
-    })
+    domain_reason(reason)
+        .map(|reason| words::reason_of_step(reason, authenticator, detail))
+        .unwrap_or_default()
 }
 
 /// The name of a reason in the API, or nothing if there is none.

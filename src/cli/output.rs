@@ -234,7 +234,8 @@ pub(super) fn yes_no(value: bool) -> String {
 /// Formats a time in UTC, or nothing.
 pub(super) fn time(time: Option<&pbjson_types::Timestamp>) -> String {
     time.and_then(|time| jiff::Timestamp::new(time.seconds, time.nanos).ok())
-        .map_or_else(String::new, |time| format!("{time:.0}"))
+        .map(|time| format!("{time:.0}"))
+        .unwrap_or_default()
 }
 
 /// Formats the day of a time in UTC, or nothing.
@@ -246,7 +247,8 @@ pub(super) fn date(at: Option<&pbjson_types::Timestamp>) -> String {
 pub(super) fn span(duration: Option<&pbjson_types::Duration>) -> String {
     duration
         .and_then(|duration| Duration::try_from(*duration).ok())
-        .map_or_else(String::new, format_duration)
+        .map(format_duration)
+        .unwrap_or_default()
 }
 
 fn format_duration(duration: Duration) -> String {

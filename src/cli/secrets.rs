@@ -22,7 +22,8 @@ pub(super) enum SecretsCommand {
     },
 }
 
-pub(super) fn run(SecretsCommand::Create { folder }: SecretsCommand) -> anyhow::Result<ExitCode> {
+pub(super) fn run(command: SecretsCommand) -> anyhow::Result<ExitCode> {
+    let SecretsCommand::Create { folder } = command;
     create(&folder)?;
     let [cluster, admin] = ["cluster", "admin"].map(|name| folder.join(name).display().to_string());
     print(&format!(

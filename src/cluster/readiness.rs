@@ -111,7 +111,7 @@ impl Inner {
 
     /// Why this node answers no logins; empty if it does.
     pub(super) fn not_ready_reason(&self) -> String {
-        self.check_ready().err().map_or_else(String::new, ClusterError::why)
+        self.check_ready().err().map(ClusterError::why).unwrap_or_default()
     }
 
     fn check_ready(&self) -> Result<(), ClusterError> {

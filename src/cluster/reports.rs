@@ -116,7 +116,7 @@ impl Reports {
                 voter: voters.contains(&id),
                 answered: error.is_empty(),
                 report: last.map(|last| last.report.clone()),
-                authenticators: last.map_or_else(Vec::new, |last| last.authenticators.clone()),
+                authenticators: last.map(|last| last.authenticators.clone()).unwrap_or_default(),
                 age,
                 error,
                 clock_offset_ms: last.map(|last| clock_offset_ms(last.report.clock_ms, clock, now.since(last.at))),

@@ -254,6 +254,6 @@ async fn redirect_to_parent(method: Method, uri: Uri) -> Result<Response, PageEr
         return Err(PageError::no_such_page());
     }
     let (parent, _) = uri.path().rsplit_once('/').ok_or_else(PageError::no_such_page)?;
-    let query = uri.query().map_or_else(String::new, |query| format!("?{query}"));
+    let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
     Ok(redirect(&format!("/{}{query}", parent.trim_start_matches('/'))))
 }

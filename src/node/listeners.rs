@@ -29,9 +29,10 @@ impl Listeners {
 
         let api_address = advertised_address(&settings.api.advertise, &settings.api.listen, api.local_addr());
         let peer_address = advertised_address(&settings.peer.advertise, &settings.peer.listen, peer.local_addr());
-        let http_address = http.as_ref().map_or_else(String::new, |http| {
-            advertised_address(&settings.http.advertise, &settings.http.listen, http.local_addr())
-        });
+        let http_address = http
+            .as_ref()
+            .map(|http| advertised_address(&settings.http.advertise, &settings.http.listen, http.local_addr()))
+            .unwrap_or_default();
         Ok(Self {
             api,
             peer,

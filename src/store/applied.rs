@@ -27,7 +27,7 @@ impl Store {
         self.get(&key::deleted_rule_set(&record))
     }
 
-    /// The revision of the last deletion of a rule set; 0: there was none.
+    /// The revision of the last deletion of the rules of a group or a namespace, or 0 if there was none.
     pub fn last_rule_set_deletion(&self) -> u64 {
         let deleted: Vec<RuleSet> = self.view().list(key::DELETED_RULE_SETS).unwrap_or_default();
         deleted.iter().map(|set| set.revision).max().unwrap_or(0)

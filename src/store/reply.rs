@@ -12,7 +12,7 @@ use super::value::MAX_OLD_VALUE;
 /// The result of a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outcome {
-    /// The Raft index at which it was applied. For a retry: the index of the first attempt.
+    /// The Raft index at which the command was applied. A retry has the index of the first attempt.
     pub revision: u64,
     pub reply: Reply,
 }

@@ -2,6 +2,7 @@
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use portcullis_model::auth::Credentials;
+use portcullis_model::text::non_empty;
 use reqwest::Url;
 use reqwest::header::{HeaderName, HeaderValue};
 use serde_json::{Map, Value};
@@ -81,7 +82,7 @@ impl UrlTemplate {
         let mut url = self.origin.clone();
         // `join` would take a path that begins with `//` for a host.
         url.set_path(&path);
-        url.set_query(Some(query.as_str()).filter(|query| !query.is_empty()));
+        url.set_query(non_empty(query.as_str()));
         Ok(url)
     }
 }

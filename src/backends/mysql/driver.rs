@@ -8,7 +8,7 @@ use jiff::civil::{DateTime, date};
 use mysql_async::prelude::{Protocol, Queryable as _};
 use mysql_async::{Column, Conn, Error, Opts, OptsBuilder, QueryResult, Row, ServerError, Statement};
 use portcullis_model::auth::{AuthenticatorKey, ProviderError};
-use portcullis_model::text::deepest_cause;
+use portcullis_model::text::{deepest_cause, non_empty};
 use serde_json::{Map, Value};
 
 use super::settings::MySqlSettings;
@@ -98,7 +98,7 @@ fn options(settings: &MySqlSettings, context: &Context) -> Result<Opts, String> 
         .tcp_port(server.port)
         .db_name(Some(&sql.database))
         .user(Some(username))
-        .pass(Some(password).filter(|password| !password.is_empty()))
+        .pass(non_empty(password))
         // Accounts in PAM or LDAP need the password itself. Only a verified server gets it.
         .enable_cleartext_plugin(sql.ssl.enable && !sql.ssl.trusts_anyone())
         .tcp_keepalive(Some(TCP_KEEPALIVE))

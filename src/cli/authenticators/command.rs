@@ -268,7 +268,8 @@ pub(super) async fn get(client: &Client, chain: &str, id: &str) -> Result<Authen
     Ok(client.authenticators().get(request).await?.into_inner())
 }
 
-async fn delete(RiskyTarget { target, confirmation }: RiskyTarget, global: &GlobalOptions) -> anyhow::Result<()> {
+async fn delete(options: RiskyTarget, global: &GlobalOptions) -> anyhow::Result<()> {
+    let RiskyTarget { target, confirmation } = options;
     let AuthenticatorId { id, chain } = &target.authenticator;
     let client = global.connect().await?;
     if confirmation.will_ask() {
@@ -330,7 +331,8 @@ async fn lost_users(client: &Client, chain: &str, id: &str) -> anyhow::Result<Ve
     )])
 }
 
-async fn disable(RiskyTarget { target, confirmation }: RiskyTarget, global: &GlobalOptions) -> anyhow::Result<()> {
+async fn disable(options: RiskyTarget, global: &GlobalOptions) -> anyhow::Result<()> {
+    let RiskyTarget { target, confirmation } = options;
     let client = global.connect().await?;
     if confirmation.will_ask() {
         let AuthenticatorId { id, chain } = &target.authenticator;

@@ -81,7 +81,8 @@ pub(super) fn describe(change: &PlannedChange) -> String {
     all.join("\n")
 }
 
-fn lines(Difference { field, before, after }: &Difference) -> Vec<String> {
+fn lines(difference: &Difference) -> Vec<String> {
+    let Difference { field, before, after } = difference;
     let label = if field == "rules" {
         String::new()
     } else {

@@ -37,10 +37,8 @@ pub(in crate::cli) struct DumpOptions {
     folder: PathBuf,
 }
 
-pub(in crate::cli) async fn dump(
-    DumpOptions { folder }: DumpOptions,
-    global: &GlobalOptions,
-) -> anyhow::Result<ExitCode> {
+pub(in crate::cli) async fn dump(options: DumpOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+    let DumpOptions { folder } = options;
     let earlier = earlier_dump(&folder)?;
     let mut client = global
         .connect()

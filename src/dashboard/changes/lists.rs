@@ -204,7 +204,8 @@ pub(crate) async fn changes(
     query.page(&session, "/changes", &range, found)
 }
 
-fn change_table(session: &Session, query: &ChangeQuery, TimeLimits { since, until }: TimeLimits) -> Listing {
+fn change_table(session: &Session, query: &ChangeQuery, limits: TimeLimits) -> Listing {
+    let TimeLimits { since, until } = limits;
     let admin = session.admin();
     let name = query.object.trim();
     let mut imports = ImportsOfUser::new(admin, name);
@@ -256,8 +257,9 @@ async fn event_table(
     session: &Session,
     call: &Call<op::ReadAudit>,
     query: &ChangeQuery,
-    TimeLimits { since, until }: TimeLimits,
+    limits: TimeLimits,
 ) -> Listing {
+    let TimeLimits { since, until } = limits;
     let admin = session.admin();
     let filter = AuditFilter {
         since: since.map(audit::timestamp),

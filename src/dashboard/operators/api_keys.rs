@@ -213,7 +213,8 @@ fn facts(session: &Session, key: &OperatorRecord) -> Markup {
     }
 }
 
-fn secret_page(session: &Session, NewOperator { operator, api_key }: &NewOperator) -> Response {
+fn secret_page(session: &Session, created: &NewOperator) -> Response {
+    let NewOperator { operator, api_key } = created;
     let body = html! {
         @if let Some(key) = api_key {
             section.stack { (banner(Tone::Ok, &html! { strong { "This key is shown once." } " Copy it now." }, None)) (copyable("key", "API key", key.reveal())) }

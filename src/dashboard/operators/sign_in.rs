@@ -216,7 +216,7 @@ impl FromRequestParts<Arc<AppState>> for Browser {
         let id = cookies::read(&parts.headers, BROWSER_COOKIE).and_then(|id| uuid::Uuid::try_parse(&id).ok());
         Ok(Self(BrowserInfo {
             id: id.unwrap_or_else(uuid::Uuid::new_v4).simple().to_string(),
-            address: peer.map_or_else(String::new, |ConnectInfo(peer)| peer.ip().to_string()),
+            address: peer.map(|ConnectInfo(peer)| peer.ip().to_string()).unwrap_or_default(),
             agent: agent.unwrap_or_default().to_owned(),
         }))
     }

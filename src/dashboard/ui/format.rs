@@ -119,15 +119,17 @@ pub(crate) fn date_time(at: Timestamp) -> String {
 
 /// A time in the browser's zone, in the notation of `strftime`.
 pub(crate) fn time(at: Timestamp, pattern: &str) -> String {
-    jiff_timestamp(at).map_or_else(String::new, |time| {
-        time.to_zoned_datetime(time_zone::current())
-            .strftime(pattern)
-            .to_string()
-    })
+    jiff_timestamp(at)
+        .map(|time| {
+            time.to_zoned_datetime(time_zone::current())
+                .strftime(pattern)
+                .to_string()
+        })
+        .unwrap_or_default()
 }
 
 fn rfc3339(time: Timestamp) -> String {
-    jiff_timestamp(time).map_or_else(String::new, |time| time.to_string())
+    jiff_timestamp(time).map(|time| time.to_string()).unwrap_or_default()
 }
 
 fn jiff_timestamp(time: Timestamp) -> Option<jiff::Timestamp> {
@@ -176,7 +178,9 @@ pub(crate) fn age(age: Duration) -> String {
 
 /// A day in UTC, whatever the zone of the browser: `3 Jan 2027`.
 pub(crate) fn day(start: Timestamp) -> String {
-    jiff_timestamp(start).map_or_else(String::new, |time| time.strftime("%-d %b %Y").to_string())
+    jiff_timestamp(start)
+        .map(|time| time.strftime("%-d %b %Y").to_string())
+        .unwrap_or_default()
 }
 
 #[cfg(test)]

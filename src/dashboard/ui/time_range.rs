@@ -166,7 +166,7 @@ mod tests {
             };
             // Summer time began that night.
             let TimeLimits { since, until } = range.read(time_zone::read_time("2031-03-30 09:30").unwrap())?;
-            let shown = [since, until].map(|time| time.map_or_else(String::new, |time| format::time(time, "%d. %T")));
+            let shown = [since, until].map(|time| time.map(|time| format::time(time, "%d. %T")).unwrap_or_default());
             Ok(shown.join("|"))
         })
     }

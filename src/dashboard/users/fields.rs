@@ -17,7 +17,8 @@ pub(super) fn form_data(user: &User) -> FormData {
     let attributes = attribute_lines::write(&user.attributes);
     let expires_at = user
         .expires_at
-        .map_or_else(String::new, |end| format::time(end, "%F %T"));
+        .map(|end| format::time(end, "%F %T"))
+        .unwrap_or_default();
     let rules = rule_lines(&user.acl);
     let groups = user.groups.join(", ");
     let mut pairs = vec![

@@ -4,6 +4,7 @@ use axum::http::StatusCode;
 use pbjson_types::FieldMask;
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::users_client::UsersClient;
+use portcullis_model::text::non_empty;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -99,7 +100,7 @@ pub(super) async fn create(mut call: EmqxCall) -> EmqxResult {
         ..Default::default()
     };
     let user = client(&call).create(request).await?.into_inner();
-    let namespace = Some(user.namespace).filter(|name| !name.is_empty());
+    let namespace = non_empty(user.namespace);
     Ok(json_response(
         StatusCode::CREATED,
         &json!({"user_id": user.user_id, "is_superuser": user.is_superuser, "namespace": namespace}),

@@ -98,8 +98,11 @@ pub fn repair_pem(bytes: &[u8], kind: PemKind) -> Result<Zeroizing<String>, PemE
             refusal = PemError::OtherKind { found, expected: kind };
             continue;
         }
-        let content = decode_base64(body.ok_or(PemError::Incomplete)?).filter(|content| !content.is_empty());
-        let content = Zeroizing::new(STANDARD.encode(content.ok_or(PemError::Damaged(number))?.as_slice()));
+        let body = body.ok_or(PemError::Incomplete)?;
+        let content = match decode_base64(body) {
+            Some(bytes) if !bytes.is_empty() => Zeroizing::new(STANDARD.encode(bytes.as_slice())),
+            _ => return Err(PemError::Damaged(number)),
+        };
         push_section(&mut repaired, label, &content);
     }
     if repaired.is_empty() {
@@ -128,6 +131,7 @@ pub fn read_pem_file(path: &Path, kind: PemKind) -> io::Result<Zeroizing<String>
 
 /// The text with real line breaks, and without the lines that are commented out.
 fn text_of(bytes: &[u8], kind: PemKind) -> Result<Zeroizing<String>, PemError> {
+    // The first bytes show the binary formats: PKCS#12 is an ASN.1 sequence that begins with its version, 3.
     match bytes {
         [0x30, 0x82, _, _, 2, 1, 3, ..] | [0x30, 0x80, 2, 1, 3, ..] => return Err(PemError::Pkcs12),
         [0x30, 0x81..=0x83, ..] | [0x30, _, 0x02 | 0x30, 0..=0x1f, ..] => return Err(PemError::Der(kind)),

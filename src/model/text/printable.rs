@@ -34,6 +34,11 @@ fn replace(text: &str, is_replaced: fn(char) -> bool) -> Cow<'_, str> {
     }
 }
 
+/// Returns `None` for an empty text, which protobuf and forms send for a missing one.
+pub fn non_empty<T: AsRef<str>>(text: T) -> Option<T> {
+    if text.as_ref().is_empty() { None } else { Some(text) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

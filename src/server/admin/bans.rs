@@ -6,6 +6,7 @@ use portcullis_client::pb::v1::RemoveBansResponse;
 pub use portcullis_client::pb::v1::ban::Kind as BanKind;
 use portcullis_model::auth::{Ban, BanDoubt, ClientSelector, Timestamp, parse_network};
 use portcullis_model::fields::Violation;
+use portcullis_model::text::non_empty;
 use portcullis_store::command;
 use portcullis_store::command::{BanKey, NewBan};
 use tokio::task::spawn_blocking;
@@ -89,7 +90,7 @@ impl Admin {
                 next_page_token: String::new(),
             };
             let mut last = String::new();
-            let namespace = Some(namespace.as_str()).filter(|name| !name.is_empty());
+            let namespace = non_empty(namespace.as_str());
             store.visit_bans(namespace, &after, |position, ban| {
                 if !ban.is_active(now) || !filter.matches(&ban) {
                     return true;

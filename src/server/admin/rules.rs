@@ -28,7 +28,9 @@ impl ChainRulesPatch {
     pub(crate) fn check(&self) -> Vec<Violation> {
         let mut violations = check_chain_rules(self.acl.as_deref().unwrap_or_default());
         let why = self.client_id_prefix.as_deref().and_then(client_id_prefix_error);
-        violations.extend(why.map(|why| Violation::new("client_id_prefix", why)));
+        if let Some(why) = why {
+            violations.push(Violation::new("client_id_prefix", why));
+        }
         violations
     }
 

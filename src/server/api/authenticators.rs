@@ -7,6 +7,7 @@ use portcullis_client::pb::v1::authenticators_server::Authenticators;
 use portcullis_client::pb::v1::move_authenticator_request::Position as PbPosition;
 use portcullis_model::auth::{ChainRules, OnFailure, TrustedAuthority};
 use portcullis_model::fields::Violation;
+use portcullis_model::text::non_empty;
 use portcullis_store::Position;
 use tonic::Request;
 
@@ -348,7 +349,7 @@ pub(super) fn chain_rules(rules: &ChainRules, chain: String) -> pb::ChainRules {
         updated_at: known_timestamp(rules.updated_at),
         updated_by: rules.updated_by.clone(),
         deny_forgotten: rules.denies_forgotten.then_some(true),
-        client_id_prefix: Some(rules.client_id_prefix.clone()).filter(|prefix| !prefix.is_empty()),
+        client_id_prefix: non_empty(rules.client_id_prefix.clone()),
     }
 }
 

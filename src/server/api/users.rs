@@ -6,6 +6,7 @@ use portcullis_client::pb::v1::rotate_user_request::Keep;
 use portcullis_client::pb::v1::users_server::Users;
 use portcullis_model::auth::{Secret, UserOwner};
 use portcullis_model::fields::Violation;
+use portcullis_model::text::non_empty;
 use tonic::{Request, Status, Streaming};
 
 use super::convert::{
@@ -296,7 +297,7 @@ fn patch(user: pb::User, password: Option<pb::NewPassword>, paths: &[String]) ->
 }
 
 fn new_password(sent: pb::NewPassword) -> NewPassword {
-    let given = |text: String| Some(text).filter(|text| !text.is_empty()).map(Secret::new);
+    let given = |text: String| non_empty(text).map(Secret::new);
     NewPassword {
         password: sent.password.map(Secret::new),
         password_hash: given(sent.password_hash),

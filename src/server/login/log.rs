@@ -11,7 +11,7 @@ use portcullis_model::auth::{
     Access, AuthenticatorKey, Chain, Clock, Credentials, Decision, DeniedLogin, FirstLogin, Instant, LoginActivity,
     LoginOutcome, LoginStep, Permission, Reason, StepVerdict, Timestamp, namespace_error, without_token,
 };
-use portcullis_model::text::first_chars;
+use portcullis_model::text::{first_chars, non_empty};
 use serde::{Deserialize, Serialize};
 
 use crate::permissions::Basis;
@@ -261,7 +261,7 @@ impl LoginLog {
             client_id = self.name(&credentials.client_id),
             listener = credentials.listener,
             peer_host = credentials.peer_host,
-            namespace = Some(&credentials.namespace.name).filter(|name| !name.is_empty()),
+            namespace = non_empty(&credentials.namespace.name),
             reason = reason.name(),
             detail,
             authenticator,

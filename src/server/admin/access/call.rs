@@ -138,7 +138,8 @@ fn check_target(target: &impl Target, scope: &KeyScope) -> Result<(), AdminError
     let authenticator = scope
         .authenticator
         .as_ref()
-        .map_or_else(String::new, |id| format!("the authenticator `{id}` of "));
+        .map(|id| format!("the authenticator `{id}` of "))
+        .unwrap_or_default();
     Err(AdminError::Forbidden(format!(
         "the API key is limited to {authenticator}the chain `{chain}`: name it in the request"
     )))

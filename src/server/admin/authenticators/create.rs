@@ -7,6 +7,7 @@ use std::time::Duration;
 use portcullis_backends::ParsedSettings;
 use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure, default_id};
 use portcullis_model::fields::Violation;
+use portcullis_model::text::non_empty;
 use portcullis_store::{Role, command};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -239,8 +240,7 @@ pub(crate) fn check_draft(
 ) -> Result<CheckedDraft, AdminError> {
     let mut violations = std::mem::take(&mut draft.faults);
     let settings = &mut draft.settings;
-    let not_empty = |text: String| Some(text).filter(|text| !text.is_empty());
-    let mut text = |name, value| merge_setting(settings, name, not_empty(value), &mut violations).unwrap_or_default();
+    let mut text = |name, value| merge_setting(settings, name, non_empty(value), &mut violations).unwrap_or_default();
     let mechanism = text("mechanism", draft.mechanism);
     let backend = text("backend", draft.backend);
     let id = text("id", draft.id);
@@ -249,7 +249,7 @@ pub(crate) fn check_draft(
 
     let key = AuthenticatorKey {
         chain: chain_or_global(&draft.chain),
-        id: not_empty(id).unwrap_or_else(|| default_id(&mechanism, &backend)),
+        id: non_empty(id).unwrap_or_else(|| default_id(&mechanism, &backend)),
     };
     check_name("chain", &key.chain, &mut violations);
     check_name("id", &key.id, &mut violations);

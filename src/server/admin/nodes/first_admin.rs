@@ -154,10 +154,8 @@ impl Admin {
         Ok(api_key.map(|key| key.reveal().to_owned()).unwrap_or_default())
     }
 
-    async fn create_first_admin(
-        &self,
-        NewKey { id, secret_hash, key }: NewKey,
-    ) -> Result<InitClusterResponse, AdminError> {
+    async fn create_first_admin(&self, new_key: NewKey) -> Result<InitClusterResponse, AdminError> {
+        let NewKey { id, secret_hash, key } = new_key;
         // The check is not made at the start, so that the nodes of a cluster that already has such a key still start.
         if Actor::is_reserved_name(&id) {
             return Err(AdminError::Precondition(format!(

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use portcullis_hash::Algorithm;
 use portcullis_model::auth::{PasswordRecord, Secret, UserPresence};
 use portcullis_model::fields::Violation;
+use portcullis_model::text::non_empty;
 use portcullis_store::{AccountChange, AccountRecord, NewAccount, Role, TypedOutcome, account_name_error, command};
 
 use crate::admin::access::{Call, op};
@@ -50,7 +51,7 @@ impl Admin {
         let account = NewAccount {
             name: name.to_owned(),
             role,
-            namespace: Some(call.namespace(namespace)?).filter(|name| !name.is_empty()),
+            namespace: non_empty(call.namespace(namespace)?),
             password: self.hash_account_password(&password).await?,
         };
         let command = command::CreateAccount { account };
@@ -64,8 +65,9 @@ impl Admin {
         &self,
         call: &Call<op::UpdateAccount>,
         name: &str,
-        AccountPatch { role, password }: AccountPatch,
+        patch: AccountPatch,
     ) -> Result<Arc<AccountRecord>, AdminError> {
+        let AccountPatch { role, password } = patch;
         let options = &call.options;
         let mut violations = Vec::new();
         if role.is_none() && password.is_none() {
@@ -129,7 +131,9 @@ fn account_from_outcome(
 
 /// The store checks the name too, but reports no other violations with it.
 pub(crate) fn check_name(name: &str, violations: &mut Vec<Violation>) {
-    violations.extend(account_name_error(name).map(|fault| Violation::new("name", fault)));
+    if let Some(fault) = account_name_error(name) {
+        violations.push(Violation::new("name", fault));
+    }
 }
 
 pub(crate) fn check_password(field: &str, password: &Secret, violations: &mut Vec<Violation>) {

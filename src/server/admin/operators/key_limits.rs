@@ -3,6 +3,7 @@
 pub use portcullis_client::pb::v1::KeyScope as KeyLimits;
 use portcullis_model::auth::{Adapter, GLOBAL_CHAIN, KeyScope, Timestamp, parse_network};
 use portcullis_model::fields::Violation;
+use portcullis_model::text::non_empty;
 
 pub fn key_scope(sent: KeyLimits, expires_at: Option<Timestamp>) -> Result<KeyScope, Violation> {
     let adapter = Adapter::named(&sent.adapter);
@@ -15,9 +16,8 @@ pub fn key_scope(sent: KeyLimits, expires_at: Option<Timestamp>) -> Result<KeySc
         .collect::<Option<_>>()
         .ok_or_else(|| Violation::new("scope.from", "must be addresses or networks such as 10.0.0.0/8"))?;
 
-    let unless_empty = |text: String| Some(text).filter(|text| !text.is_empty());
-    let authenticator = unless_empty(sent.authenticator);
-    let mut chain = unless_empty(sent.chain);
+    let authenticator = non_empty(sent.authenticator);
+    let mut chain = non_empty(sent.chain);
     if chain.is_none() && authenticator.is_some() {
         chain = Some(GLOBAL_CHAIN.to_owned());
     }
@@ -27,7 +27,7 @@ pub fn key_scope(sent: KeyLimits, expires_at: Option<Timestamp>) -> Result<KeySc
         networks,
         expires_at,
         adapter,
-        namespace: unless_empty(sent.namespace),
+        namespace: non_empty(sent.namespace),
         any_topic: sent.any_topic,
     })
 }

@@ -9,6 +9,7 @@ use portcullis_backends::rules_to_json;
 use portcullis_client::pb::v1::ImportTemplate;
 use portcullis_hash::Algorithm;
 use portcullis_model::auth::{NewUser, PasswordRecord, Timestamp, UserName, UserOwner, UserRecord};
+use portcullis_model::text::non_empty;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -70,7 +71,7 @@ impl<'a> ExportColumns<'a> {
     fn new(namespace: &'a str, record: &'a UserRecord) -> Self {
         let old_hash = record.old_password.hash.as_ref().map(PasswordRecord::expose);
         Self {
-            namespace: Some(namespace).filter(|name| !name.is_empty()),
+            namespace: non_empty(namespace),
             groups: &record.groups,
             old_hash,
             overlap_end: old_hash.map(|_| time(record.old_password.until)),
@@ -116,9 +117,10 @@ impl UserFile {
     pub(crate) fn write(
         &mut self,
         text: &mut Vec<u8>,
-        UserName { namespace, user_id }: UserName<'_>,
+        user_name: UserName<'_>,
         record: &UserRecord,
     ) -> Result<(), AdminError> {
+        let UserName { namespace, user_id } = user_name;
         let password = record.password.expose();
         let is_csv = self.format == ImportFormat::Csv;
         let name = if is_csv {

@@ -161,7 +161,9 @@ impl NewPassword {
             violations.push(Violation::new("password", why));
         } else if algorithm.is_scram() {
             let error = prepare_scram_password(password.expose()).err();
-            violations.extend(error.map(|why| Violation::new("password", why)));
+            if let Some(why) = error {
+                violations.push(Violation::new("password", why));
+            }
         }
         if violations.is_empty() {
             Ok(CheckedPassword::Plain(password.clone(), algorithm))

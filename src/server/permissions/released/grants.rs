@@ -10,6 +10,7 @@ use portcullis_model::auth::{
     AclRule, AuthenticatorKey, CacheTag, ClientNames, Grant, RuleAction, RulePermission, SharedCache, Timestamp,
     UserName, UserOwner,
 };
+use portcullis_model::text::non_empty;
 use sha2::{Digest as _, Sha256};
 
 const MAX_GRANTS: usize = 100_000;
@@ -242,7 +243,7 @@ impl Grants {
 
 /// The tag is a hash, because a user name can be a token. Without a namespace it is that of release 0.1.0.
 fn tag(listener: &str, names: ClientNames<'_>, namespace: &str) -> CacheTag {
-    let namespace = Some(namespace).filter(|name| !name.is_empty());
+    let namespace = non_empty(namespace);
     let mut hash = Sha256::new();
     for part in [listener, names.username, names.client_id].into_iter().chain(namespace) {
         hash.update((part.len() as u64).to_le_bytes());

@@ -108,7 +108,7 @@ impl ImportJobs {
     pub fn bad_rows(&self, id: &str) -> Vec<u8> {
         let jobs = self.jobs.lock();
         let job = jobs.iter().find(|job| job.report.id == id);
-        job.map_or_else(Vec::new, |job| job.bad_rows.clone())
+        job.map(|job| job.bad_rows.clone()).unwrap_or_default()
     }
 
     /// Stops an import. Batches that are being written may still be stored, without being counted.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use portcullis_backends::read_rules;
 use portcullis_model::auth::{AclRule, Timestamp};
 use portcullis_model::fields::Violation;
-use portcullis_model::text::{TimeError, lines, parse_time, parse_yes_no};
+use portcullis_model::text::{TimeError, lines, non_empty, parse_time, parse_yes_no};
 use serde_json::Value;
 
 use super::suspects::is_null;
@@ -35,7 +35,7 @@ pub(super) fn is_missing(value: &Value) -> bool {
 pub(super) fn text(value: Value) -> Result<Option<String>, &'static str> {
     match value {
         Value::Null => Ok(None),
-        Value::String(text) => Ok(Some(text).filter(|text| !text.is_empty())),
+        Value::String(text) => Ok(non_empty(text)),
         Value::Number(number) if !number.is_f64() => Ok(Some(number.to_string())),
         _ => Err("must be text"),
     }
