@@ -35,7 +35,7 @@ impl LdapEntry {
         now: Timestamp,
     ) -> Result<Account, ProviderError> {
         let mut lock = self.lock(policy, now);
-        if self.is_disabled()? && lock.is_none() {
+        if lock.is_none() && self.is_disabled()? {
             lock = Some(IS_ENABLED);
         }
         // A locked entry must cause no error, or the next authenticator could let its user in.
@@ -242,6 +242,13 @@ mod tests {
                 "allow publish z",
             ]
         );
+    }
+
+    #[test]
+    fn a_locked_entry_is_refused_although_its_flag_is_invalid() {
+        let locked = entry(&[("nsAccountLock", &["TRUE"]), ("isEnabled", &["TRUE", "FALSE"])]);
+        let account = locked.account(&LdapSettings::default(), None, Timestamp(0)).unwrap();
+        assert_eq!(account.refusal.unwrap().reason, Reason::UserDisabled);
     }
 
     #[test]
