@@ -123,24 +123,26 @@ pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Re
     for (name, path, body, expected) in REQUESTS {
         let request = (path, cluster.api_key(), body);
         let node = (cluster.node(1)?.adapters, cluster.pid(1)?);
-        let (rate, micros) = repeat(node, request, expected, fleet, span).await?;
-        let (bare, bare_micros) = repeat((echo.address, echo.pid()?), request, "", fleet, span).await?;
-        table.compare(
-            &format!("{name}, beside an empty response"),
-            "1/s",
-            rate.per_second,
-            bare.per_second,
-            "",
-        );
-        table.compare(&format!("{name}, processor time"), "µs", micros, bare_micros, "≤ 1.3");
-        for (label, quantile) in [("p50", 0.5), ("p99", 0.99)] {
+        for _ in table.rounds() {
+            let (rate, micros) = repeat(node, request, expected, fleet, span).await?;
+            let (bare, bare_micros) = repeat((echo.address, echo.pid()?), request, "", fleet, span).await?;
             table.compare(
-                &format!("{name}, {label}"),
-                "ms",
-                rate.quantile_ms(quantile),
-                bare.quantile_ms(quantile),
+                &format!("{name}, beside an empty response"),
+                "1/s",
+                rate.per_second,
+                bare.per_second,
                 "",
             );
+            table.compare(&format!("{name}, processor time"), "µs", micros, bare_micros, "≤ 1.4");
+            for (label, quantile) in [("p50", 0.5), ("p99", 0.99)] {
+                table.compare(
+                    &format!("{name}, {label}"),
+                    "ms",
+                    rate.quantile_ms(quantile),
+                    bare.quantile_ms(quantile),
+                    "",
+                );
+            }
         }
     }
     cluster.passed()

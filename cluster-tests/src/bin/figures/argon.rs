@@ -22,6 +22,13 @@ const IN_FLIGHT: usize = 16;
 
 /// Uses one node, so that its hashing threads have all cores.
 pub(crate) async fn measure(table: &mut Table, users: u64) -> Result<()> {
+    for _ in table.rounds() {
+        measure_round(table, users).await?;
+    }
+    Ok(())
+}
+
+async fn measure_round(table: &mut Table, users: u64) -> Result<()> {
     let users = users.min(MOST_HASHES);
     let threads = thread::available_parallelism().map_or(1, NonZero::get);
     let options = Options::as_shipped(node_program::path()?, 1).set("hash", "threads", i64::try_from(threads)?);

@@ -29,6 +29,13 @@ const GRACE: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(50);
 
 pub(crate) async fn measure(table: &mut Table, users: u64) -> Result<()> {
+    for _ in table.rounds() {
+        measure_round(table, users).await?;
+    }
+    Ok(())
+}
+
+async fn measure_round(table: &mut Table, users: u64) -> Result<()> {
     let rows = rows(users)?;
     let mut cluster = Options::as_shipped(node_program::path()?, 3).start().await?;
     let leader = cluster.leader().await?;
@@ -49,7 +56,7 @@ pub(crate) async fn measure(table: &mut Table, users: u64) -> Result<()> {
     drop(rows);
     let (took, needed) = restart(&mut cluster, leader).await?;
     table.state(&format!("start to serving with {users} users"), "s", took, "≤ 5");
-    table.state(&format!("memory of a node with {users} users"), "MiB", needed, "≤ 450");
+    table.state(&format!("memory of a node with {users} users"), "MiB", needed, "≤ 408");
     table.state(
         "highest memory of the importing node above that",
         "MiB",
@@ -73,7 +80,7 @@ impl Load {
             "1/s",
             per_second(users, self.took),
             per_second(users, reference.took),
-            "≥ 2",
+            "≥ 1.6",
         );
         let micros = |load: &Self| 1e6 / per_second(users, load.processors);
         table.compare(

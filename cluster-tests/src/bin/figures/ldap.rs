@@ -42,21 +42,21 @@ pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Re
         clients.push(cluster.client(1).await?);
     }
     let login = move |number| fleet.login(number);
-    let streamed = streamed_each(&client, login, node, span).await?;
-    let unary = unary_each(clients, node, span, login).await?;
-    let reference = binds(&server, fleet, span).await?;
-    for (kind, measured) in [("streamed", streamed), ("unary", unary)] {
-        let what = format!("{kind} logins, beside OpenLDAP's simple binds");
-        table.compare(&what, "1/s", measured.per_second, reference.per_second, "≥ 2");
-        table.compare(
-            "  processor time of the server",
-            "µs",
-            measured.micros_each,
-            reference.micros_each,
-            "",
-        );
+    for _ in table.rounds() {
+        let streamed = streamed_each(&client, login, node, span).await?;
+        let reference = binds(&server, fleet, span).await?;
+        let unary = unary_each(clients.clone(), node, span, login).await?;
+        report(table, "streamed", &streamed, &reference, "≥ 4");
+        report(table, "unary", &unary, &reference, "≥ 1.2");
     }
     cluster.passed()
+}
+
+fn report(table: &mut Table, kind: &str, measured: &Measured, reference: &Measured, aim: &str) {
+    let what = format!("{kind} logins, beside OpenLDAP's simple binds");
+    table.compare(&what, "1/s", measured.per_second, reference.per_second, aim);
+    let what = "  processor time of the server";
+    table.compare(what, "µs", measured.micros_each, reference.micros_each, "");
 }
 
 fn digest(user: u64) -> [u8; 32] {

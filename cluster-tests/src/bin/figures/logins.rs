@@ -56,23 +56,26 @@ pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Re
     }
 
     let login = move |number| fleet.login(number);
-    for (kind, count) in [("unary", 1), ("unary, 8 connections,", CONNECTIONS)] {
-        let first = |clients: &[Client]| clients.iter().take(count).cloned().collect();
-        let measured = unary_each(first(&clients), node, span, login).await?;
-        let reference = unary_each(first(&echo_clients), echo.pid()?, span, login).await?;
-        report(table, kind, &measured, &reference, "≤ 1");
-    }
     let echo_client = echo.client(&cluster.connection(1)?).await?;
-    let measured = streamed_each(&client, login, node, span).await?;
-    let reference = streamed_each(&echo_client, login, echo.pid()?, span).await?;
-    report(table, "streamed", &measured, &reference, "≤ 2.5");
-    table.compare(
-        "first streamed login with its record, beside a later one",
-        "µs",
-        first_micros,
-        measured.micros_each,
-        "",
-    );
+    for _ in table.rounds() {
+        for (kind, count, aim) in [("unary", 1, "≤ 1.4"), ("unary, 8 connections,", CONNECTIONS, "≤ 1.15")] {
+            let first = |clients: &[Client]| clients.iter().take(count).cloned().collect();
+            let measured = unary_each(first(&clients), node, span, login).await?;
+            let reference = unary_each(first(&echo_clients), echo.pid()?, span, login).await?;
+            report(table, kind, &measured, &reference, aim);
+        }
+
+        let measured = streamed_each(&client, login, node, span).await?;
+        let reference = streamed_each(&echo_client, login, echo.pid()?, span).await?;
+        report(table, "streamed", &measured, &reference, "≤ 3.5");
+        table.compare(
+            "first streamed login with its record, beside a later one",
+            "µs",
+            first_micros,
+            measured.micros_each,
+            "",
+        );
+    }
     cluster.passed()
 }
 

@@ -44,9 +44,12 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// Measures Portcullis and prints one table.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// How long each rate is measured, in seconds; 0.1 is enough to see that everything works.
-    #[arg(long, default_value_t = 5.0)]
+    /// How long each rate is measured in each round, in seconds; 0.1 is enough to see that everything works.
+    #[arg(long, default_value_t = 2.0)]
     seconds: f64,
+    /// How often the product and its reference take turns.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
+    rounds: u32,
     /// How many users are imported. Only `scale` creates more: ten times as many.
     #[arg(long, default_value_t = 1_000_000)]
     users: u64,
@@ -135,7 +138,7 @@ async fn run(arguments: Arguments) -> Result<()> {
         node_program::choose(found.with_context(|| format!("cannot find the program `{}`", program.display()))?);
     }
     let span = Duration::try_from_secs_f64(arguments.seconds)?;
-    let mut table = Table::default();
+    let mut table = Table::new(arguments.rounds);
     for section in Section::value_variants() {
         if arguments.sections.is_empty() || arguments.sections.contains(section) {
             let measured = section.measure(&mut table, span, arguments.users).await;

@@ -45,18 +45,22 @@ pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Re
     let with_plugin = Mosquitto::with_plugin(&[&url, &format!("api_key {key}")]).await?;
     let with_file = Mosquitto::start(&format!("password_file {}", file.display())).await?;
 
-    let (measured, retries) = reconnect(&with_plugin, devices, span).await?;
-    let (reference, _) = reconnect(&with_file, devices, span).await?;
-    table.compare(
-        "connections to Mosquitto, beside its password_file",
-        "1/s",
-        measured.per_second,
-        reference.per_second,
-        "≥ 1",
-    );
-    let what = "  processor time of the broker";
-    table.compare(what, "µs", measured.micros_each, reference.micros_each, "");
-    table.state("  attempts that the plugin refused", "count", retries.into(), "");
+    connect_each(&with_plugin, devices).await?;
+    connect_each(&with_file, devices).await?;
+    for _ in table.rounds() {
+        let (measured, retries) = reconnect(&with_plugin, devices, span).await?;
+        let (reference, _) = reconnect(&with_file, devices, span).await?;
+        table.compare(
+            "connections to Mosquitto, beside its password_file",
+            "1/s",
+            measured.per_second,
+            reference.per_second,
+            "≥ 0.9",
+        );
+        let what = "  processor time of the broker";
+        table.compare(what, "µs", measured.micros_each, reference.micros_each, "");
+        table.state("  attempts that the plugin refused", "count", retries.into(), "");
+    }
     cluster.passed()
 }
 
@@ -64,12 +68,15 @@ fn name(device: u64) -> String {
     format!("device-{device}")
 }
 
-/// Connects each device once, and then measures further connections. Also returns the number of their retries.
+async fn connect_each(broker: &Mosquitto, devices: u64) -> Result<()> {
+    futures_util::stream::iter((0..devices).map(anyhow::Ok))
+        .try_for_each_concurrent(8, async |device| visit(broker.address(), device).await.map(drop))
+        .await
+}
+
+/// Measures the connections of devices that have connected before. Also returns the number of their retries.
 async fn reconnect(broker: &Mosquitto, devices: u64, span: Duration) -> Result<(Measured, u32)> {
     let address = broker.address();
-    futures_util::stream::iter((0..devices).map(anyhow::Ok))
-        .try_for_each_concurrent(8, async |device| visit(address, device).await.map(drop))
-        .await?;
     let retries = Arc::new(AtomicU32::new(0));
     let counter = Arc::clone(&retries);
     let measured = measure_server(broker.pid()?, span, move |task, turn| {

@@ -12,44 +12,30 @@ use crate::logins::unary_each;
 use crate::node_program;
 use crate::table::Table;
 
-/// The nodes take turns, so that a change of the machine's speed affects all.
-const ROUNDS: u32 = 5;
+/// A node whose users are spread over some namespaces.
+struct Setup {
+    cluster: Cluster,
+    users: u64,
+    namespaces: u64,
+}
 
 pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Result<()> {
-    let (users, many) = (users.clamp(10, 100_000), (users / 10).clamp(1, 10_000));
-    let mut nodes = Vec::new();
-    for (namespaces, bans) in [(0, 0), (1, 0), (many, 0), (0, users)] {
-        nodes.push((start(users, namespaces, bans).await?, namespaces, 0.0));
+    let many = (users / 10).clamp(1, 10_000);
+    let users = users.clamp(10, 100_000);
+    let plain = start(users, 0, 0).await?;
+    let with_one = start(users, 1, 0).await?;
+    let with_many = start(users, many, 0).await?;
+    let with_bans = start(users, 0, users).await?;
+    // These logins are recorded as last logins, and do not count.
+    for setup in [&plain, &with_one, &with_many, &with_bans] {
+        setup.login_micros(2 * span).await?;
     }
-    // The first round also records the last logins, and does not count.
-    for round in 0..=ROUNDS {
-        for (cluster, namespaces, micros) in &mut nodes {
-            let namespaces = *namespaces;
-            let login = move |number: u64| {
-                let user = number.wrapping_mul(7919) % users;
-                v1::AuthenticateRequest {
-                    namespace: namespace(user, namespaces),
-                    client_id: format!("device-{user}"),
-                    peer_host: "10.1.2.3".to_owned(),
-                    ..credentials(&format!("user-{user}"), "pw")
-                }
-            };
-            let measured = unary_each(
-                vec![cluster.client(1).await?],
-                cluster.pid(1)?,
-                if round == 0 { span } else { span / ROUNDS },
-                login,
-            )
-            .await?;
-            *micros += if round == 0 {
-                0.0
-            } else {
-                measured.micros_each / f64::from(ROUNDS)
-            };
-        }
-    }
-    if let [(.., plain), (.., one), (.., all), (.., banned)] = nodes[..] {
-        table.compare("login in one namespace, beside none", "µs", one, plain, "");
+    for _ in table.rounds() {
+        let banned = with_bans.login_micros(span).await?;
+        let none = plain.login_micros(span).await?;
+        let one = with_one.login_micros(span).await?;
+        let all = with_many.login_micros(span).await?;
+        table.compare("login in one namespace, beside none", "µs", one, none, "");
         table.compare(
             &format!("login with {many} namespaces, beside one"),
             "µs",
@@ -61,11 +47,33 @@ pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Re
             &format!("login with {users} bans, beside none"),
             "µs",
             banned,
-            plain,
+            none,
             "≤ 1",
         );
     }
-    nodes.into_iter().try_for_each(|(cluster, ..)| cluster.passed())
+    for setup in [plain, with_one, with_many, with_bans] {
+        setup.cluster.passed()?;
+    }
+    Ok(())
+}
+
+impl Setup {
+    /// The node's processor time for each login.
+    async fn login_micros(&self, span: Duration) -> Result<f64> {
+        let Self { users, namespaces, .. } = *self;
+        let login = move |number: u64| {
+            let user = number.wrapping_mul(7919) % users;
+            v1::AuthenticateRequest {
+                namespace: namespace(user, namespaces),
+                client_id: format!("device-{user}"),
+                peer_host: "10.1.2.3".to_owned(),
+                ..credentials(&format!("user-{user}"), "pw")
+            }
+        };
+        let clients = vec![self.cluster.client(1).await?];
+        let measured = unary_each(clients, self.cluster.pid(1)?, span, login).await?;
+        Ok(measured.micros_each)
+    }
 }
 
 fn namespace(user: u64, namespaces: u64) -> String {
@@ -74,7 +82,7 @@ fn namespace(user: u64, namespaces: u64) -> String {
         .unwrap_or_default()
 }
 
-async fn start(users: u64, namespaces: u64, bans: u64) -> Result<Cluster> {
+async fn start(users: u64, namespaces: u64, bans: u64) -> Result<Setup> {
     let cluster = Options::as_shipped(node_program::path()?, 1)
         .set("admin", "last_login_interval_s", 1)
         .start()
@@ -114,5 +122,9 @@ async fn start(users: u64, namespaces: u64, bans: u64) -> Result<Cluster> {
             })
             .await?;
     }
-    Ok(cluster)
+    Ok(Setup {
+        cluster,
+        users,
+        namespaces,
+    })
 }

@@ -16,9 +16,6 @@ use crate::logins::{IN_FLIGHT, measure_server, require_allowed, sha256_hash};
 use crate::process_figures::{processor_time, resident_mib};
 use crate::table::Table;
 
-/// How often the two kinds of questions take turns.
-const ROUNDS: u32 = 3;
-
 pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Result<()> {
     let mut cluster = start_nodes(1).await?;
     let client = patient_client(&cluster).await?;
@@ -39,21 +36,20 @@ async fn measure_questions(table: &mut Table, span: Duration, client: &Client, n
     let mut with_names = Vec::clone(&with_tickets);
     with_names.iter_mut().for_each(|question| question.ticket.clear());
     let with_names = Arc::new(with_names);
-    let mut unary = [0.0; 2];
-    let mut streamed = [0.0; 2];
-    for _ in 0..ROUNDS {
-        for ((questions, unary), streamed) in [&with_tickets, &with_names]
-            .into_iter()
-            .zip(&mut unary)
-            .zip(&mut streamed)
-        {
-            *unary += ask_with_calls(client, node, span / ROUNDS, questions).await? / f64::from(ROUNDS);
-            *streamed += ask_on_stream(client, node, questions).await? / f64::from(ROUNDS);
-        }
-    }
-    for (kind, [by_ticket, by_names]) in [("unary", unary), ("streamed", streamed)] {
+    for _ in table.rounds() {
+        let by_ticket = ask_with_calls(client, node, span, &with_tickets).await?;
+        let by_names = ask_with_calls(client, node, span, &with_names).await?;
         table.compare(
-            &format!("{kind} authorization with a ticket, beside names"),
+            "unary authorization with a ticket, beside names",
+            "µs",
+            by_ticket,
+            by_names,
+            "",
+        );
+        let by_ticket = ask_on_stream(client, node, &with_tickets).await?;
+        let by_names = ask_on_stream(client, node, &with_names).await?;
+        table.compare(
+            "streamed authorization with a ticket, beside names",
             "µs",
             by_ticket,
             by_names,
