@@ -16,6 +16,7 @@ const PINGREQ: u8 = 0xc0;
 const DISCONNECT: u8 = 0xe0;
 const AUTH: u8 = 0xf0;
 const PASSWORD_FLAG: u8 = 0x40;
+const RETAIN_FLAG: u8 = 0x01;
 
 /// A CONNECT packet.
 #[derive(Clone, Copy, Debug, Default)]
@@ -90,6 +91,33 @@ impl<'a> Connect<'a> {
     }
 }
 
+/// PUBLISH packets of MQTT 3.1.1 with QoS 0, which a client sends in one piece.
+#[derive(Debug, Default)]
+pub struct Messages {
+    bytes: Vec<u8>,
+    count: u64,
+}
+
+impl Messages {
+    pub fn add(&mut self, topic: &str, payload: &[u8]) {
+        self.add_packet(PUBLISH, topic, payload);
+    }
+
+    pub fn add_retained(&mut self, topic: &str, payload: &[u8]) {
+        self.add_packet(PUBLISH | RETAIN_FLAG, topic, payload);
+    }
+
+    pub fn count(&self) -> u64 {
+        self.count
+    }
+
+    fn add_packet(&mut self, kind: u8, topic: &str, payload: &[u8]) {
+        self.bytes.push(kind);
+        self.bytes.extend(with_length(&[&text(topic), payload].concat()));
+        self.count += 1;
+    }
+}
+
 /// A connection to a broker. Dropping it closes the connection without a DISCONNECT.
 #[derive(Debug)]
 pub struct MqttClient(BufReader<TcpStream>);
@@ -130,14 +158,43 @@ impl MqttClient {
         self.ping().await
     }
 
-    /// The topics of the messages that the broker has sent so far. They must have no payload.
+    /// Gives a new connection a large buffer and turns off Nagle's algorithm, so that the broker alone limits its rate.
+    pub fn for_many_messages(self) -> Result<Self> {
+        ensure!(self.0.buffer().is_empty(), "the broker has sent a packet");
+        let stream = self.0.into_inner();
+        stream.set_nodelay(true)?;
+        Ok(Self(BufReader::with_capacity(16 << 10, stream)))
+    }
+
+    /// Does not wait for the broker.
+    pub async fn send_all(&mut self, messages: &Messages) -> Result<()> {
+        Ok(self.0.write_all(&messages.bytes).await?)
+    }
+
+    /// Returns when this many messages have arrived.
+    pub async fn skip_messages(&mut self, count: u64) -> Result<()> {
+        for _ in 0..count {
+            let (kind, _) = self.receive().await?.context("the broker has closed the connection")?;
+            ensure!(kind & !RETAIN_FLAG == PUBLISH, "unexpected packet {kind:#x}");
+        }
+        Ok(())
+    }
+
+    /// The topics of the messages that the broker has sent so far.
     pub async fn received_topics(&mut self) -> Result<Vec<String>> {
         self.send(PINGREQ, &[]).await?;
         let mut topics = Vec::new();
-        while let (PUBLISH, body) = self.receive().await?.context("the broker has closed the connection")? {
-            topics.push(String::from_utf8_lossy(body.get(2..).unwrap_or_default()).into_owned());
+        loop {
+            let (kind, body) = self.receive().await?.context("the broker has closed the connection")?;
+            if kind & !RETAIN_FLAG != PUBLISH {
+                return Ok(topics);
+            }
+            let (length, rest) = body.split_first_chunk().context("the message has no topic")?;
+            let topic = rest
+                .get(..u16::from_be_bytes(*length).into())
+                .context("the topic is cut short")?;
+            topics.push(String::from_utf8_lossy(topic).into_owned());
         }
-        Ok(topics)
     }
 
     /// The topic of the next message. It must have no payload, like the wills of this client.

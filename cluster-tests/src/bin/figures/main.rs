@@ -5,6 +5,7 @@
 mod adapters;
 mod argon;
 mod bare_stores;
+mod brokers;
 mod echo;
 mod etcd;
 mod fleet;
@@ -12,6 +13,7 @@ mod imports;
 mod ldap;
 mod logins;
 mod lookups;
+mod messages;
 mod mosquitto;
 mod namespaces;
 mod node_program;
@@ -78,6 +80,7 @@ enum Section {
     Redis,
     Pages,
     Mosquitto,
+    Messages,
     Ldap,
     Storm,
     Tickets,
@@ -101,6 +104,7 @@ impl Section {
             Self::Ldap => ldap::measure(table, span, users).await,
             Self::Storm => storm::measure(table, users).await,
             Self::Tickets => tickets::measure(table, span, users).await,
+            Self::Messages => messages::measure(table, span, users).await,
             Self::Mosquitto => mosquitto::measure(table, span, users).await,
         }
     }

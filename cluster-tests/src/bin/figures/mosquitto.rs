@@ -1,23 +1,19 @@
 //! Connections per second of Mosquitto with our plugin, compared to its own `password_file`.
 
-use std::fs;
 use std::net::SocketAddr;
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster_tests::calls::{create_operator, import};
+use cluster_tests::TIMEOUT;
 use cluster_tests::mqtt::Connect;
-use cluster_tests::servers::{Mosquitto, find};
+use cluster_tests::servers::Mosquitto;
 use cluster_tests::wait::pause;
-use cluster_tests::{Options, TIMEOUT};
 use futures_util::TryStreamExt as _;
-use portcullis::wire::pb::v1::{ImportUsersHeader, Role};
 
+use crate::brokers::{Brokers, device_name};
 use crate::logins::{IN_FLIGHT, Measured, measure_server};
-use crate::node_program;
 use crate::table::Table;
 
 const MAX_DEVICES: u64 = 10_000;
@@ -26,30 +22,16 @@ const MAX_DEVICES: u64 = 10_000;
 pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Result<()> {
     // No two connections at a time may have the same client ID.
     let devices = users.clamp(IN_FLIGHT, MAX_DEVICES) / IN_FLIGHT * IN_FLIGHT;
-    let folder = tempfile::tempdir()?;
-    let file = folder.path().join("passwords");
-    let lines: String = (0..devices).map(|device| format!("{0}:{0}\n", name(device))).collect();
-    fs::write(&file, lines)?;
-    let hashed = Command::new(find("mosquitto_passwd", "mosquitto")?)
-        .arg("-U")
-        .arg(&file)
-        .output()?;
-    ensure!(hashed.status.success(), "{hashed:?}");
-
-    let cluster = Options::as_shipped(node_program::path()?, 1).start().await?;
-    let client = cluster.patient_client(1).await?;
-    let done = import(&client, ImportUsersHeader::default(), fs::read(&file)?.into()).await?;
-    ensure!(done.created == devices, "{done:?}");
-    let key = create_operator(&client, "broker", Role::Client).await?.api_key;
-    let url = format!("url http://{}", cluster.node(1)?.adapters);
-    let with_plugin = Mosquitto::with_plugin(&[&url, &format!("api_key {key}")]).await?;
-    let with_file = Mosquitto::start(&format!("password_file {}", file.display())).await?;
-
+    let Brokers {
+        with_plugin,
+        with_files,
+        cluster,
+    } = Brokers::start(devices).await?;
     connect_each(&with_plugin, devices).await?;
-    connect_each(&with_file, devices).await?;
+    connect_each(&with_files, devices).await?;
     for _ in table.rounds() {
         let (measured, retries) = reconnect(&with_plugin, devices, span).await?;
-        let (reference, _) = reconnect(&with_file, devices, span).await?;
+        let (reference, _) = reconnect(&with_files, devices, span).await?;
         table.compare(
             "connections to Mosquitto, beside its password_file",
             "1/s",
@@ -62,10 +44,6 @@ pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Re
         table.state("  attempts that the plugin refused", "count", retries.into(), "");
     }
     cluster.passed()
-}
-
-fn name(device: u64) -> String {
-    format!("device-{device}")
 }
 
 async fn connect_each(broker: &Mosquitto, devices: u64) -> Result<()> {
@@ -93,7 +71,7 @@ async fn reconnect(broker: &Mosquitto, devices: u64, span: Duration) -> Result<(
 
 /// Connects until the broker accepts the device, and disconnects. Returns the number of retries.
 async fn visit(broker: SocketAddr, device: u64) -> Result<u32> {
-    let (name, started, mut retries) = (name(device), std::time::Instant::now(), 0);
+    let (name, started, mut retries) = (device_name(device), std::time::Instant::now(), 0);
     loop {
         if let Some(client) = Connect::new(&name, &name).attempt(broker).await? {
             client.disconnect().await?;
