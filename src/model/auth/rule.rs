@@ -74,14 +74,18 @@ impl AclRule {
         if access.dots_are_slashes {
             filter = filter.replace('.', "/").into();
         }
-        // `allow subscribe "eq a/#"` must also allow the messages of that subscription.
-        if self.topic.starts_with(EXACT) && !(self.allows() && access.action == Action::Receive) {
+        if self.compares_text(access.action) {
             filter == access.filter()
         } else if self.allows() {
             topic::covers(&filter, access.filter())
         } else {
             topic::overlaps(&filter, access.filter())
         }
+    }
+
+    /// Whether the topic is compared as text. `allow subscribe "eq a/#"` must also allow the messages of that subscription.
+    pub(super) fn compares_text(&self, action: Action) -> bool {
+        self.topic.starts_with(EXACT) && !(self.allows() && action == Action::Receive)
     }
 
     /// What this rule means for a subscription whose messages the broker checks one by one. Returns `None` if it changes nothing.

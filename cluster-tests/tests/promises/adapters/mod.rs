@@ -10,6 +10,7 @@ mod migrate;
 mod more_programs;
 mod mosquitto;
 mod mosquitto_logins;
+mod mosquitto_matcher;
 mod mosquitto_reloads;
 mod mqtt;
 mod port;
