@@ -75,6 +75,10 @@ fn is_applied_twice(envelope: &Envelope) -> bool {
 fn apply_or_refuse(tx: &mut Transaction<'_>, envelope: &Envelope) -> Result<Reply, StoreError> {
     match check_and_apply(tx, envelope) {
         Ok(reply) => {
+            // Last logins touch every active user each day, and change no rights.
+            if !matches!(envelope.command, super::Command::RecordLogins(_)) {
+                tx.record_changed_rights();
+            }
             history::record(tx, &envelope.command, &reply)?;
             Ok(reply)
         }

@@ -61,6 +61,9 @@ pub(super) const UNCONFIRMED_REMOVALS: u8 = 29;
 /// The revision at which `apply` last found each object equal to its files, by the key of its record.
 const MATCHED: u8 = 30;
 
+/// The kind in the key of a ban of addresses.
+const NETWORK_BAN: &str = "3";
+
 pub(super) fn valid_from(authenticator: &AuthenticatorKey) -> Vec<u8> {
     named(VALID_FROM, &[&authenticator.chain, &authenticator.id])
 }
@@ -113,7 +116,7 @@ pub(super) fn ban(namespace: &str, subject: &ClientSelector) -> Vec<u8> {
     let kind = match subject {
         ClientSelector::Username(_) => "1",
         ClientSelector::ClientId(_) => "2",
-        ClientSelector::Network(_) => "3",
+        ClientSelector::Network(_) => NETWORK_BAN,
     };
     named(BANS, &[namespace, kind, &subject.to_string()])
 }
@@ -237,6 +240,36 @@ pub(super) fn block_prefix(key: &[u8]) -> Option<&[u8]> {
             key.get(..=position_of_kind)
         }
         _ => owner(key),
+    }
+}
+
+/// The connected clients whose rights depend on a record.
+pub(super) enum RightsHolder<'k> {
+    NoClient,
+    /// The clients that have this user name, user ID or client ID.
+    Name(&'k [u8]),
+    AnyClient,
+}
+
+/// A new table concerns any client until it is listed here.
+pub(super) fn rights_holder(key: &[u8]) -> RightsHolder<'_> {
+    let mut parts = key.splitn(3, |byte| *byte == 0).skip(1);
+    let second = parts.next().unwrap_or_default();
+    let third = parts.next().unwrap_or_default();
+    let is_of_name = |kind: u8| kind == RuleSetKind::Username as u8 || kind == RuleSetKind::ClientId as u8;
+    match key.first().copied() {
+        Some(USERS) => RightsHolder::Name(third),
+        Some(BANS) if second != NETWORK_BAN.as_bytes() => RightsHolder::Name(third),
+        Some(RULE_SETS) => match third.split_first() {
+            Some((kind, name)) if is_of_name(*kind) => RightsHolder::Name(name),
+            _ => RightsHolder::AnyClient,
+        },
+        Some(
+            OPERATORS | RETIRED_NODES | REQUESTS | BOOTSTRAPS | SHARED_KEYS | ACCOUNTS | SESSIONS | SETUP_TOKEN
+            | DELETED_USERS | CHANGES | HISTORY | REVOCATIONS | APPLIED | DELETED_RULE_SETS | UNCONFIRMED_REMOVALS
+            | MATCHED,
+        ) => RightsHolder::NoClient,
+        _ => RightsHolder::AnyClient,
     }
 }
 

@@ -25,6 +25,7 @@ mod reply;
 mod requests;
 mod restrictions;
 mod revocations;
+mod rights_changes;
 mod rule_sets;
 mod secrets;
 mod snapshot_file;
@@ -65,6 +66,7 @@ pub use self::reply::{Outcome, RecordLimit, Refusal, Reply};
 pub use self::requests::import_request_id;
 pub use self::restrictions::LiftedRestrictions;
 pub use self::revocations::{Revocation, RevocationCause, RevocationPage, Revoked};
+pub use self::rights_changes::{ChangedRights, name_bucket};
 pub use self::rule_sets::RuleSetPage;
 pub use self::snapshot_file::{SNAPSHOT_FORMAT, SnapshotHeader, snapshot_format};
 pub use self::typed_reply::{

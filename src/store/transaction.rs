@@ -75,6 +75,13 @@ impl<'a> Transaction<'a> {
         self.options.by.name()
     }
 
+    /// Tells brokers that the rights of some clients can depend on what this command has written.
+    pub(super) fn record_changed_rights(&self) {
+        for (key, _) in &self.replaced {
+            self.view.rights_changes.record(key, self.index);
+        }
+    }
+
     pub(super) fn rollback(&mut self) {
         for (key, before) in self.replaced.drain(..).rev() {
             match before {

@@ -19,6 +19,7 @@ use super::cipher::{OpenKeys, WrappedKeys};
 use super::database::{Database, Writes};
 use super::error::StoreError;
 use super::operators::OperatorRecord;
+use super::rights_changes::RightsChanges;
 use super::transaction::Changes;
 use super::user_index::UserIndex;
 use super::user_list::PrefixCount;
@@ -56,6 +57,7 @@ pub(super) struct View {
     pub blocks: BlockTables,
     pub users: UserIndex,
     pub bans: BanIndex,
+    pub rights_changes: RightsChanges,
     /// All other records, encoded as in the database.
     records: RwLock<BTreeMap<Vec<u8>, Vec<u8>>>,
     pub decoded: ArcSwap<DecodedRecords>,
@@ -138,6 +140,7 @@ impl View {
             blocks: BlockTables::default(),
             users: UserIndex::default(),
             bans: BanIndex::default(),
+            rights_changes: RightsChanges::default(),
             records: RwLock::default(),
             decoded: ArcSwap::default(),
             applied: ArcSwap::default(),

@@ -177,6 +177,8 @@ impl Writer {
         if applied.state_hash != found.state_hash {
             return Err(StoreError::damaged("database", "the checksum of its records is wrong"));
         }
+        // Neither the database nor a snapshot says what has changed when.
+        view.rights_changes.record_all(applied.index);
         view.applied.store(Arc::new(applied));
         // The version is checked first, because a newer release can have written records that this one misreads.
         let version = view.get(&[key::CLUSTER_VERSION])?.unwrap_or(1);
