@@ -10,6 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use portcullis_model::auth::{Access, Action, Credentials, RequestedNamespace, Secret};
+use serde::Serialize;
 use serde_json::{Map, Value};
 use tonic::server::Grpc;
 use tonic::{Code, Status};
@@ -172,8 +173,8 @@ fn parse_authorization(value: &str) -> Option<HttpCredentials> {
     })
 }
 
-pub(super) fn json_response(body: &Value) -> Response {
-    // This is faster than `to_string`. A `Value` can always be written.
+pub(super) fn json_response(body: &impl Serialize) -> Response {
+    // This is faster than `to_string`. No response has a part that JSON cannot express.
     let mut response = Response::new(serde_json::to_vec(body).unwrap_or_default().into());
     response
         .headers_mut()

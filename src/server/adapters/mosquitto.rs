@@ -1,22 +1,26 @@
 //! Mosquitto: the requests of our plugin in `deploy/mosquitto`.
 
+mod leases;
+
 use std::collections::BTreeSet;
 use std::ffi::CString;
 use std::time::Duration;
 
 use axum::extract::Request;
+use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use portcullis_model::auth::{Action, ClientSelector, Credentials, LoginOutcome, Reason, Secret};
-use serde::Deserialize;
+use portcullis_model::auth::{Action, ClientSelector, Credentials, LoginOutcome, Reason, Secret, is_unset};
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::call::{AdapterCall, CallError, CallResult, GuessDenial, HttpResult, allow_if};
+use self::leases::{LeaseChanges, LeaseFields};
+use super::call::{AdapterCall, CallError, CallResult, GuessDenial, HttpResult};
 use super::messages::{RequestFields, json_response, not_found, read_body};
 use crate::login::{BrokerChecks, LoginRequest, LoginResponse, RevocationFeed};
 use crate::permissions::PastLogin;
 
-/// The plugin reads responses of at most 32 KiB. With more names, it checks all its clients.
+/// The released plugins read responses of at most 32 KiB. With more names, a plugin checks all its clients.
 const MAX_NAME_BYTES: usize = 16 << 10;
 
 pub(super) async fn serve(mut call: AdapterCall<'_>, endpoint: &str, request: Request) -> HttpResult {
@@ -31,9 +35,43 @@ pub(super) async fn serve(mut call: AdapterCall<'_>, endpoint: &str, request: Re
     if let Some(limit) = GuessDenial::of(&result) {
         return Ok(json_response(&json!({"result": "deny", "reason": limit.reason.name()})));
     }
-    Ok(json_response(
-        &call.outcome(result)?.unwrap_or_else(|| json!({"result": "deny"})),
-    ))
+    let response = call.outcome(result)?;
+    Ok(response.unwrap_or_else(|| json_response(&json!({"result": "deny"}))))
+}
+
+#[derive(Serialize)]
+struct AdmissionFields<'a> {
+    result: &'static str,
+    auth_data: String,
+    username: Option<&'a str>,
+    session: String,
+    /// The expiry is a duration, because the broker's clock can differ.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_in_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<LeaseFields>,
+}
+
+#[derive(Serialize)]
+struct PermissionFields {
+    result: &'static str,
+    #[serde(skip_serializing_if = "is_unset")]
+    is_cut_off: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<LeaseFields>,
+}
+
+#[derive(Serialize)]
+struct PollFields {
+    revision: u64,
+    names: BTreeSet<String>,
+    everybody: bool,
+    has_more: bool,
+    revoked: Vec<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    changes: Option<LeaseChanges>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    leases: Vec<Option<LeaseFields>>,
 }
 
 /// An MQTT password can be any bytes, and the plugin writes them into its JSON as they are.
@@ -58,7 +96,7 @@ fn parse_login(body: &[u8]) -> CallResult<(RequestFields, Option<Secret>)> {
     Ok((RequestFields::parse(body)?, None))
 }
 
-async fn log_in(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Value> {
+async fn log_in(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Response> {
     let (fields, binary_password) = parse_login(&read_body(call, request).await?)?;
     // The plugin avoids a node that does not respond in time. One slow login must not cause that.
     if let Some(millis) = fields.parsed("timeout_ms")? {
@@ -93,30 +131,40 @@ async fn log_in(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Valu
                 subject,
                 ..PastLogin::default()
             };
-            let fields = [
-                ("result", json!("allow")),
-                ("auth_data", json!(STANDARD.encode(&identity.auth_data))),
-                ("username", json!(identity.proven_username())),
-                ("session", json!(session.to_string())),
-            ];
-            // The expiry is a duration, because the broker's clock can differ.
-            let time_left = identity
-                .expire_at
-                .map(|end| end.0.saturating_sub(call.login.clock.now().0));
-            let expiry = time_left.map(|millis| ("expires_in_ms", json!(millis)));
-            Ok(fields.into_iter().chain(expiry).collect())
+            let mut response = AdmissionFields {
+                result: "allow",
+                auth_data: STANDARD.encode(&identity.auth_data),
+                username: identity.proven_username(),
+                session: session.to_string(),
+                expires_in_ms: identity
+                    .expire_at
+                    .map(|end| end.0.saturating_sub(call.login.clock.now().0)),
+                lease: None,
+            };
+            if leases::is_wanted(&fields)? {
+                let mut admitted = call.request(client(&fields)?);
+                admitted.login = session;
+                // The plugin gives the proven name to a client that has sent none.
+                if admitted.credentials.username.is_empty() {
+                    admitted.credentials.username = response.username.unwrap_or_default().to_owned();
+                }
+                response.lease = leases::beside_decision(call, admitted).await;
+            }
+            Ok(json_response(&response))
         }
-        LoginOutcome::Continue(challenge) => Ok(json!({
+        LoginOutcome::Continue(challenge) => Ok(json_response(&json!({
             "result": "continue",
             "auth_data": STANDARD.encode(challenge.auth_data),
             "exchange": STANDARD.encode(challenge.exchange),
-        })),
-        LoginOutcome::Deny(Reason::Banned) => Ok(json!({"result": "deny", "reason": Reason::Banned.name()})),
+        }))),
+        LoginOutcome::Deny(Reason::Banned) => Ok(json_response(
+            &json!({"result": "deny", "reason": Reason::Banned.name()}),
+        )),
         LoginOutcome::Deny(_) => Err(CallError::Denied),
     }
 }
 
-async fn authorize(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Value> {
+async fn authorize(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Response> {
     let fields = RequestFields::read(call, request).await?;
     let action = match fields.text(&["action"])? {
         "publish" => Action::Publish,
@@ -130,18 +178,26 @@ async fn authorize(call: &mut AdapterCall<'_>, request: Request) -> CallResult<V
         is_offline: fields.parsed("is_offline")?.unwrap_or_default(),
     };
     let answer = call.ask(client(&fields)?, vec![fields.access(action)?]).await?;
-    if answer.client.cut_off().is_some() {
-        return Ok(json!({"result": "deny", "is_cut_off": true}));
+    let is_cut_off = answer.client.cut_off().is_some();
+    let is_allowed = !is_cut_off && answer.permissions.iter().all(|permission| permission.denial.is_none());
+    let mut response = PermissionFields {
+        result: if is_allowed { "allow" } else { "deny" },
+        is_cut_off,
+        lease: None,
+    };
+    if leases::is_wanted(&fields)? {
+        response.lease = leases::beside_decision(call, connected_client(call, &fields)?).await;
     }
-    allow_if(answer.permissions.iter().all(|permission| permission.denial.is_none()))?;
-    Ok(json!({"result": "allow"}))
+    Ok(json_response(&response))
 }
 
-/// Returns the names in the revocations after a revision, and which of the given clients must be disconnected.
-async fn revocations(call: &AdapterCall<'_>, request: Request) -> CallResult<Value> {
+/// Returns the names in the revocations after a revision, and which of the given clients must be disconnected. The same request
+/// renews and fetches leases.
+async fn revocations(call: &AdapterCall<'_>, request: Request) -> CallResult<Response> {
     let mut fields = RequestFields::read(call, request).await?;
+    let after = fields.parsed("after")?;
     let mut feed = RevocationFeed {
-        after: fields.parsed("after")?,
+        after,
         only_chain: call.only_chain.clone(),
         only_namespace: call.only_namespace.clone(),
     };
@@ -160,29 +216,41 @@ async fn revocations(call: &AdapterCall<'_>, request: Request) -> CallResult<Val
         names.clear();
         everybody = true;
     }
-    let revoked = call.login.revoked_clients(listed_clients(call, &mut fields)?).await?;
-    Ok(json!({
-        "revision": news.revision,
-        "names": names,
-        "everybody": everybody,
-        "has_more": news.has_more,
-        "revoked": revoked,
-    }))
+    let suspects = take_clients(&mut fields, "clients")?;
+    let suspects = suspects
+        .iter()
+        .map(|sent| connected_client(call, sent))
+        .collect::<CallResult<_>>()?;
+    let mut response = PollFields {
+        revision: news.revision,
+        names,
+        everybody,
+        has_more: news.has_more,
+        revoked: call.login.revoked_clients(suspects).await?,
+        changes: None,
+        leases: Vec::new(),
+    };
+    if leases::is_wanted(&fields)? {
+        response.changes = leases::changes(call.login, after, news.revision);
+        response.leases = leases::of_clients(call, &take_clients(&mut fields, "leases")?).await?;
+    }
+    Ok(json_response(&response))
 }
 
-/// The connected clients that the plugin wants to have checked.
-fn listed_clients(call: &AdapterCall<'_>, fields: &mut RequestFields) -> CallResult<Vec<LoginRequest>> {
-    let list = fields.0.remove("clients").unwrap_or_default();
+/// Removes a list of clients from a request.
+fn take_clients(fields: &mut RequestFields, name: &str) -> CallResult<Vec<RequestFields>> {
+    let list = fields.0.remove(name).unwrap_or_default();
     let list: Option<Vec<_>> =
-        serde_json::from_value(list).map_err(|_| CallError::malformed("clients", "must be a list of objects"))?;
-    let mut requests = Vec::new();
-    for sent in list.into_iter().flatten().map(RequestFields) {
-        requests.push(LoginRequest {
-            login: PastLogin::parse(sent.text(&["session"])?),
-            ..call.request(client(&sent)?)
-        });
-    }
-    Ok(requests)
+        serde_json::from_value(list).map_err(|_| CallError::malformed(name, "must be a list of objects"))?;
+    Ok(list.into_iter().flatten().map(RequestFields).collect())
+}
+
+/// A client with the session of its login.
+fn connected_client(call: &AdapterCall<'_>, sent: &RequestFields) -> CallResult<LoginRequest> {
+    Ok(LoginRequest {
+        login: PastLogin::parse(sent.text(&["session"])?),
+        ..call.request(client(sent)?)
+    })
 }
 
 fn client(fields: &RequestFields) -> CallResult<Credentials> {

@@ -7,6 +7,7 @@ mod chain;
 mod decider;
 mod guesses;
 mod last_logins;
+mod leases;
 mod log;
 mod login_copies;
 mod login_test;
@@ -22,6 +23,7 @@ mod tests;
 
 pub use self::authorize::{Authorization, BrokerChecks};
 pub use self::caches::LoginCaches;
+pub(crate) use self::leases::IssuedLease;
 pub use self::log::{LoggedNames, LoginLog};
 pub use self::login_test::test_login;
 pub(crate) use self::own_queues::QueueUse;

@@ -1,6 +1,6 @@
 //! Gives a client the least of the rights of all clients that it can be.
 
-use portcullis_model::auth::{Access, ClientNames, ClientRules, Permission, Reason};
+use portcullis_model::auth::{Access, ClientNames, ClientRules, Permission, Reason, Timestamp};
 
 use super::client::{Client, LoginTime, Source};
 use super::cut_off::cut_off;
@@ -31,7 +31,9 @@ pub(super) struct Candidate {
 pub struct ClientPermissions {
     pub basis: Basis,
     pub clients: Vec<Client>,
-    rules: Vec<ClientRules>,
+    pub(super) rules: Vec<ClientRules>,
+    /// When the next of their users and tokens expires.
+    pub(super) next_expiry: Option<Timestamp>,
     /// The highest revision at which a ticket or a remembered login says that one of them has logged in; 0 if none does.
     pub(crate) login_revision: u64,
 }
@@ -81,6 +83,7 @@ impl ClientPermissions {
             basis,
             clients: Vec::with_capacity(candidates.len()),
             rules: Vec::with_capacity(candidates.len()),
+            next_expiry: None,
             login_revision: 0,
         };
         for candidate in candidates {
@@ -97,6 +100,15 @@ impl ClientPermissions {
             rights.expires_at = None;
         }
         let user = client.user(question.view.store);
+        let expiry = match &client.source {
+            Source::Backend(rights) => rights.expires_at,
+            Source::User { .. } | Source::NoLogin => user.as_ref().and_then(|user| user.expires_at),
+        };
+        if let Some(end) = expiry
+            && end > question.view.now
+        {
+            self.next_expiry = Some(self.next_expiry.map_or(end, |other| other.min(end)));
+        }
         let blocked = cut_off(&client, user.as_ref(), question.view).or(candidate.refusal);
         let rules = ClientRules {
             blocked,

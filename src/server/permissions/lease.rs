@@ -1,0 +1,85 @@
+//! A lease: the topic list of a client, and the terms on which its broker may decide about messages by itself.
+
+use std::time::Duration;
+
+use portcullis_model::auth::{Chain, Reason, topic_list};
+use portcullis_store::name_bucket;
+
+use super::client::{Source, StoreView};
+use super::least::{Basis, ClientPermissions};
+use super::released;
+
+/// A question extends what the nodes remember of a long ticket, so the broker must ask now and then.
+const RENEWABLE_WITH_TICKET: Duration = Duration::from_secs(3600);
+/// A login at another broker can change what the names mean, and the store does not report that.
+const RENEWABLE_BY_NAMES: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Lease {
+    pub(crate) list: String,
+    /// The list must be fetched again if the store reports a change of all rights, or of one of these buckets.
+    pub(crate) buckets: Vec<u16>,
+    /// For this time, the absence of such a change proves that the list is right.
+    pub(crate) renewable_for: Duration,
+    /// The time until the client's user or token expires. The list then ends, even if no node answers.
+    pub(crate) expires_in: Option<Duration>,
+}
+
+impl ClientPermissions {
+    /// `chain` and `view` are those of the question.
+    pub(crate) fn lease(&self, chain: &Chain, view: StoreView<'_>) -> Lease {
+        Lease {
+            list: topic_list(&self.rules, view.sent.names()),
+            buckets: self.buckets(chain, view),
+            renewable_for: self.renewable_for(view),
+            expires_in: self
+                .next_expiry
+                .map(|end| Duration::from_millis(end.0.saturating_sub(view.now.0))),
+        }
+    }
+
+    fn renewable_for(&self, view: StoreView<'_>) -> Duration {
+        // A ban can run out, and a login can arrive from another node, without a change of the store.
+        if matches!(
+            self.cut_off(),
+            Some(Reason::Banned | Reason::LoginForgotten | Reason::TicketInvalid)
+        ) {
+            return Duration::ZERO;
+        }
+        match self.basis {
+            Basis::Ticket => RENEWABLE_WITH_TICKET,
+            // The guess also depends on whether a namespace has other users.
+            Basis::Names | Basis::NoTicket if released::is_guess_in_force(view) => Duration::ZERO,
+            Basis::Names | Basis::NoTicket | Basis::RememberedLogin => RENEWABLE_BY_NAMES,
+        }
+    }
+
+    /// The buckets of all names under which a user, a ban or a rule set can concern this client.
+    fn buckets(&self, chain: &Chain, view: StoreView<'_>) -> Vec<u16> {
+        let sent = view.sent;
+        let mut buckets = Vec::new();
+        let mut add = |name: &str| {
+            let bucket = name_bucket(name.as_bytes());
+            if !name.is_empty() && !buckets.contains(&bucket) {
+                buckets.push(bucket);
+            }
+        };
+        add(&sent.username);
+        add(&sent.client_id);
+        for client in &self.clients {
+            add(&client.subject);
+            add(client.rule_name.as_deref().unwrap_or_default());
+            if let Source::User { user_id, separator, .. } = &client.source {
+                add(user_id);
+                if let Some(separator) = separator {
+                    add(&format!("{}{separator}{user_id}", client.namespace));
+                }
+            }
+        }
+        // Without a ticket, a user that is created later can become one of the clients.
+        for users in chain.links.iter().filter_map(|link| link.users) {
+            add(users.claimed(&sent.namespace, users.id_type.pick(sent.names())).user_id);
+        }
+        buckets
+    }
+}
