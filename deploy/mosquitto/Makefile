@@ -2,7 +2,7 @@
 CFLAGS ?= -O2 -Wall -Wextra
 PREFIX ?= /usr/local
 
-portcullis.so: portcullis.c clients.c logins.c nodes.c reloads.c revocations.c plugin.h
+portcullis.so: portcullis.c clients.c leases.c logins.c matcher.c nodes.c reloads.c renewals.c revocations.c topics.c leases.h matcher.h plugin.h
 	$(CC) $(CFLAGS) -shared -fPIC -o $@ $(filter %.c,$^) -lcurl -lcjson -lcrypto
 
 install: portcullis.so

@@ -1,18 +1,32 @@
 /* Records which connections have logged in, and disconnects them when their login expires. */
 
-#include "plugin.h"
+#include "leases.h"
 
 /* How often the plugin looks for expired clients at most. */
 #define EXPIRY_INTERVAL_MS 100
 
-cJSON *new_request(struct plugin *plugin, struct mosquitto *connection)
+static const char *or_empty(const char *text)
+{
+    return text ? text : "";
+}
+
+struct client_names names_of(struct mosquitto *connection)
+{
+    return (struct client_names){
+        .username = or_empty(mosquitto_client_username(connection)),
+        .id = or_empty(mosquitto_client_id(connection)),
+        .address = or_empty(mosquitto_client_address(connection)),
+    };
+}
+
+cJSON *new_request(struct plugin *plugin, struct client_names names)
 {
     cJSON *request = cJSON_CreateObject();
     add_text(request, "listener", plugin->listener);
     add_text(request, "namespace", plugin->namespace);
-    add_text(request, "username", mosquitto_client_username(connection));
-    add_text(request, "client_id", mosquitto_client_id(connection));
-    add_text(request, "peer_host", mosquitto_client_address(connection));
+    add_text(request, "username", names.username);
+    add_text(request, "client_id", names.id);
+    add_text(request, "peer_host", names.address);
     return request;
 }
 
@@ -60,6 +74,7 @@ void forget_client(struct plugin *plugin, struct mosquitto *connection)
     tdelete(client, &plugin->clients, compare_clients);
     plugin->client_count--;
     clear_expiry(client);
+    free_lease(plugin, client->lease);
     free_client(client);
 }
 
@@ -77,7 +92,7 @@ struct client *new_client(struct plugin *plugin, struct mosquitto *connection, b
         .pending_address = is_pending ? strdup(address ? address : "") : NULL,
         .last_reload = plugin->reload_count,
         .expires_at = NEVER,
-        .names = new_request(plugin, connection),
+        .names = new_request(plugin, names_of(connection)),
     };
     if (client->id && client->names && (client->pending_address || !is_pending) && tsearch(client, &plugin->clients, compare_clients)) {
         plugin->client_count++;
@@ -101,6 +116,7 @@ void admit_client(struct plugin *plugin, struct client *client, const cJSON *res
     }
     add_text(client->names, "session", text_of(response, "session"));
     note_login(plugin, client);
+    begin_lease(plugin, client, response);
     if (!cJSON_IsNumber(time_left) || !(time_left->valuedouble >= 0 && time_left->valuedouble < 1e15)) return;
     client->expires_at = now_ms() + (int64_t)time_left->valuedouble;
     plugin->next_expiry = least(plugin->next_expiry, client->expires_at);
@@ -146,6 +162,8 @@ void end_connection(struct plugin *plugin, struct mosquitto *connection)
 {
     note_departure(plugin, connection);
     struct client *client = find_client(plugin, connection);
+    bool keeps_session = client && client->lease && !mosquitto_client_clean_session(connection);
+    if (keeps_session) prepare_offline_lease(plugin, client->lease->names);
     /* A delayed login gets this event only with its denial, and then has no will. */
     bool may_have_will = client && client->pending_address && client->auth_method && !client->has_left;
     if (may_have_will) {
@@ -183,6 +201,7 @@ void disconnect_expired_clients(struct plugin *plugin)
         tdelete(client, &plugin->clients, compare_clients);
         plugin->client_count--;
         clear_expiry(client);
+        free_lease(plugin, client->lease);
         client->next = expired;
         expired = client;
     }

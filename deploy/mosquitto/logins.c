@@ -403,6 +403,7 @@ int log_in(struct plugin *plugin, cJSON *request, struct mosquitto *delayable, c
     /* The steps of SCRAM need no slow hash. */
     bool is_exchange = *text_of(request, "auth_method");
     cJSON_AddNumberToObject(request, "timeout_ms", (double)(request_timeout_ms(plugin) * 3 / 4));
+    if (plugin->cache_ms) cJSON_AddTrueToObject(request, "wants_lease");
     if (login) *login = (struct login){.body = cJSON_PrintUnformatted(request), .tag = tag_of(request), .started = now_ms()};
     cJSON_Delete(request);
     *response = NULL;
@@ -470,11 +471,11 @@ void free_logins(struct plugin *plugin)
     if (!logins) return;
     for (struct slot *slot = logins->slots; slot < logins->slots + SLOTS; slot++) {
         if (slot->login) curl_multi_remove_handle(logins->multi, slot->transfer.curl);
-        curl_easy_cleanup(slot->transfer.curl);
+        free_transfer(&slot->transfer);
         if (slot->login) free_login(slot->login);
     }
     if (logins->is_probing) curl_multi_remove_handle(logins->multi, logins->probe.curl);
-    curl_easy_cleanup(logins->probe.curl);
+    free_transfer(&logins->probe);
     while (logins->queued.first) free_login(pop(&logins->queued));
     while (logins->finished.first) free_login(pop(&logins->finished));
     curl_multi_cleanup(logins->multi);

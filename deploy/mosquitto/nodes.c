@@ -12,8 +12,12 @@ static size_t receive(char *data, size_t size, size_t count, void *userdata)
     struct transfer *transfer = userdata;
     size_t bytes = size * count;
     if (bytes >= MAX_RESPONSE_BYTES - transfer->response_bytes) return 0;
-    memcpy(transfer->response + transfer->response_bytes, data, bytes);
+    char *response = realloc(transfer->response, transfer->response_bytes + bytes + 1);
+    if (!response) return 0;
+    memcpy(response + transfer->response_bytes, data, bytes);
+    transfer->response = response;
     transfer->response_bytes += bytes;
+    response[transfer->response_bytes] = '\0';
     return bytes;
 }
 
@@ -53,6 +57,12 @@ bool prepare_transfer(struct plugin *plugin, struct transfer *transfer, struct n
     return !curl_easy_setopt(transfer->curl, CURLOPT_URL, url);
 }
 
+void free_transfer(struct transfer *transfer)
+{
+    curl_easy_cleanup(transfer->curl);
+    free(transfer->response);
+}
+
 /* Records whether the node has responded to a transfer that has ended. */
 void record_response(struct plugin *plugin, struct transfer *transfer, CURLcode error)
 {
@@ -75,14 +85,14 @@ void record_response(struct plugin *plugin, struct transfer *transfer, CURLcode 
 cJSON *read_decision(struct plugin *plugin, struct transfer *transfer, CURLcode error)
 {
     record_response(plugin, transfer, error);
-    transfer->response[transfer->response_bytes] = '\0';
-    cJSON *response = transfer->status == 200 ? cJSON_Parse(transfer->response) : NULL;
+    const char *text = transfer->response_bytes ? transfer->response : "";
+    cJSON *response = transfer->status == 200 ? cJSON_Parse(text) : NULL;
     if (response) {
         /* The next request goes to this node, because it knows the newest logins. */
         plugin->current_node = (int)(transfer->node - plugin->nodes);
         plugin->last_failure = 0;
     } else if (now_ms() >= plugin->next_warning) {
-        const char *why = error ? curl_easy_strerror(error) : transfer->response;
+        const char *why = error ? curl_easy_strerror(error) : text;
         mosquitto_log_printf(MOSQ_LOG_WARNING, "portcullis: %s: %.*s", transfer->node->url, (int)strcspn(why, "\r\n"), why);
         plugin->next_warning = now_ms() + 1000;
     }
@@ -94,11 +104,25 @@ void sleep_before_retry(void)
     nanosleep(&(struct timespec){.tv_nsec = RETRY_INTERVAL_MS * 1000000L}, NULL);
 }
 
+/* Asks the first node that has responded since its last failure. */
+static cJSON *ask_once(struct plugin *plugin, const char *body)
+{
+    struct transfer *transfer = &plugin->topic_transfer;
+    for (int attempt = 0; attempt < plugin->node_count; attempt++) {
+        struct node *node = &plugin->nodes[(plugin->current_node + attempt) % plugin->node_count];
+        if (node->silent_since && node->last_poll_response < node->avoided_until) continue;
+        if (!prepare_transfer(plugin, transfer, node, "authorize", body, plugin->timeout_ms)) return NULL;
+        return read_decision(plugin, transfer, curl_easy_perform(transfer->curl));
+    }
+    return NULL;
+}
+
 /* Asks the nodes in turn, while the broker waits.
  *
  * At the start of an outage it keeps asking for `pause_ms`. Mosquitto cannot postpone a delivery, so giving up loses a message. */
-cJSON *ask_about_topic(struct plugin *plugin, const char *body)
+cJSON *ask_about_topic(struct plugin *plugin, const char *body, enum patience patience)
 {
+    if (patience == WITHOUT_PAUSE) return ask_once(plugin, body);
     struct transfer *transfer = &plugin->topic_transfer;
     int64_t started = now_ms();
     if (!plugin->last_failure || started - plugin->last_failure > OUTAGE_GAP_MS) plugin->pause_end = started + plugin->pause_ms;

@@ -36,7 +36,7 @@ __attribute__((weak)) struct mosquitto *mosquitto_client(const char *client_id);
 #define EVT_CLIENT_OFFLINE 28
 
 #define MAX_NODES 8
-#define MAX_RESPONSE_BYTES 32768
+#define MAX_RESPONSE_BYTES (4 << 20)
 #define CACHE_SLOTS 65536
 #define RETRY_INTERVAL_MS 20
 #define NEVER INT64_MAX
@@ -47,6 +47,7 @@ struct node {
     int64_t silent_since;
     int64_t avoided_until;
     int64_t last_response;
+    int64_t last_poll_response;
 };
 
 /* One HTTP request at a time. */
@@ -57,7 +58,15 @@ struct transfer {
     /* 0 if the node has not responded. */
     long status;
     size_t response_bytes;
-    char response[MAX_RESPONSE_BYTES];
+    /* NULL before the first response. */
+    char *response;
+};
+
+/* No name is NULL. The address is empty for the sender of a retained message, and for a session from the persistence file. */
+struct client_names {
+    const char *username;
+    const char *id;
+    const char *address;
 };
 
 /* A connection that logs in or has logged in, or whose name Mosquitto has taken from its certificate. */
@@ -87,6 +96,7 @@ struct client {
     cJSON *names;
     /* Whether a node must be asked if it is revoked. */
     bool is_suspect;
+    struct lease *lease;
 };
 
 struct cached_decision {
@@ -95,6 +105,15 @@ struct cached_decision {
     int64_t expires_at;
     int result;
 };
+
+/* Limits the denials that go to a node although a list has decided. */
+struct report_budget {
+    int left;
+    int64_t refill_at;
+};
+
+/* Whether the broker keeps asking at the start of an outage. */
+enum patience { WITH_PAUSE, WITHOUT_PAUSE };
 
 struct plugin {
     mosquitto_plugin_id_t *id;
@@ -136,6 +155,9 @@ struct plugin {
     bool keeps_subscriptions;
     struct logins *logins;
     struct revocations *revocations;
+    struct leases *leases;
+    struct report_budget publication_reports;
+    struct report_budget delivery_reports;
     struct transfer topic_transfer;
     struct cached_decision cache[CACHE_SLOTS];
 };
@@ -179,6 +201,14 @@ static inline bool is_allowed(const cJSON *response)
     return !strcmp(text_of(response, "result"), "allow");
 }
 
+/* After MOSQ_ERR_UNKNOWN, Mosquitto closes the connection without blaming the client. */
+static inline int result_of(const cJSON *response, int denied)
+{
+    const char *result = text_of(response, "result");
+    if (!strcmp(result, "allow")) return MOSQ_ERR_SUCCESS;
+    return strcmp(result, "deny") ? MOSQ_ERR_UNKNOWN : denied;
+}
+
 #pragma GCC visibility push(hidden)
 
 /* nodes.c */
@@ -187,14 +217,16 @@ bool prepare_transfer(struct plugin *plugin, struct transfer *transfer, struct n
 void record_response(struct plugin *plugin, struct transfer *transfer, CURLcode error);
 cJSON *read_decision(struct plugin *plugin, struct transfer *transfer, CURLcode error);
 void sleep_before_retry(void);
-cJSON *ask_about_topic(struct plugin *plugin, const char *body);
+cJSON *ask_about_topic(struct plugin *plugin, const char *body, enum patience patience);
+void free_transfer(struct transfer *transfer);
 
 /* clients.c */
 struct client *new_client(struct plugin *plugin, struct mosquitto *connection, bool is_pending);
 struct client *find_client(struct plugin *plugin, struct mosquitto *connection);
 void admit_client(struct plugin *plugin, struct client *client, const cJSON *response);
 void disconnect_revoked_client(struct plugin *plugin, struct client *client);
-cJSON *new_request(struct plugin *plugin, struct mosquitto *connection);
+struct client_names names_of(struct mosquitto *connection);
+cJSON *new_request(struct plugin *plugin, struct client_names names);
 struct client *find_asking_client(struct plugin *plugin, struct mosquitto *connection);
 bool is_stranger(struct plugin *plugin, struct mosquitto *connection);
 void forget_client(struct plugin *plugin, struct mosquitto *connection);
@@ -222,6 +254,9 @@ void note_login(struct plugin *plugin, struct client *client);
 void suspect_client(struct plugin *plugin, struct client *client);
 bool follow_revocations(struct plugin *plugin);
 void free_revocations(struct plugin *plugin);
+
+/* topics.c */
+int on_topic(struct plugin *plugin, const struct mosquitto_evt_acl_check *event);
 
 #pragma GCC visibility pop
 

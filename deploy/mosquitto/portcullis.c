@@ -1,14 +1,14 @@
 /* A plugin for Mosquitto 2.0 and 2.1 that lets Portcullis decide logins and permissions. docs/brokers.md lists its options.
  *
  * Mosquitto calls it on its only thread. So the broker waits only briefly for a node, slow logins continue in the background,
- * and decisions about topics are cached for a few seconds. This file has the events and the options. */
+ * and the plugin decides about messages by itself. This file has the events and the options. */
 
-#include "plugin.h"
+#include "leases.h"
 
-/* How long the plugin may take to disconnect a client whose login has expired. */
-#define EXPIRY_MARGIN_MS 1000
 /* The time until the next tick while logins are in the background. Builds with WebSockets ignore it, and tick every 100 ms. */
 #define TICK_MS 5
+/* An idle Mosquitto 2.1 would otherwise sleep for seconds, and let its leases run out. */
+#define IDLE_TICK_MS 100
 
 /* Adds the certificate whose key the client has proved in the TLS handshake. Returns whether it has one. */
 static bool add_certificate(cJSON *request, struct mosquitto *connection)
@@ -33,14 +33,6 @@ static int take_proven_name(struct mosquitto *connection, const cJSON *response)
     return *proven && !(claimed && *claimed) ? mosquitto_set_username(connection, proven) : MOSQ_ERR_SUCCESS;
 }
 
-/* After MOSQ_ERR_UNKNOWN, Mosquitto closes the connection without blaming the client. */
-static int result_of(const cJSON *response, int denied)
-{
-    const char *result = text_of(response, "result");
-    if (!strcmp(result, "allow")) return MOSQ_ERR_SUCCESS;
-    return strcmp(result, "deny") ? MOSQ_ERR_UNKNOWN : denied;
-}
-
 /* Events */
 
 static int on_tick(struct plugin *plugin, struct mosquitto_evt_tick *event)
@@ -48,12 +40,13 @@ static int on_tick(struct plugin *plugin, struct mosquitto_evt_tick *event)
     end_reload(plugin);
     disconnect_expired_clients(plugin);
     bool is_busy = follow_revocations(plugin);
-    if (!continue_logins(plugin) && !is_busy) return MOSQ_ERR_SUCCESS;
+    is_busy |= continue_logins(plugin);
+    int next_tick_ms = is_busy ? TICK_MS : IDLE_TICK_MS;
 #if LIBMOSQUITTO_VERSION_NUMBER < 2001000
     /* Mosquitto 2.0 does not read this field. 2.1 calls it `next_ms`. */
-    event->next_ns = TICK_MS;
+    event->next_ns = next_tick_ms;
 #else
-    event->next_ms = TICK_MS;
+    event->next_ms = next_tick_ms;
 #endif
     return MOSQ_ERR_SUCCESS;
 }
@@ -77,7 +70,7 @@ static int on_password(struct plugin *plugin, struct mosquitto_evt_basic_auth *e
      * A plugin cannot see the will, so it must not delay MQTT 5. */
     bool may_delay = is_2_1 && !is_mqtt_5;
 
-    cJSON *request = new_request(plugin, event->client), *response;
+    cJSON *request = new_request(plugin, names_of(event->client)), *response;
     add_text(request, "password", event->password);
     /* A delayed login cannot set the user name. */
     if (add_certificate(request, event->client) && !event->username) may_delay = false;
@@ -123,7 +116,7 @@ static int on_exchange(struct plugin *plugin, struct mosquitto_evt_extended_auth
     if (!client || !client->auth_method) return MOSQ_ERR_AUTH;
 
     EVP_EncodeBlock(auth_data, event->data_in, event->data_in_len);
-    cJSON *request = new_request(plugin, event->client);
+    cJSON *request = new_request(plugin, names_of(event->client));
     add_text(request, "auth_method", client->auth_method);
     add_text(request, "auth_data", (const char *)auth_data);
     add_text(request, "exchange", client->exchange);
@@ -145,62 +138,6 @@ static int on_exchange(struct plugin *plugin, struct mosquitto_evt_extended_auth
     }
     cJSON_Delete(response);
     return result;
-}
-
-static int authorize(struct plugin *plugin, const char *body, struct client *client)
-{
-    uint64_t login = client ? client->login : 0;
-    struct cached_decision decision = {.login = login, .expires_at = now_ms() + plugin->cache_ms};
-    unsigned char *hash = decision.request_hash;
-    if (!body || !SHA256((const unsigned char *)body, strlen(body), hash)) return MOSQ_ERR_NOMEM;
-    struct cached_decision *slot = &plugin->cache[(hash[0] << 8 | hash[1]) % CACHE_SLOTS];
-    bool is_cached = slot->login == login && !memcmp(slot->request_hash, hash, SHA256_DIGEST_LENGTH);
-    if (is_cached && now_ms() < slot->expires_at) return slot->result;
-    cJSON *response = ask_about_topic(plugin, body);
-    bool is_outage = !response && plugin->last_failure;
-    if (is_outage && is_cached && plugin->cache_ms && now_ms() < slot->expires_at + plugin->stale_ms) return slot->result;
-    decision.result = result_of(response, MOSQ_ERR_ACL_DENIED);
-    if (response) *slot = decision;
-    /* No revocation announces that a user has expired, or that the nodes have forgotten a login. */
-    if (client && cJSON_IsTrue(cJSON_GetObjectItem(response, "is_cut_off"))) suspect_client(plugin, client);
-    cJSON_Delete(response);
-    return decision.result;
-}
-
-static int on_topic(struct plugin *plugin, struct mosquitto_evt_acl_check *event)
-{
-    if (event->access == MOSQ_ACL_UNSUBSCRIBE) return MOSQ_ERR_SUCCESS;
-    if (event->access == MOSQ_ACL_SUBSCRIBE && plugin->keeps_subscriptions) return MOSQ_ERR_SUCCESS;
-    if (is_stranger(plugin, event->client)) return MOSQ_ERR_ACL_DENIED;
-    bool is_delivery = event->access == MOSQ_ACL_READ, is_subscription = event->access == MOSQ_ACL_SUBSCRIBE;
-    if (is_subscription && plugin->refuses_shared && !strncmp(event->topic, "$share/", 7)) return MOSQ_ERR_ACL_DENIED;
-    struct client *client = find_asking_client(plugin, event->client);
-    int64_t now = now_ms();
-    bool has_expired = client && now >= client->expires_at;
-    /* Around the expiry only this clock decides, because a message that the node denies before the disconnect is lost. */
-    bool is_ending = client && now >= client->expires_at - EXPIRY_MARGIN_MS;
-    /* The next tick disconnects the client. Mosquitto 2.0.11 has no ticks with `per_listener_settings`. */
-    if (has_expired && !is_delivery) return MOSQ_ERR_UNKNOWN;
-    if (has_expired && now - client->expires_at > EXPIRY_MARGIN_MS) return MOSQ_ERR_ACL_DENIED;
-
-    cJSON *request = new_request(plugin, event->client);
-    add_text(request, "action", is_delivery ? "receive" : is_subscription ? "subscribe" : "publish");
-    add_text(request, "topic", event->topic);
-    if (client) add_text(request, "session", text_of(client->names, "session"));
-    cJSON_AddNumberToObject(request, "qos", event->qos);
-    cJSON_AddBoolToObject(request, "retain", event->retain);
-    if (is_subscription && plugin->filter_subscriptions) cJSON_AddTrueToObject(request, "filters_deliveries");
-    /* Without a record, Mosquitto asks for a client that has no connection: about its will, its queue or its retained messages. */
-    bool is_leaving = !client && plugin->is_disconnecting;
-    if (is_leaving || (!is_subscription && (is_ending || !client))) {
-        cJSON_AddTrueToObject(request, "is_offline");
-    }
-    char *body = cJSON_PrintUnformatted(request);
-    int result = authorize(plugin, body, client);
-    cJSON_free(body);
-    cJSON_Delete(request);
-    /* An error in a delivery would disconnect the sender. */
-    return is_delivery && result != MOSQ_ERR_SUCCESS ? MOSQ_ERR_ACL_DENIED : result;
 }
 
 static const int EVENTS[] = {
@@ -310,6 +247,7 @@ int mosquitto_plugin_init(mosquitto_plugin_id_t *id, void **userdata, struct mos
     }
     plugin->headers = curl_slist_append(plugin->headers, "Content-Type: application/json");
     if (!plugin->headers || curl_global_init(CURL_GLOBAL_DEFAULT) || !start_logins(plugin) || !start_revocations(plugin)) return MOSQ_ERR_NOMEM;
+    if (!start_leases(plugin)) return MOSQ_ERR_NOMEM;
     for (size_t i = 0; i < sizeof EVENTS / sizeof *EVENTS; i++) {
         int error = mosquitto_callback_register(id, EVENTS[i], on_event, NULL, plugin);
         if (error && EVENTS[i] != EVT_CLIENT_OFFLINE) return error;
@@ -327,9 +265,10 @@ int mosquitto_plugin_cleanup(void *userdata, struct mosquitto_opt *options, int 
     }
     free_logins(plugin);
     free_revocations(plugin);
+    free_leases(plugin);
     free_clients(plugin);
     tdestroy(plugin->departures, free);
-    curl_easy_cleanup(plugin->topic_transfer.curl);
+    free_transfer(&plugin->topic_transfer);
     curl_slist_free_all(plugin->headers);
     free(plugin->ca_file);
     free(plugin->urls);

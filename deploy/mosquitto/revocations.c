@@ -1,9 +1,9 @@
 /* Disconnects clients that an operator has revoked. The broker never waits for these requests.
  *
  * The plugin asks every node for new revocations, so a frozen one delays nothing. A revocation makes the clients with its name
- * suspects. The next request lists them, and the node says which are revoked. */
+ * suspects. The next request lists them, and the node says which are revoked. The same requests renew and fetch leases. */
 
-#include "plugin.h"
+#include "leases.h"
 
 #define POLL_INTERVAL_MS 400
 #define POLL_TIMEOUT_MS 1000
@@ -28,6 +28,9 @@ struct watch {
     int64_t next_poll;
     /* Whether it has answered its last request, and has no other one. */
     bool is_current;
+    /* Whether its last response has shown that it issues leases, and whether its request fetches some. */
+    bool issues_leases;
+    bool has_lease_batch;
     struct suspect batch[MAX_BATCH];
     int batch_length;
 };
@@ -136,6 +139,13 @@ static void end_batch(struct plugin *plugin, struct watch *watch, const cJSON *r
         if (is_revoked[i]) disconnect_revoked_client(plugin, client);
     }
     watch->batch_length = 0;
+    if (watch->has_lease_batch) end_lease_batch(plugin, response, watch->transfer.started);
+    watch->has_lease_batch = false;
+}
+
+static bool can_fetch_leases(const struct plugin *plugin, const struct watch *watch)
+{
+    return watch->is_current && watch->issues_leases && needs_lease_batch(plugin->leases);
 }
 
 static void begin_request(struct plugin *plugin, int index)
@@ -151,6 +161,9 @@ static void begin_request(struct plugin *plugin, int index)
         twalk_r(plugin->clients, add_if_suspect, &batch);
         state->has_suspects = batch.is_full;
     }
+    if (plugin->cache_ms) cJSON_AddTrueToObject(request, "wants_lease");
+    watch->has_lease_batch = can_fetch_leases(plugin, watch);
+    if (watch->has_lease_batch) begin_lease_batch(plugin, request);
     watch->is_current = false;
     watch->body = cJSON_PrintUnformatted(request);
     cJSON_Delete(request);
@@ -176,12 +189,17 @@ static void end_request(struct plugin *plugin, struct watch *watch, CURLcode err
     bool is_list = cJSON_IsNumber(revision);
     if (!is_list && !error && status != 503) watch->next_poll = now_ms() + REFUSED_INTERVAL_MS;
     /* A node goes back only if the cluster was restored from a backup. */
-    if (is_list && (revision->valuedouble > state->revision || revision->valuedouble < watch->after)) {
+    bool is_restored = is_list && revision->valuedouble < watch->after;
+    bool is_latest = is_restored || (is_list && revision->valuedouble >= state->revision);
+    if (is_latest) renew_leases(plugin, response, state->revision, watch->transfer.started);
+    if (is_restored || (is_list && revision->valuedouble > state->revision)) {
         find_suspects(plugin, response);
         state->revision = revision->valuedouble;
         if (cJSON_IsTrue(cJSON_GetObjectItem(response, "has_more"))) watch->next_poll = 0;
     }
     watch->is_current = is_list;
+    watch->issues_leases = cJSON_HasObjectItem(response, "changes");
+    if (is_list) watch->transfer.node->last_poll_response = now_ms();
     end_batch(plugin, watch, is_list ? response : NULL);
     cJSON_Delete(response);
 }
@@ -191,7 +209,7 @@ bool follow_revocations(struct plugin *plugin)
 {
     struct revocations *state = plugin->revocations;
     /* A busy broker ticks thousands of times a second. */
-    if (now_ms() - state->last_tick < MIN_TICK_MS) return false;
+    if (now_ms() - state->last_tick < MIN_TICK_MS) return true;
     state->last_tick = now_ms();
     int count, running = 0;
     curl_multi_perform(state->multi, &count);
@@ -206,11 +224,12 @@ bool follow_revocations(struct plugin *plugin)
         struct watch *watch = &state->watches[index];
         if (watch->is_current && (newest < 0 || watch->next_poll > state->watches[newest].next_poll)) newest = index;
     }
-    if (state->has_suspects && newest >= 0) begin_request(plugin, newest);
+    if (newest >= 0 && (state->has_suspects || can_fetch_leases(plugin, &state->watches[newest]))) begin_request(plugin, newest);
+    bool has_clients = plugin->client_count || !TAILQ_EMPTY(&plugin->leases->offline);
     int64_t now = now_ms();
     for (int index = 0; index < plugin->node_count; index++) {
         struct watch *watch = &state->watches[index];
-        if (plugin->client_count && !watch->body && now >= watch->next_poll) begin_request(plugin, index);
+        if (has_clients && !watch->body && now >= watch->next_poll) begin_request(plugin, index);
         running += watch->body && now - watch->transfer.started < POLL_INTERVAL_MS / 4;
     }
     if (running) curl_multi_perform(state->multi, &count);
@@ -234,7 +253,7 @@ void free_revocations(struct plugin *plugin)
     if (!state) return;
     for (struct watch *watch = state->watches; watch < state->watches + MAX_NODES; watch++) {
         if (watch->body) curl_multi_remove_handle(state->multi, watch->transfer.curl);
-        curl_easy_cleanup(watch->transfer.curl);
+        free_transfer(&watch->transfer);
         cJSON_free(watch->body);
     }
     curl_multi_cleanup(state->multi);

@@ -140,9 +140,16 @@ async fn mosquitto_checks_passwords_scram_and_topics() -> Result<()> {
         .await?
         .context("cannot subscribe")?;
     set_rules(&client, "", &["allow all devices/ada/open"]).await?;
-    publish(broker, SUPERUSER, "devices/ada/closed").await?;
-    publish(broker, SUPERUSER, "devices/ada/open").await?;
-    assert_eq!(subscriber.next_topic().await?, "devices/ada/open");
+    wait_for("the new rule", async || {
+        publish_with(broker, SUPERUSER, "devices/ada/closed", "-q 1").await?;
+        publish_with(broker, SUPERUSER, "devices/ada/open", "-q 1").await?;
+        if subscriber.next_topic().await? == "devices/ada/open" {
+            return Ok(Some(()));
+        }
+        assert_eq!(subscriber.next_topic().await?, "devices/ada/open");
+        Ok(None)
+    })
+    .await?;
 
     // The broker does not wait forever for a node that hangs.
     test.cluster.node(1)?.pause()?;
@@ -207,7 +214,7 @@ async fn mosquitto_outlasts_slow_hashes_and_pauses() -> Result<()> {
     assert_eq!(refusals > 0, Mosquitto::is_2_0()?);
 
     // No decision is cached when the node pauses. It resumes after the first request has timed out.
-    let (_patient, broker) = start_broker(&mut test, &["timeout_ms 1500", "pause_ms 25000"]).await?;
+    let (_patient, broker) = start_broker(&mut test, &["timeout_ms 1500", "pause_ms 25000", "cache_ms 0"]).await?;
     let mut subscriber = Subscriber::start(broker, ADA, "devices/ada/#")
         .await?
         .context("cannot subscribe")?;
@@ -228,7 +235,7 @@ async fn mosquitto_outlasts_slow_hashes_and_pauses() -> Result<()> {
         "the publisher was disconnected"
     );
 
-    // In a longer outage, expired decisions still apply, and nothing else is allowed.
+    // In a longer outage, old lists still apply, also to new topics. No client can log in.
     let options = ["timeout_ms 5000", "pause_ms 0", "cache_ms 1", "stale_ms 600000"];
     let (_stale, broker) = start_broker(&mut test, &options).await?;
     let mut subscriber = Subscriber::start(broker, ADA, "devices/ada/#")
@@ -240,6 +247,7 @@ async fn mosquitto_outlasts_slow_hashes_and_pauses() -> Result<()> {
     assert_eq!(subscriber.next_topic().await?, "devices/ada/known");
     test.stop_nodes().await?;
     new.send().await?;
+    assert_eq!(subscriber.next_topic().await?, "devices/ada/new");
     assert!(!publish(broker, ADA, "other").await?);
     known.send().await?;
     assert_eq!(subscriber.next_topic().await?, "devices/ada/known");

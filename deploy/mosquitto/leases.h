@@ -1,0 +1,103 @@
+/* Leases: the lists with which the plugin decides about messages, and how long each may be used.
+ *
+ * A list counts for `cache_ms` after a node has confirmed it. Each poll for revocations confirms all lists that no change has touched. */
+
+#ifndef PORTCULLIS_LEASES_H
+#define PORTCULLIS_LEASES_H
+
+#include "plugin.h"
+
+#include <sys/queue.h>
+
+/* The nodes report changes by the buckets of names. */
+#define BUCKETS 65536
+/* A lease that depends on more names is not renewed. */
+#define MAX_LEASE_BUCKETS 12
+#define MAX_LEASE_BATCH 250
+#define EPOCH_BYTES 40
+
+/* Clients with equal rules share their list. */
+struct topic_list {
+    char *text;
+    size_t bytes;
+    long users;
+};
+
+struct lease {
+    struct client_names names;
+    /* NULL if Mosquitto asks about a client that has no connection. The lease is then found by its names. */
+    struct client *client;
+    /* NULL until a node has sent one. */
+    struct topic_list *list;
+    /* Whether the polls confirm the list. They do so until `renewable_until`. */
+    bool is_renewed;
+    int64_t renewable_until;
+    int64_t confirmed_at;
+    int64_t expires_at;
+    int64_t used_at;
+    /* From this time on, the lease is fetched again in the background. */
+    int64_t refresh_at;
+    /* From this time on, the next denial goes to a node. */
+    int64_t next_report;
+    /* The state that the list comes from. Revisions of different epochs cannot be compared. */
+    double revision;
+    char epoch[EPOCH_BYTES];
+    uint16_t buckets[MAX_LEASE_BUCKETS];
+    int bucket_count;
+    bool is_wanted;
+    /* The place of the lease in the request in flight, or NULL. */
+    struct lease **batch_slot;
+    TAILQ_ENTRY(lease) by_use;
+    TAILQ_ENTRY(lease) among_wanted;
+    /* The size of this record with the text of its names, which follows it. */
+    size_t bytes;
+    char text[];
+};
+
+TAILQ_HEAD(lease_queue, lease);
+
+struct leases {
+    struct lease_queue connected;
+    /* The least recently used lease comes first. */
+    struct lease_queue offline;
+    size_t offline_bytes;
+    /* Trees of struct lease and of struct topic_list. */
+    void *offline_by_names;
+    void *lists;
+    struct lease_queue wanted;
+    struct lease *batch[MAX_LEASE_BATCH];
+    int batch_length;
+    /* What the polls have reported. A list from before one of these revisions can lack a change. */
+    char epoch[EPOCH_BYTES];
+    double all_changed_at;
+    double changed_at[BUCKETS];
+    /* When the last poll was sent that has reported all changes. */
+    int64_t renewed_at;
+    int64_t next_sweep;
+};
+
+#pragma GCC visibility push(hidden)
+
+/* leases.c */
+bool start_leases(struct plugin *plugin);
+struct lease *lease_of_client(struct plugin *plugin, struct client *client, struct client_names names);
+struct lease *offline_lease(struct plugin *plugin, struct client_names names);
+void prepare_offline_lease(struct plugin *plugin, struct client_names names);
+void begin_lease(struct plugin *plugin, struct client *client, const cJSON *response);
+void read_lease(struct plugin *plugin, struct lease *lease, const cJSON *fields, int64_t asked_at);
+void free_lease(struct plugin *plugin, struct lease *lease);
+void free_leases(struct plugin *plugin);
+
+/* renewals.c */
+int64_t last_confirmation(const struct leases *leases, const struct lease *lease);
+void want_lease(struct leases *leases, struct lease *lease);
+void stop_wanting(struct leases *leases, struct lease *lease);
+bool can_lack_change(const struct leases *leases, const struct lease *lease);
+void renew_leases(struct plugin *plugin, const cJSON *response, double seen_revision, int64_t asked_at);
+bool needs_lease_batch(const struct leases *leases);
+void begin_lease_batch(struct plugin *plugin, cJSON *request);
+void end_lease_batch(struct plugin *plugin, const cJSON *response, int64_t asked_at);
+
+#pragma GCC visibility pop
+
+#endif

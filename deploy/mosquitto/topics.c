@@ -1,0 +1,179 @@
+/* Decides about topics. The client's lease decides about messages. A node decides about subscriptions, and where no lease does. */
+
+#include "leases.h"
+#include "matcher.h"
+
+/* How long the plugin may take to disconnect a client whose login has expired. */
+#define EXPIRY_MARGIN_MS 1000
+/* Some denials of a list go to a node: one of each client in this interval, and so many publications and deliveries of all clients. */
+#define REPORT_INTERVAL_MS 1000
+#define MAX_REPORTS 20
+
+struct question {
+    const struct mosquitto_evt_acl_check *event;
+    /* NULL if the client has no connection. Mosquitto then asks about its will, its queue or its retained messages. */
+    struct client *client;
+    /* NULL if no lease applies. */
+    struct lease *lease;
+    /* The rules of an expired token still apply. */
+    bool is_offline;
+    int64_t asked_at;
+};
+
+/* Leases */
+
+/* Whether a node has confirmed the list within `max_age_ms`. */
+static bool has_list(const struct plugin *plugin, const struct lease *lease, int64_t now, int64_t max_age_ms)
+{
+    return lease && lease->list && now < lease->expires_at && now < last_confirmation(plugin->leases, lease) + max_age_ms;
+}
+
+static enum verdict ask_list(const struct plugin *plugin, const struct question *question, int64_t now, int64_t max_age_ms)
+{
+    const struct mosquitto_evt_acl_check *event = question->event;
+    if (event->access == MOSQ_ACL_SUBSCRIBE || !has_list(plugin, question->lease, now, max_age_ms)) return ASK_NODE;
+    struct message message = {
+        .topic = event->topic,
+        .is_delivery = event->access == MOSQ_ACL_READ,
+        .qos = event->qos,
+        .retain = event->retain,
+    };
+    return match_message(question->lease->list->text, &message);
+}
+
+static int result_of_verdict(enum verdict verdict)
+{
+    return verdict == ALLOW ? MOSQ_ERR_SUCCESS : MOSQ_ERR_ACL_DENIED;
+}
+
+static struct lease *find_lease(struct plugin *plugin, const struct question *question)
+{
+    struct client_names names = names_of(question->event->client);
+    if (question->client) return question->is_offline ? NULL : lease_of_client(plugin, question->client, names);
+    if (question->event->access == MOSQ_ACL_SUBSCRIBE) return NULL;
+    return offline_lease(plugin, names);
+}
+
+/* Nodes */
+
+/* Returns NULL if memory is short. */
+static char *print_question(struct plugin *plugin, const struct question *question, bool wants_lease)
+{
+    const struct mosquitto_evt_acl_check *event = question->event;
+    bool is_subscription = event->access == MOSQ_ACL_SUBSCRIBE;
+    cJSON *request = new_request(plugin, names_of(event->client));
+    add_text(request, "action", event->access == MOSQ_ACL_READ ? "receive" : is_subscription ? "subscribe" : "publish");
+    add_text(request, "topic", event->topic);
+    if (question->client) add_text(request, "session", text_of(question->client->names, "session"));
+    cJSON_AddNumberToObject(request, "qos", event->qos);
+    cJSON_AddBoolToObject(request, "retain", event->retain);
+    if (is_subscription && plugin->filter_subscriptions) cJSON_AddTrueToObject(request, "filters_deliveries");
+    if (question->is_offline) cJSON_AddTrueToObject(request, "is_offline");
+    if (wants_lease) cJSON_AddTrueToObject(request, "wants_lease");
+    char *body = cJSON_PrintUnformatted(request);
+    cJSON_Delete(request);
+    return body;
+}
+
+/* Returns MOSQ_ERR_UNKNOWN if no node has decided. */
+static int ask_node(struct plugin *plugin, const struct question *question, bool wants_lease, enum patience patience)
+{
+    char *body = print_question(plugin, question, wants_lease && question->lease);
+    cJSON *response = body ? ask_about_topic(plugin, body, patience) : NULL;
+    cJSON_free(body);
+    read_lease(plugin, question->lease, cJSON_GetObjectItemCaseSensitive(response, "lease"), question->asked_at);
+    /* No revocation announces that a user has expired, or that the nodes have forgotten a login. */
+    if (question->client && cJSON_IsTrue(cJSON_GetObjectItem(response, "is_cut_off"))) suspect_client(plugin, question->client);
+    int result = result_of(response, MOSQ_ERR_ACL_DENIED);
+    cJSON_Delete(response);
+    return result;
+}
+
+/* Takes a recent decision about the same question, or asks a node. During an outage, older lists and decisions count. */
+static int decide_without_list(struct plugin *plugin, const struct question *question)
+{
+    int64_t now = question->asked_at;
+    struct cached_decision decision = {.login = question->client ? question->client->login : 0, .expires_at = now + plugin->cache_ms};
+    unsigned char *hash = decision.request_hash;
+    char *body = print_question(plugin, question, false);
+    bool is_hashed = body && SHA256((const unsigned char *)body, strlen(body), hash);
+    cJSON_free(body);
+    if (!is_hashed) return MOSQ_ERR_NOMEM;
+    struct cached_decision *slot = &plugin->cache[(hash[0] << 8 | hash[1]) % CACHE_SLOTS];
+    bool is_cached = slot->login == decision.login && !memcmp(slot->request_hash, hash, SHA256_DIGEST_LENGTH);
+    if (is_cached && now < slot->expires_at) return slot->result;
+
+    /* A rule that has just allowed a subscription must also allow the retained messages that follow it. */
+    bool wants_lease = question->event->access == MOSQ_ACL_SUBSCRIBE || !has_list(plugin, question->lease, now, plugin->cache_ms);
+    decision.result = ask_node(plugin, question, wants_lease, WITH_PAUSE);
+    if (decision.result != MOSQ_ERR_UNKNOWN) {
+        /* A cached decision must not outlive the list that has come with it. */
+        if (ask_list(plugin, question, now, plugin->cache_ms) == ASK_NODE) *slot = decision;
+        return decision.result;
+    }
+    if (!plugin->last_failure || !plugin->cache_ms) return MOSQ_ERR_UNKNOWN;
+    enum verdict stale = ask_list(plugin, question, now_ms(), plugin->cache_ms + plugin->stale_ms);
+    if (stale != ASK_NODE) return result_of_verdict(stale);
+    return is_cached && now_ms() < slot->expires_at + plugin->stale_ms ? slot->result : MOSQ_ERR_UNKNOWN;
+}
+
+/* Takes a report from the budgets of the client and the broker. Filtered deliveries are frequent, so they have a budget of their own. */
+static bool take_report(struct plugin *plugin, const struct question *question)
+{
+    struct report_budget *budget = question->event->access == MOSQ_ACL_READ ? &plugin->delivery_reports : &plugin->publication_reports;
+    int64_t now = question->asked_at;
+    if (now >= budget->refill_at) *budget = (struct report_budget){.left = MAX_REPORTS, .refill_at = now + REPORT_INTERVAL_MS};
+    if (!budget->left || now < question->lease->next_report) return false;
+    budget->left--;
+    question->lease->next_report = now + REPORT_INTERVAL_MS;
+    return true;
+}
+
+static int decide(struct plugin *plugin, const struct question *question)
+{
+    enum verdict verdict = ask_list(plugin, question, question->asked_at, plugin->cache_ms);
+    if (verdict == DENY && take_report(plugin, question)) {
+        /* The node logs the denial with its rule. It also sends the present list, so a new right applies at once. */
+        ask_node(plugin, question, true, WITHOUT_PAUSE);
+        verdict = ask_list(plugin, question, question->asked_at, plugin->cache_ms);
+    }
+    return verdict == ASK_NODE ? decide_without_list(plugin, question) : result_of_verdict(verdict);
+}
+
+int on_topic(struct plugin *plugin, const struct mosquitto_evt_acl_check *event)
+{
+    bool is_delivery = event->access == MOSQ_ACL_READ;
+    bool is_subscription = event->access == MOSQ_ACL_SUBSCRIBE;
+    if (event->access == MOSQ_ACL_UNSUBSCRIBE) return MOSQ_ERR_SUCCESS;
+    if (is_subscription && plugin->keeps_subscriptions) return MOSQ_ERR_SUCCESS;
+    if (is_stranger(plugin, event->client)) return MOSQ_ERR_ACL_DENIED;
+    if (is_subscription && plugin->refuses_shared && !strncmp(event->topic, "$share/", 7)) return MOSQ_ERR_ACL_DENIED;
+    struct client *client = find_asking_client(plugin, event->client);
+    int64_t now = now_ms();
+    bool has_expired = client && now >= client->expires_at;
+    /* The next tick disconnects the client. Mosquitto 2.0.11 has no ticks with `per_listener_settings`. */
+    if (has_expired && !is_delivery) return MOSQ_ERR_UNKNOWN;
+    if (has_expired && now - client->expires_at > EXPIRY_MARGIN_MS) return MOSQ_ERR_ACL_DENIED;
+
+    /* Around the expiry only this clock decides, because a message that the node denies before the disconnect is lost. */
+    bool is_ending = client && now >= client->expires_at - EXPIRY_MARGIN_MS;
+    bool is_leaving = !client && plugin->is_disconnecting;
+    struct question question = {
+        .event = event,
+        .client = client,
+        .is_offline = is_leaving || (!is_subscription && (is_ending || !client)),
+        .asked_at = now,
+    };
+    question.lease = find_lease(plugin, &question);
+    if (question.lease) question.lease->used_at = now;
+    int result = decide(plugin, &question);
+
+    /* Before each delivery of a retained message, Mosquitto asks again whether its sender may publish it, without an address. */
+    if (client && event->access == MOSQ_ACL_WRITE && event->retain && result == MOSQ_ERR_SUCCESS) {
+        struct client_names sender = names_of(event->client);
+        sender.address = "";
+        prepare_offline_lease(plugin, sender);
+    }
+    /* An error in a delivery would disconnect the sender. */
+    return is_delivery && result != MOSQ_ERR_SUCCESS ? MOSQ_ERR_ACL_DENIED : result;
+}
