@@ -31,6 +31,7 @@ mod paging;
 mod refusals;
 mod reused_ids;
 mod revocations;
+mod rights_changes;
 mod rotation;
 mod rules;
 mod sessions;

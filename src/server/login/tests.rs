@@ -3,6 +3,7 @@
 mod credentials;
 mod fleet;
 mod guesses;
+mod leases;
 mod model;
 mod node;
 mod remembering;

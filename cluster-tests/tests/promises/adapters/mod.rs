@@ -9,6 +9,7 @@ mod follow_emqx;
 mod migrate;
 mod more_programs;
 mod mosquitto;
+mod mosquitto_lists;
 mod mosquitto_logins;
 mod mosquitto_matcher;
 mod mosquitto_reloads;

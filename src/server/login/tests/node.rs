@@ -22,7 +22,7 @@ use super::credentials::{PASSWORD, certificate, token};
 use crate::admin::rehash_queue;
 use crate::login::decider::{Decider, LoginEnd, LoginStart};
 use crate::login::{LoginCaches, LoginRequest, SavedLogins};
-use crate::permissions::{Asker, ClientPermissions, LaterQuestions, PastLogin};
+use crate::permissions::{Asker, ClientPermissions, LaterQuestions, Lease, PastLogin};
 
 /// The time at which each test begins, in seconds.
 pub(super) const BEGIN: u64 = 1_800_000_000;
@@ -292,6 +292,13 @@ impl TestNode {
         };
         let chain = self.decider().choose_chain(&mut request).unwrap();
         self.decider().permissions(&request, &chain, false)
+    }
+
+    pub(super) fn lease(&self, names: &Names, past: &PastLogin) -> Lease {
+        let mut request = names.request();
+        let chain = self.decider().choose_chain(&mut request).unwrap();
+        self.permissions(Asker::Broker, names, past)
+            .lease(&chain, self.decider().view(&request.credentials))
     }
 }
 

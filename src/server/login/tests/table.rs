@@ -10,6 +10,7 @@ use portcullis_store::{AuthenticatorChange, command};
 use serde_json::json;
 
 use super::credentials::Mechanism;
+use super::leases::HeldLeases;
 use super::node::{BEGIN, Connection, Names, Proof, TestNode, publish};
 use crate::permissions::{Asker, PastLogin};
 
@@ -305,7 +306,9 @@ async fn column(version: u32, event: Event) -> Vec<String> {
         let connection = node.log_in(&kind.names, &kind.proof).await;
         connections.push(connection.unwrap_or_else(|reason| panic!("{}: {reason}", kind.label)));
     }
+    let held = HeldLeases::issue(&node, &connections);
     event.happen(&mut node, &present).await;
+    held.check(&node, &format!("{event:?} at version {version}"));
     let cell = |Connection { names, session }: &Connection| {
         let by_names = rights(&node, names, &PastLogin::default());
         let by_session = rights(&node, names, session);
