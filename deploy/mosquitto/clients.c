@@ -162,8 +162,7 @@ void end_connection(struct plugin *plugin, struct mosquitto *connection)
 {
     note_departure(plugin, connection);
     struct client *client = find_client(plugin, connection);
-    bool keeps_session = client && client->lease && !mosquitto_client_clean_session(connection);
-    if (keeps_session) prepare_offline_lease(plugin, client->lease->names);
+    if (client && client->lease) hand_over_lease(plugin, client->lease, !mosquitto_client_clean_session(connection));
     /* A delayed login gets this event only with its denial, and then has no will. */
     bool may_have_will = client && client->pending_address && client->auth_method && !client->has_left;
     if (may_have_will) {

@@ -139,9 +139,28 @@ void prepare_offline_lease(struct plugin *plugin, struct client_names names)
     struct lease *lease = offline_lease(plugin, names);
     if (!lease) return;
     lease->used_at = now_ms();
+    lease->is_kept = true;
     if (lease->list || lease->refresh_at != NEVER) return;
     lease->refresh_at = 0;
     want_lease(plugin->leases, lease);
+}
+
+/* The list of a connection that ends decides about its will and its session, until a node has sent the list for its names. */
+void hand_over_lease(struct plugin *plugin, const struct lease *of_connection, bool keeps_session)
+{
+    struct leases *leases = plugin->leases;
+    if (!of_connection->list || !plugin->has_ticks) return;
+    struct lease *lease = offline_lease(plugin, of_connection->names);
+    if (!lease) return;
+    of_connection->list->users++;
+    replace_list(leases, lease, of_connection->list);
+    strcpy(lease->epoch, of_connection->epoch);
+    lease->revision = of_connection->revision;
+    lease->confirmed_at = last_confirmation(leases, of_connection);
+    lease->expires_at = of_connection->expires_at;
+    lease->is_renewed = false;
+    lease->is_kept = keeps_session;
+    lease->refresh_at = 0;
 }
 
 /* Reading leases */
@@ -166,6 +185,14 @@ static bool read_buckets(struct lease *lease, const cJSON *fields)
     return true;
 }
 
+/* Whether a response comes from a node that lags behind the present list. Such a node must not bring earlier rights back. */
+bool is_older_lease(const struct lease *lease, const cJSON *fields)
+{
+    const cJSON *revision = cJSON_GetObjectItemCaseSensitive(fields, "revision");
+    if (!lease || !lease->list || !cJSON_IsNumber(revision)) return false;
+    return revision->valuedouble < lease->revision && !strcmp(text_of(fields, "epoch"), lease->epoch);
+}
+
 /* Takes the lease from a node's response, if that has one. */
 void read_lease(struct plugin *plugin, struct lease *lease, const cJSON *fields, int64_t asked_at)
 {
@@ -173,8 +200,7 @@ void read_lease(struct plugin *plugin, struct lease *lease, const cJSON *fields,
     const cJSON *revision = cJSON_GetObjectItemCaseSensitive(fields, "revision");
     const char *epoch = text_of(fields, "epoch");
     if (!lease || !cJSON_IsNumber(revision) || strlen(epoch) >= EPOCH_BYTES) return;
-    /* A node that lags must not bring earlier rights back. */
-    if (lease->list && !strcmp(epoch, lease->epoch) && revision->valuedouble < lease->revision) return;
+    if (is_older_lease(lease, fields)) return;
 
     replace_list(leases, lease, share_list(leases, text_of(fields, "list")));
     strcpy(lease->epoch, epoch);

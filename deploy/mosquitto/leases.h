@@ -44,6 +44,8 @@ struct lease {
     char epoch[EPOCH_BYTES];
     uint16_t buckets[MAX_LEASE_BUCKETS];
     int bucket_count;
+    /* Without this flag, an offline lease serves only a will, and the next sweep frees it. */
+    bool is_kept;
     bool is_wanted;
     /* The place of the lease in the request in flight, or NULL. */
     struct lease **batch_slot;
@@ -84,6 +86,8 @@ struct lease *lease_of_client(struct plugin *plugin, struct client *client, stru
 struct lease *offline_lease(struct plugin *plugin, struct client_names names);
 void prepare_offline_lease(struct plugin *plugin, struct client_names names);
 void begin_lease(struct plugin *plugin, struct client *client, const cJSON *response);
+void hand_over_lease(struct plugin *plugin, const struct lease *of_connection, bool keeps_session);
+bool is_older_lease(const struct lease *lease, const cJSON *fields);
 void read_lease(struct plugin *plugin, struct lease *lease, const cJSON *fields, int64_t asked_at);
 void free_lease(struct plugin *plugin, struct lease *lease);
 void free_leases(struct plugin *plugin);

@@ -138,7 +138,11 @@ cJSON *ask_about_topic(struct plugin *plugin, const char *body, enum patience pa
             if (response) return response;
             is_refused |= transfer->status && transfer->status != 503;
         }
-        if (is_refused) return NULL;
+        if (is_refused) {
+            /* A node that refuses the API key is no outage, so old lists do not apply. */
+            plugin->last_failure = 0;
+            return NULL;
+        }
         if (now_ms() >= plugin->pause_end) {
             plugin->last_failure = now_ms();
             return NULL;

@@ -42,6 +42,8 @@ static int on_tick(struct plugin *plugin, struct mosquitto_evt_tick *event)
     bool is_busy = follow_revocations(plugin);
     is_busy |= continue_logins(plugin);
     int next_tick_ms = is_busy ? TICK_MS : IDLE_TICK_MS;
+    /* Mosquitto 2.1 adds the time to this field. If a packet woke it before that, it would skip the tick and sleep for seconds. */
+    event->now_s = 0;
 #if LIBMOSQUITTO_VERSION_NUMBER < 2001000
     /* Mosquitto 2.0 does not read this field. 2.1 calls it `next_ms`. */
     event->next_ns = next_tick_ms;

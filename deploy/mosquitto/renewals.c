@@ -15,11 +15,16 @@ int64_t last_confirmation(const struct leases *leases, const struct lease *lease
     return greatest(lease->confirmed_at, least(leases->renewed_at, lease->renewable_until));
 }
 
+/* Connected clients come first. */
 void want_lease(struct leases *leases, struct lease *lease)
 {
     if (lease->is_wanted || lease->batch_slot) return;
     lease->is_wanted = true;
-    TAILQ_INSERT_TAIL(&leases->wanted, lease, among_wanted);
+    if (lease->client) {
+        TAILQ_INSERT_HEAD(&leases->wanted, lease, among_wanted);
+    } else {
+        TAILQ_INSERT_TAIL(&leases->wanted, lease, among_wanted);
+    }
 }
 
 void stop_wanting(struct leases *leases, struct lease *lease)
@@ -41,10 +46,15 @@ bool can_lack_change(const struct leases *leases, const struct lease *lease)
 }
 
 /* A touched list stays in use until its replacement arrives, but for no longer than `cache_ms` after its last confirmation. */
-static void sweep(struct leases *leases, struct lease_queue *queue, int64_t now)
+static void sweep(struct plugin *plugin, struct lease_queue *queue, int64_t now)
 {
-    struct lease *lease;
-    TAILQ_FOREACH(lease, queue, by_use) {
+    struct leases *leases = plugin->leases;
+    for (struct lease *lease = TAILQ_FIRST(queue), *next; lease; lease = next) {
+        next = TAILQ_NEXT(lease, by_use);
+        if (!lease->client && !lease->is_kept) {
+            free_lease(plugin, lease);
+            continue;
+        }
         if (lease->is_renewed && can_lack_change(leases, lease)) {
             lease->confirmed_at = last_confirmation(leases, lease);
             lease->is_renewed = false;
@@ -83,8 +93,8 @@ void renew_leases(struct plugin *plugin, const cJSON *response, double seen_revi
     double revision = cJSON_GetObjectItem(response, "revision")->valuedouble;
     int64_t now = now_ms();
     if (record_changes(leases, changes, revision, seen_revision) || now >= leases->next_sweep) {
-        sweep(leases, &leases->connected, now);
-        sweep(leases, &leases->offline, now);
+        sweep(plugin, &leases->connected, now);
+        sweep(plugin, &leases->offline, now);
         leases->next_sweep = now + SWEEP_INTERVAL_MS;
     }
     bool is_complete = changes && !cJSON_IsTrue(cJSON_GetObjectItem(response, "has_more"));

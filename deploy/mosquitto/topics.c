@@ -28,10 +28,10 @@ static bool has_list(const struct plugin *plugin, const struct lease *lease, int
     return lease && lease->list && now < lease->expires_at && now < last_confirmation(plugin->leases, lease) + max_age_ms;
 }
 
-static enum verdict ask_list(const struct plugin *plugin, const struct question *question, int64_t now, int64_t max_age_ms)
+static enum verdict match_list(const struct question *question)
 {
     const struct mosquitto_evt_acl_check *event = question->event;
-    if (event->access == MOSQ_ACL_SUBSCRIBE || !has_list(plugin, question->lease, now, max_age_ms)) return ASK_NODE;
+    if (event->access == MOSQ_ACL_SUBSCRIBE) return ASK_NODE;
     struct message message = {
         .topic = event->topic,
         .is_delivery = event->access == MOSQ_ACL_READ,
@@ -39,6 +39,11 @@ static enum verdict ask_list(const struct plugin *plugin, const struct question 
         .retain = event->retain,
     };
     return match_message(question->lease->list->text, &message);
+}
+
+static enum verdict ask_list(const struct plugin *plugin, const struct question *question, int64_t now, int64_t max_age_ms)
+{
+    return has_list(plugin, question->lease, now, max_age_ms) ? match_list(question) : ASK_NODE;
 }
 
 static int result_of_verdict(enum verdict verdict)
@@ -49,9 +54,12 @@ static int result_of_verdict(enum verdict verdict)
 static struct lease *find_lease(struct plugin *plugin, const struct question *question)
 {
     struct client_names names = names_of(question->event->client);
-    if (question->client) return question->is_offline ? NULL : lease_of_client(plugin, question->client, names);
+    if (question->client) return lease_of_client(plugin, question->client, names);
     if (question->event->access == MOSQ_ACL_SUBSCRIBE) return NULL;
-    return offline_lease(plugin, names);
+    struct lease *lease = offline_lease(plugin, names);
+    bool is_will = question->event->access == MOSQ_ACL_WRITE && *names.address;
+    if (lease && !is_will) lease->is_kept = true;
+    return lease;
 }
 
 /* Nodes */
@@ -78,13 +86,17 @@ static char *print_question(struct plugin *plugin, const struct question *questi
 /* Returns MOSQ_ERR_UNKNOWN if no node has decided. */
 static int ask_node(struct plugin *plugin, const struct question *question, bool wants_lease, enum patience patience)
 {
-    char *body = print_question(plugin, question, wants_lease && question->lease);
+    /* The lease of a connection must not lose its expiry. */
+    bool takes_lease = question->lease && !(question->client && question->is_offline);
+    char *body = print_question(plugin, question, wants_lease && takes_lease);
     cJSON *response = body ? ask_about_topic(plugin, body, patience) : NULL;
     cJSON_free(body);
-    read_lease(plugin, question->lease, cJSON_GetObjectItemCaseSensitive(response, "lease"), question->asked_at);
+    const cJSON *lease = cJSON_GetObjectItemCaseSensitive(response, "lease");
+    read_lease(plugin, question->lease, lease, question->asked_at);
     /* No revocation announces that a user has expired, or that the nodes have forgotten a login. */
     if (question->client && cJSON_IsTrue(cJSON_GetObjectItem(response, "is_cut_off"))) suspect_client(plugin, question->client);
     int result = result_of(response, MOSQ_ERR_ACL_DENIED);
+    if (is_older_lease(question->lease, lease) && match_list(question) == DENY) result = MOSQ_ERR_ACL_DENIED;
     cJSON_Delete(response);
     return result;
 }

@@ -5,6 +5,7 @@ use cluster_tests::mqtt::{Connect, Messages, MqttClient};
 use cluster_tests::servers::Mosquitto;
 use cluster_tests::token_fixtures::hs256_token;
 use cluster_tests::wait_for;
+use portcullis_model::auth::{Clock as _, SystemClock};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tokio::time::{Duration, Instant};
@@ -184,26 +185,24 @@ async fn retained_messages_follow_the_rights_of_a_sender_that_has_left() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_offline_session_queues_new_topics_without_a_node() -> Result<()> {
+async fn a_client_that_leaves_in_an_outage_keeps_its_will_and_its_queue() -> Result<()> {
     let mut test = AdapterTest::start().await?;
     let mut fleet = Fleet::start(&test, &format!("{LONG_LEASES}queue_qos0_messages true\n")).await?;
     let session = Connect {
         keeps_session: true,
+        will_topic: Some("devices/ada/will"),
         ..Connect::new(ADA.0, ADA.1)
     };
     let mut sleeper = connect(&fleet.broker, session).await?;
     sleeper.subscribe("devices/ada/#").await?;
-    sleeper.disconnect().await?;
-    fleet.ada.publish("devices/ada/before").await?;
     test.stop_nodes().await?;
+    sleeper.vanish().await?;
+    assert_eq!(fleet.observer.next_topic().await?, "devices/ada/will");
     fleet.ada.publish("devices/ada/during").await?;
     test.cluster.start_all()?;
     test.cluster.ready().await?;
     let mut sleeper = connect(&fleet.broker, session).await?;
-    assert_eq!(
-        sleeper.received_topics().await?,
-        ["devices/ada/before", "devices/ada/during"]
-    );
+    assert_eq!(sleeper.received_topics().await?.last().unwrap(), "devices/ada/during");
     test.passed()
 }
 
@@ -275,8 +274,9 @@ async fn a_list_ends_with_an_expiry_that_was_set_after_the_login() -> Result<()>
     let test = AdapterTest::start().await?;
     let mut fleet = Fleet::start(&test, LONG_LEASES).await?;
     assert!(fleet.may_publish(TOPIC).await?);
+    let soon = jiff::Timestamp::from_second((SystemClock.now().0 / 1000 + 4).try_into()?)?;
     Shell::new(&test.cluster, 1)?
-        .text("user update ada --expires 3s")
+        .text(&format!("user update ada --expires-at {soon}"))
         .await?;
     // The first denial also disconnects the client.
     wait_for("the expiry", async || {
