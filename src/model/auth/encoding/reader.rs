@@ -10,6 +10,14 @@ use serde::de::{self, DeserializeSeed, Deserializer as _, Visitor};
 
 const MAX_DEPTH: usize = 128;
 
+/// The first byte of an item holds a number or a length up to this one.
+const MAX_SHORT_NUMBER: u8 = 23;
+const EMPTY_ARRAY: u8 = 0x80;
+const MAX_SHORT_ARRAY: u8 = EMPTY_ARRAY + MAX_SHORT_NUMBER;
+const EMPTY_MAP: u8 = 0xa0;
+const MAX_SHORT_MAP: u8 = EMPTY_MAP + MAX_SHORT_NUMBER;
+const FALSE: u8 = 0xf4;
+const TRUE: u8 = 0xf5;
 const NULL: u8 = 0xf6;
 /// The end of an array or a map without a length.
 const BREAK: u8 = 0xff;
@@ -63,7 +71,23 @@ impl<'de> Reader<'de> {
         self.rest
     }
 
+    /// Most items of a record are numbers of fields, flags and short lengths. These have one byte, and need no parser.
     fn next_item(&mut self) -> Result<Item<'de>, ReadError> {
+        let (&first, rest) = self.rest.split_first().ok_or(ReadError::Incomplete)?;
+        let item = match first {
+            0..=MAX_SHORT_NUMBER => Item::Unsigned(first.into()),
+            EMPTY_ARRAY..=MAX_SHORT_ARRAY => Item::Array(Some((first - EMPTY_ARRAY).into())),
+            EMPTY_MAP..=MAX_SHORT_MAP => Item::Map(Some((first - EMPTY_MAP).into())),
+            FALSE => Item::Bool(false),
+            TRUE => Item::Bool(true),
+            _ => return self.parse_item(),
+        };
+        self.rest = rest;
+        Ok(item)
+    }
+
+    #[inline(never)]
+    fn parse_item(&mut self) -> Result<Item<'de>, ReadError> {
         let header = Decoder::from(&mut self.rest).pull().map_err(|error| match error {
             ciborium_ll::Error::Io(_) => ReadError::Incomplete,
             ciborium_ll::Error::Syntax(_) => ReadError::Syntax,
@@ -98,6 +122,7 @@ impl<'de> Reader<'de> {
     }
 
     /// Reads the next byte if it is this one.
+    #[inline]
     fn skip(&mut self, byte: u8) -> bool {
         match self.rest.strip_prefix(&[byte]) {
             Some(rest) => {
@@ -177,13 +202,22 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de> {
         Ok(value)
     }
 
+    /// Half of all items are numbers of fields.
+    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReadError> {
+        if let Some((&number @ 0..=MAX_SHORT_NUMBER, rest)) = self.rest.split_first() {
+            self.rest = rest;
+            return visitor.visit_u64(number.into());
+        }
+        self.deserialize_any(visitor)
+    }
+
     fn is_human_readable(&self) -> bool {
         false
     }
 
     serde::forward_to_deserialize_any! {
         bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf
-        unit unit_struct seq tuple tuple_struct map struct identifier ignored_any
+        unit unit_struct seq tuple tuple_struct map struct ignored_any
     }
 }
 
@@ -196,6 +230,7 @@ struct Entries<'a, 'de> {
 
 impl Entries<'_, '_> {
     /// Begins the next entry, or returns `false` at the end.
+    #[inline]
     fn advance(&mut self) -> bool {
         if self.left.is_none() && self.reader.skip(BREAK) {
             self.left = Some(0);
