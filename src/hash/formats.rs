@@ -15,6 +15,7 @@ use super::{argon2, aspnet, bcrypt, crypt, generated, phpass, pin, schemes, scry
 
 /// The maximum length of a hash in bytes. No format needs as many.
 const MAX_TEXT: usize = 4096;
+const OWN_SHA256: &str = "$sha256$";
 
 /// Reasons not to rely on a hash. GPUs test billions of single rounds a second.
 const MD5: Option<&str> = Some("one round of MD5");
@@ -70,7 +71,7 @@ static FORMATS: &[HashFormat] = &[
     row("$plain$", "plain", None, |rest| digest(digest::parse(Digest::Plain, rest))),
     row("$md5$", "md5", None, |rest| digest(digest::parse(Digest::Md5, rest))),
     row("$sha$", "sha", None, |rest| digest(digest::parse(Digest::Sha, rest))),
-    row("$sha256$", "sha256", None, |rest| digest(digest::parse(Digest::Sha256, rest))),
+    row(OWN_SHA256, "sha256", None, |rest| digest(digest::parse(Digest::Sha256, rest))),
     row("$sha512$", "sha512", None, |rest| digest(digest::parse(Digest::Sha512, rest))),
     row(generated::PREFIX, "generated", None, |rest| digest(digest::parse(Digest::Sha256, rest))),
     row("SCRAM-SHA-256$", "SCRAM-SHA-256", None, |rest| scram("SCRAM-SHA-256", rest)),
@@ -146,6 +147,13 @@ impl StoredHash {
     pub(super) fn parse_with_text(text: &str) -> Result<(Self, Cow<'_, str>), HashError> {
         if text.len() > MAX_TEXT {
             return Err(HashError::unusable(format!("it is longer than {MAX_TEXT} bytes")));
+        }
+        // The search among all notations would take longer than the check of these hashes.
+        if let Some(rest) = text
+            .strip_prefix(OWN_SHA256)
+            .or_else(|| text.strip_prefix(generated::PREFIX))
+        {
+            return Ok((digest(digest::parse(Digest::Sha256, rest))?, text.into()));
         }
         let text = stored_form(text)?;
         let (format, rest) = find(&text).ok_or_else(|| schemes::unknown(&text))?;
