@@ -9,6 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, StatusCode};
+use portcullis_cluster::net::{GRPC_PREFIX_BYTES, single_message, single_response};
 use portcullis_model::auth::{Access, Action, Credentials, RequestedNamespace, Secret};
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -20,6 +21,7 @@ use super::call::{AdapterCall, CallError, CallResult};
 
 /// The limit is enough for the longest topic or certificate in any encoding.
 const MAX_BODY_BYTES: usize = 1 << 20;
+const INVALID_MESSAGE: &str = "the gRPC message is invalid, has more than 1 MiB, or has text that is not UTF-8";
 
 /// The named values of a request. A missing field, `null` and empty text are the same.
 pub(super) struct RequestFields(pub(super) Map<String, Value>);
@@ -188,23 +190,37 @@ pub(super) fn not_found() -> Response {
 }
 
 /// Serves a gRPC call with one request and one response.
-pub(super) async fn unary<In, Out, F>(call: &AdapterCall<'_>, request: Request, respond: impl Fn(In) -> F) -> Response
+pub(super) async fn unary<In, Out, F>(
+    call: &AdapterCall<'_>,
+    mut request: Request,
+    respond: impl Fn(In) -> F,
+) -> Response
 where
     In: prost::Message + Default + 'static,
     Out: prost::Message + 'static,
     F: Future<Output = Result<Out, Status>>,
 {
+    let Ok(body) = to_bytes(std::mem::take(request.body_mut()), GRPC_PREFIX_BYTES + MAX_BODY_BYTES).await else {
+        call.refuse(Credentials::default(), INVALID_MESSAGE.to_owned());
+        return Status::out_of_range(INVALID_MESSAGE).into_http();
+    };
+    if let Some(sent) = single_message(&body).and_then(|message| In::decode(message).ok()) {
+        return match respond(sent).await {
+            Ok(message) => single_response(message.encoded_len(), |bytes| message.encode_raw(bytes)),
+            Err(status) => status.into_http(),
+        };
+    }
+    *request.body_mut() = body.into();
     let service = tower::service_fn(move |request: tonic::Request<In>| {
         let response = respond(request.into_inner());
         async move { response.await.map(tonic::Response::new) }
     });
     let mut grpc = Grpc::new(ProstCodec::<Out, In>::default()).max_decoding_message_size(MAX_BODY_BYTES);
-    let response = grpc.unary(service, request).await;
+    let response = Box::pin(grpc.unary(service, request)).await;
     // The adapters fail only with UNAVAILABLE, so each other error comes from decoding.
     let error = Status::from_header_map(response.headers());
     if error.is_some_and(|status| status.code() != Code::Unavailable) {
-        let why = "the gRPC message is invalid, has more than 1 MiB, or has text that is not UTF-8";
-        call.refuse(Credentials::default(), why.to_owned());
+        call.refuse(Credentials::default(), INVALID_MESSAGE.to_owned());
     }
     response.map(Body::new)
 }

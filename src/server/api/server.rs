@@ -12,24 +12,27 @@ use portcullis_client::pb::v1::authenticators_server::AuthenticatorsServer;
 use portcullis_client::pb::v1::bans_server::BansServer;
 use portcullis_client::pb::v1::configuration_server::ConfigurationServer;
 use portcullis_client::pb::v1::denials_server::DenialsServer;
-use portcullis_client::pb::v1::login_server::LoginServer;
+use portcullis_client::pb::v1::login_server::{Login as _, LoginServer};
 use portcullis_client::pb::v1::nodes_server::NodesServer;
 use portcullis_client::pb::v1::operators_server::OperatorsServer;
 use portcullis_client::pb::v1::rule_sets_server::RuleSetsServer;
 use portcullis_client::pb::v1::users_server::UsersServer;
 use portcullis_client::pb::v1::{
-    audit_server, authenticators_server, bans_server, configuration_server, denials_server, login_server, nodes_server,
-    operators_server, rule_sets_server, users_server,
+    AuthenticateRequest, audit_server, authenticators_server, bans_server, configuration_server, denials_server,
+    login_server, nodes_server, operators_server, rule_sets_server, users_server,
 };
 use portcullis_cluster::Cluster;
 use portcullis_cluster::net::{
-    ConnectionLimits, Connections, Port, PortLimits, PortRoutes, PortTls, RequestBody, Serving, TlsError,
+    ConnectionLimits, Connections, GRPC_PREFIX_BYTES, Port, PortLimits, PortRoutes, PortTls, RequestBody, Serving,
+    TlsError, limit_request_body, single_message, single_response,
 };
 use portcullis_model::auth::BoxFuture;
 use portcullis_model::tasks::supervise;
+use prost::Message as _;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
+use tonic::Status;
 use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
@@ -72,10 +75,33 @@ pub struct PublicParts {
 pub(super) struct Services {
     /// Logins bypass the router, which would add to the cost of each login.
     logins: LoginServer<LoginApi>,
+    login_api: Arc<LoginApi>,
+    max_message_bytes: usize,
     others: Router,
 }
 
 impl Services {
+    /// Serves the most frequent call, `Authenticate`, in one piece.
+    pub(super) async fn authenticate(&self, mut request: Request<RequestBody>) -> Response<RequestBody> {
+        let limit = self.max_message_bytes.saturating_add(GRPC_PREFIX_BYTES);
+        let body = limit_request_body(std::mem::take(request.body_mut()), limit);
+        let body = match axum::body::to_bytes(body, usize::MAX).await {
+            Ok(body) => body,
+            Err(error) => return Status::from_error(error.into_inner()).into_http(),
+        };
+        let Some(sent) = single_message(&body).and_then(|message| AuthenticateRequest::decode(message).ok()) else {
+            *request.body_mut() = body.into();
+            return Box::pin(self.call(request)).await;
+        };
+        let request = tonic::Request::from_http(request.map(|_| sent));
+        match self.login_api.authenticate(request).await {
+            Ok(response) => single_response(response.get_ref().encoded_len(), |bytes| {
+                response.get_ref().encode_raw(bytes)
+            }),
+            Err(status) => status.into_http(),
+        }
+    }
+
     /// Services are always ready. Each call needs its own clone.
     pub(super) fn call(
         &self,
@@ -138,7 +164,8 @@ pub fn public_server(
         admin: admin.clone(),
         cluster: cluster.clone(),
     };
-    let logins = LoginServer::new(LoginApi::new(login, admin.clone(), settings)).max_decoding_message_size(max);
+    let login_api = Arc::new(LoginApi::new(login, admin.clone(), settings));
+    let logins = LoginServer::from_arc(Arc::clone(&login_api)).max_decoding_message_size(max);
     let routes = admin_routes(admin, max)
         .add_service(health_service.max_decoding_message_size(PUBLIC_REQUEST_BYTES))
         .add_service(reflection().build_v1()?.max_decoding_message_size(PUBLIC_REQUEST_BYTES))
@@ -151,7 +178,12 @@ pub fn public_server(
     let services = GuardedServices {
         guarded: Arc::new(GuardAndServices {
             guard,
-            services: Services { logins, others },
+            services: Services {
+                logins,
+                login_api,
+                max_message_bytes: max,
+                others,
+            },
         }),
     };
 

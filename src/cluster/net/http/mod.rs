@@ -6,6 +6,7 @@ mod executor;
 mod host;
 mod port;
 mod routes;
+mod whole_call;
 
 #[cfg(test)]
 mod tests;
@@ -14,4 +15,5 @@ pub use self::body::{BodyDeadline, limit_request_body};
 pub use self::connection::{ClientCertificate, ConnectionEnd, IsTls, client_address, grpc_timeout};
 pub use self::port::{HttpSettings, Port, PortLimits, PortTls, Serving};
 pub use self::routes::PortRoutes;
+pub use self::whole_call::{GRPC_PREFIX_BYTES, single_message, single_response};
 pub use axum::body::Body as RequestBody;
