@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::Instant;
 
-/// After this time, the other calls of a batch get tasks of their own. So a connection with expensive calls uses all cores.
+/// After this time, the other calls of a batch are divided between two new tasks. So a connection with expensive calls uses all cores.
 const MAX_BATCH_TIME: Duration = Duration::from_millis(1);
 
 type PendingCall = BoxFuture<'static, ()>;
@@ -49,12 +49,24 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for CallExe
 async fn run_batches(mut queue: UnboundedReceiver<PendingCall>) {
     let mut batch = Vec::new();
     while queue.recv_many(&mut batch, usize::MAX).await > 0 {
-        let end = Instant::now() + MAX_BATCH_TIME;
-        for mut call in batch.drain(..) {
-            if Instant::now() >= end || !ends_at_once(&mut call) {
-                tokio::spawn(call);
-            }
+        run_batch(batch.drain(..));
+    }
+}
+
+fn run_batch(mut calls: impl ExactSizeIterator<Item = PendingCall>) {
+    let end = Instant::now() + MAX_BATCH_TIME;
+    for mut call in calls.by_ref() {
+        if !ends_at_once(&mut call) {
+            tokio::spawn(call);
         }
+        if Instant::now() >= end {
+            break;
+        }
+    }
+    let half = calls.len().div_ceil(2);
+    while calls.len() > 0 {
+        let part: Vec<_> = calls.by_ref().take(half).collect();
+        tokio::spawn(async move { run_batch(part.into_iter()) });
     }
 }
 
@@ -102,7 +114,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn calls_behind_an_expensive_one_get_their_own_tasks() {
+    async fn calls_behind_an_expensive_one_move_to_other_tasks() {
         let executor = CallExecutor::in_batches();
         let expensive = start(&executor, async {
             let started = Instant::now();
