@@ -6,13 +6,16 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 /// After this time, the other calls of a batch are divided between two new tasks. So a connection with expensive calls uses all cores.
 const MAX_BATCH_TIME: Duration = Duration::from_millis(1);
+/// A call that waits for longer gets a task of its own, because it may be a stream with much work.
+const MAX_SHARED_WAIT: Duration = Duration::from_millis(100);
 
 type PendingCall = BoxFuture<'static, ()>;
 
@@ -55,18 +58,38 @@ async fn run_batches(mut queue: UnboundedReceiver<PendingCall>) {
 
 fn run_batch(mut calls: impl ExactSizeIterator<Item = PendingCall>) {
     let end = Instant::now() + MAX_BATCH_TIME;
+    let mut waiting = Vec::new();
     for mut call in calls.by_ref() {
         if !ends_at_once(&mut call) {
-            tokio::spawn(call);
+            waiting.push(call);
         }
         if Instant::now() >= end {
             break;
         }
     }
+    if waiting.len() > 1 {
+        tokio::spawn(finish_together(waiting));
+    } else if let Some(call) = waiting.pop() {
+        tokio::spawn(call);
+    }
     let half = calls.len().div_ceil(2);
     while calls.len() > 0 {
         let part: Vec<_> = calls.by_ref().take(half).collect();
         tokio::spawn(async move { run_batch(part.into_iter()) });
+    }
+}
+
+/// Calls that have arrived together mostly wait for the same thing, such as one commit. In one task, their responses leave together.
+async fn finish_together(calls: Vec<PendingCall>) {
+    let mut calls: FuturesUnordered<_> = calls
+        .into_iter()
+        .map(|call| AssertUnwindSafe(call).catch_unwind())
+        .collect();
+    let finish = async { while calls.next().await.is_some() {} };
+    if timeout(MAX_SHARED_WAIT, finish).await.is_err() {
+        for call in calls {
+            tokio::spawn(call);
+        }
     }
 }
 
@@ -82,9 +105,11 @@ fn ends_at_once(call: &mut PendingCall) -> bool {
 mod tests {
     use std::hint::spin_loop;
 
+    use futures_util::future::try_join_all;
     use hyper::rt::Executor as _;
     use tokio::sync::oneshot;
     use tokio::task;
+    use tokio::time::sleep;
 
     use super::*;
 
@@ -124,5 +149,21 @@ mod tests {
         });
         let next = start(&executor, async {});
         assert_ne!(expensive.await.unwrap(), next.await.unwrap());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_calls_share_a_task_unless_they_last_long() {
+        let executor = CallExecutor::in_batches();
+        let broken = start(&executor, async {
+            task::yield_now().await;
+            panic!("a planted fault")
+        });
+        let short = [1, 2].map(|_| start(&executor, sleep(MAX_SHARED_WAIT / 2)));
+        let long = [1, 2].map(|_| start(&executor, sleep(MAX_SHARED_WAIT * 2)));
+        assert!(broken.await.is_err());
+        let short = try_join_all(short).await.unwrap();
+        assert_eq!(short[0], short[1]);
+        let long = try_join_all(long).await.unwrap();
+        assert_ne!(long[0], long[1]);
     }
 }
