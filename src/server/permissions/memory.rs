@@ -122,7 +122,7 @@ impl LoginMemory {
                     chain: &login.chain.name,
                 };
                 if !is_found_by_name || remembered::has_any(&self.table, place, view.now) {
-                    urgent.extend(remembered::add(&self.table, place, login.operator, login.client, view));
+                    urgent.extend(remembered::add(&self.table, place, login, view));
                 }
             }
         }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::client::{Client, LoginTime, Source, StoreView};
 use super::cut_off::cut_off;
+use super::memory::NewLogin;
 use super::table::{LoginTable, digest};
 
 /// An entry is kept for this time after the client's last login or question.
@@ -110,10 +111,10 @@ pub(super) fn has_any(table: &LoginTable, place: LoginPlace<'_>, now: Timestamp)
 pub(super) fn add(
     table: &LoginTable,
     place: LoginPlace<'_>,
-    operator: &str,
-    client: &Client,
+    login: NewLogin<'_>,
     view: StoreView<'_>,
 ) -> Option<LoginEntry> {
+    let NewLogin { operator, client, .. } = login;
     let key = LoginEntryKey {
         names: place.tag(),
         operator: number_of(operator),
@@ -147,7 +148,10 @@ pub(super) fn add(
             if is_cut_off() {
                 table.put(new_entry(earlier.entry.key, Vec::new()), view.now);
             }
-        } else if Some(earlier.logged_in_at()) == latest && has_same_rights(&earlier.client, client) && !is_cut_off() {
+        } else if Some(earlier.logged_in_at()) == latest
+            && has_same_rights(&earlier.client, client)
+            && (is_as_valid_as(&earlier.client, login, view) || !is_cut_off())
+        {
             earlier.keep(table, view.now);
             is_known = true;
         }
@@ -231,6 +235,15 @@ pub(super) fn identity_of(client: &Client) -> u64 {
     let authenticator = client.authenticator.as_bytes();
     let namespace = client.namespace.as_bytes();
     u64::from_le_bytes(digest(&[chain, authenticator, namespace, &proof.unwrap_or_default()]))
+}
+
+/// Whether nothing can have ended an earlier login of the same client: its user has not changed since, and it has no namespace that
+/// could have been deleted. That saves reading the user again.
+fn is_as_valid_as(earlier: &Client, login: NewLogin<'_>, view: StoreView<'_>) -> bool {
+    let (Some(user), LoginTime::Revision(revision)) = (&login.allowed.identity.user, earlier.login) else {
+        return false;
+    };
+    user.revision <= revision && earlier.namespace.is_empty() && view.sent.namespace.name.is_empty()
 }
 
 fn has_same_rights(earlier: &Client, later: &Client) -> bool {
