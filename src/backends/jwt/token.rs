@@ -1,5 +1,7 @@
 //! Parses signed tokens (RFC 7515). Signature and claims are checked elsewhere.
 
+use std::cell::RefCell;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::Value;
@@ -45,7 +47,7 @@ impl<'a> SignedToken<'a> {
         if text.len() > MAX_LENGTH {
             return Err(malformed("the token is longer than 16 KiB"));
         }
-        let TokenHeader { algorithm, key_id } = parse_header(header)?;
+        let TokenHeader { algorithm, key_id } = parse_repeated_header(header)?;
         Ok(Self {
             algorithm,
             key_id,
@@ -65,9 +67,37 @@ impl<'a> SignedToken<'a> {
     }
 }
 
+#[derive(Clone)]
 struct TokenHeader {
     algorithm: String,
     key_id: Option<String>,
+}
+
+/// A valid header with its text.
+struct KnownHeader {
+    text: Vec<u8>,
+    header: TokenHeader,
+}
+
+thread_local! {
+    static LAST_HEADER: RefCell<Option<KnownHeader>> = const { RefCell::new(None) };
+}
+
+/// The tokens of an issuer all have the same header, so each thread keeps the last one.
+fn parse_repeated_header(text: &[u8]) -> Result<TokenHeader, TokenError> {
+    LAST_HEADER.with_borrow_mut(|last| {
+        if let Some(known) = last
+            && known.text == text
+        {
+            return Ok(known.header.clone());
+        }
+        let header = parse_header(text)?;
+        *last = Some(KnownHeader {
+            text: text.to_vec(),
+            header: header.clone(),
+        });
+        Ok(header)
+    })
 }
 
 fn parse_header(header: &[u8]) -> Result<TokenHeader, TokenError> {
