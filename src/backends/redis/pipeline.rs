@@ -1,4 +1,4 @@
-//! While all connections to a server are busy, gathers the waiting commands. The next free connection sends them together.
+//! Gathers the commands of concurrent logins. The next free connection sends them together, which saves system calls on both sides.
 //!
 //! Redis runs one command after the other in any case, so a lookup waits no longer for those beside it.
 
@@ -26,12 +26,15 @@ struct WaitingCommand {
 
 pub(super) struct Pipeline {
     pub(super) pool: ConnectionPool<RedisConnector>,
+    connections: usize,
     query_timeout: Duration,
     backlog: Mutex<Backlog>,
 }
 
 struct Backlog {
     free_connections: usize,
+    /// A task holds a connection, and will send the waiting commands when the other tasks have run.
+    is_gathering: bool,
     /// The limits of the authenticator bound this list.
     waiting: Vec<WaitingCommand>,
 }
@@ -42,7 +45,7 @@ struct ConnectionTurn {
 }
 
 enum Dispatch {
-    /// A connection is free, so the caller sends its command itself.
+    /// No other command is under way, so the caller sends its command itself.
     Now { turn: ConnectionTurn, command: Cmd },
     /// The command waits for the next group.
     Queued(oneshot::Receiver<Result<Reply, ProviderError>>),
@@ -52,10 +55,12 @@ impl Pipeline {
     pub(super) fn new(pool: ConnectionPool<RedisConnector>, connections: usize, query_timeout: Duration) -> Arc<Self> {
         let backlog = Mutex::new(Backlog {
             free_connections: connections,
+            is_gathering: false,
             waiting: Vec::new(),
         });
         Arc::new(Self {
             pool,
+            connections,
             query_timeout,
             backlog,
         })
@@ -76,7 +81,7 @@ impl Pipeline {
 
     fn dispatch(self: &Arc<Self>, command: Cmd) -> Dispatch {
         let mut backlog = self.backlog.lock();
-        if backlog.free_connections > 0 {
+        if backlog.free_connections == self.connections {
             backlog.free_connections -= 1;
             let turn = ConnectionTurn {
                 pipeline: Arc::clone(self),
@@ -90,7 +95,20 @@ impl Pipeline {
         }
         let (caller, reply) = oneshot::channel();
         backlog.waiting.push(WaitingCommand { command, caller });
+        if backlog.free_connections > 0 && !backlog.is_gathering {
+            backlog.free_connections -= 1;
+            backlog.is_gathering = true;
+            tokio::spawn(Arc::clone(self).gather_and_send());
+        }
         Dispatch::Queued(reply)
+    }
+
+    async fn gather_and_send(self: Arc<Self>) {
+        tokio::task::yield_now().await;
+        self.backlog.lock().is_gathering = false;
+        if let Some(group) = self.next_group() {
+            self.send_groups(group).await;
+        }
     }
 
     /// Takes the waiting commands, or gives the connection back if there are none.
