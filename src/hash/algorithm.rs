@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 use super::argon2::{Argon2Function, Argon2Settings, Argon2id};
 use super::bcrypt::Bcrypt;
 use super::digest::{Digest, MAX_PLAIN, SaltPosition, SaltedDigest};
-use super::encoding::{MAX_PASSWORD, MAX_SALT, random_salt};
+use super::encoding::{MAX_PASSWORD, MAX_SALT, from_hex, random_salt};
 use super::error::HashError;
 use super::formats::{is_hash, names_algorithm};
 use super::pbkdf2::Pbkdf2;
@@ -241,7 +241,7 @@ fn invalid_hash(why: &str) -> Violation {
 }
 
 fn decode_hex(password_hash: &str, length: usize) -> Result<Vec<u8>, Violation> {
-    let hash = hex::decode(password_hash).ok().filter(|hash| hash.len() == length);
+    let hash = from_hex(password_hash).filter(|hash| hash.len() == length);
     hash.ok_or_else(|| Violation::new("password_hash", format!("must be {} hexadecimal digits", 2 * length)))
 }
 

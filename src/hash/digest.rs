@@ -9,7 +9,7 @@ use sha1::Sha1;
 use sha2::{Sha256, Sha384, Sha512};
 use zeroize::Zeroizing;
 
-use super::encoding::{HashParts, MAX_PASSWORD, MAX_SALT, Parsed, from_base64, from_hex, split, to_base64};
+use super::encoding::{HashParts, MAX_PASSWORD, MAX_SALT, Parsed, from_base64, from_hex, split, to_base64, to_hex};
 use super::error::HashError;
 
 /// Bytes of a stored plain password, which can contain its salt.
@@ -197,9 +197,9 @@ impl SaltedDigest {
         let salt = to_base64(salt);
         let hash = match self.digest {
             Digest::Plain => to_base64(hash),
-            _ => hex::encode(hash),
+            _ => to_hex(hash),
         };
-        format!("${name}${position}${salt}${hash}")
+        ["", name, position, &salt, &hash].join("$")
     }
 }
 

@@ -95,6 +95,14 @@ pub(super) fn from_hex(text: &str) -> Option<Vec<u8>> {
     Some(bytes.collect())
 }
 
+/// Lower-case digits. `hex::encode` appends each digit on its own, which shows in an import.
+pub(super) fn to_hex(bytes: &[u8]) -> String {
+    let mut digits = vec![0; 2 * bytes.len()];
+    // Neither call can fail, because the buffer has the right length and gets only ASCII.
+    let _ = hex::encode_to_slice(bytes, &mut digits);
+    String::from_utf8(digits).unwrap_or_default()
+}
+
 /// Base64 without padding, as in PHC strings.
 pub(super) fn to_base64(bytes: &[u8]) -> String {
     STANDARD_NO_PAD.encode(bytes)
