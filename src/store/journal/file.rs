@@ -148,6 +148,9 @@ impl JournalFile {
 }
 
 fn commit(database: &Database, changes: &[JournalChange]) -> Result<(), JournalError> {
+    // Without a reader, redb frees the replaced pages in a second transaction, for which the acknowledgement would wait. With one, the
+    // next commit frees them.
+    let _reader = database.begin_read().map_err(redb_error("begin a commit"))?;
     let mut transaction = database.begin_write().map_err(redb_error("begin a commit"))?;
     transaction
         .set_durability(Durability::Immediate)
