@@ -7,6 +7,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -130,7 +131,11 @@ impl OpenAuthenticator {
             timeout: self.timeout.saturating_sub(margin),
             followers,
         });
-        let decision = self.provider.authenticate(credentials);
+        let mut decision = self.provider.authenticate(credentials);
+        // Most logins end at once, and need no timer.
+        if let Poll::Ready(verdict) = futures_util::poll!(&mut decision) {
+            return Ok(confine(verdict?, &*self.provider, credentials));
+        }
         let verdict = timeout(self.timeout, decision).await.unwrap_or_else(|_| {
             let detail = format!("no decision within {:?}", self.timeout);
             Err(ProviderError::new(self.provider.timeout_reason(), detail))
