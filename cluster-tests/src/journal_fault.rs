@@ -38,6 +38,14 @@ impl JournalFault {
         Ok(fs::write(self.trigger_file(), [])?)
     }
 
+    /// Makes writes wait until [`Self::repair`].
+    pub fn hang(&self) -> Result<()> {
+        // The node must never see the file empty.
+        let draft = self.path("draft");
+        fs::write(&draft, "hang")?;
+        Ok(fs::rename(draft, self.trigger_file())?)
+    }
+
     /// Makes writes work again.
     pub fn repair(&self) -> Result<()> {
         Ok(fs::remove_file(self.trigger_file())?)

@@ -1,4 +1,5 @@
-/* Preloaded into a node: once the trigger file exists, the journal's disk fails with EIO. */
+/* Preloaded into a node: once the trigger file exists, the journal's disk fails with EIO.
+ * If the file is not empty, the disk hangs instead, until the file is deleted. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -6,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/types.h>
 #include <unistd.h>
 
@@ -17,7 +19,11 @@ static int fails(int fd) {
     ssize_t length = readlink(link, path, sizeof path - 1);
     if (length < 0) return 0;
     path[length] = '\0';
-    return strstr(path, "/journal") != NULL;
+    if (strstr(path, "/journal") == NULL) return 0;
+    for (struct stat file; stat(trigger, &file) == 0; usleep(10000)) {
+        if (file.st_size == 0) return 1;
+    }
+    return 0;
 }
 
 #define REAL(name) __typeof__(name) *real = (__typeof__(name) *)dlsym(RTLD_NEXT, #name)

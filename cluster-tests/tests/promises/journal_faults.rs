@@ -1,13 +1,14 @@
-//! A failing or damaged journal stops its node.
+//! A failing or damaged journal stops its node. A leader whose journal hangs hands over to a node that can write.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use cluster_tests::calls::{create_user, is_allowed, transfer_leadership};
+use cluster_tests::calls::{create_user, is_allowed, status, transfer_leadership};
 use cluster_tests::journal_fault::JournalFault;
-use cluster_tests::{Cluster, TIMEOUT, node_binary, wait_for};
+use cluster_tests::{Cluster, Options, TIMEOUT, node_binary, wait_for};
 
 /// Path of the journal's largest file.
 fn journal_file(folder: &Path) -> Result<PathBuf> {
@@ -137,6 +138,51 @@ async fn a_write_that_fails_on_the_leaders_disk_is_not_acknowledged() -> Result<
         );
     }
     create_user(&next, "grace", "hopper").await?;
+    cluster.agree().await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_disk_hangs_hands_over_only_to_a_node_that_can_write() -> Result<()> {
+    let mut cluster = Options::new(node_binary!(), 3).with_steady_leader().prepare().await?;
+    let mut disks = BTreeMap::new();
+    for id in cluster.ids() {
+        let disk = JournalFault::build()?;
+        disk.prepare(cluster.node_mut(id)?);
+        disks.insert(id, disk);
+    }
+    cluster.start_all()?;
+    cluster.initialize().await?;
+    cluster.create_built_in().await?;
+    cluster.agree().await?;
+    let leader = cluster.leader().await?;
+    let client = cluster.client(leader).await?;
+    let term = status(&client).await?.term;
+
+    for disk in disks.values() {
+        disk.hang()?;
+    }
+    let writer = client.clone();
+    let write = tokio::spawn(async move { create_user(&writer, "ada", "lovelace").await });
+    cluster.wait_for_log(leader, "the disk of the journal hangs").await?;
+    disks[&leader].repair()?;
+    cluster.wait_for_log(leader, "a commit of the journal was slow").await?;
+    for id in cluster.others(leader) {
+        disks[&id].repair()?;
+    }
+    // The write may have timed out, but it is in the log.
+    let _outcome = write.await?;
+    wait_for("the write", async || {
+        Ok((status(&client).await?.users == 1).then_some(()))
+    })
+    .await?;
+    cluster.agree().await?;
+    assert_eq!(status(&client).await?.term, term);
+
+    disks[&leader].hang()?;
+    let _outcome = create_user(&client, "grace", "hopper").await;
+    cluster.leader_among(&cluster.others(leader)).await?;
+    disks[&leader].repair()?;
     cluster.agree().await?;
     cluster.passed()
 }

@@ -15,11 +15,13 @@ use portcullis_store::journal::Journal;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::watch;
 
-use super::status::{Status, best_successor};
+use super::status::{Status, entries_behind, has_answered_within};
 use super::types::Raft;
 
 /// A leader that hangs for longer hands over the leadership, because its heartbeats would prevent the election of a working one.
 const HAND_OVER_AFTER: Duration = Duration::from_secs(5);
+/// A successor must have answered within this time, which is well after the leader began to hang.
+const MAX_SUCCESSOR_SILENCE: Duration = Duration::from_secs(3);
 /// A node whose disk hangs for longer stops.
 const STOP_AFTER: Duration = Duration::from_secs(30);
 const WATCHDOG_INTERVAL: Duration = Duration::from_millis(500);
@@ -105,7 +107,8 @@ impl ApiThreads {
     }
 }
 
-/// Does nothing unless this node leads and there is another voter.
+/// Does nothing unless this node leads and another voter answers. A follower answers only when its log is on disk. So if the disks
+/// of all nodes hang, as on shared storage, the leader stays: an election would only make the pause longer.
 fn hand_over(raft: &Raft, why: &'static str, blocked: Duration) {
     let to = {
         let metrics = raft.metrics();
@@ -113,9 +116,18 @@ fn hand_over(raft: &Raft, why: &'static str, blocked: Duration) {
         if metrics.state != ServerState::Leader {
             return;
         }
-        best_successor(&metrics)
+        let others = metrics
+            .membership_config
+            .voter_ids()
+            .filter(|voter| *voter != metrics.id);
+        others
+            .filter(|voter| has_answered_within(&metrics, *voter, MAX_SUCCESSOR_SILENCE))
+            .min_by_key(|voter| entries_behind(&metrics, *voter))
     };
-    let Some(to) = to else { return };
+    let Some(to) = to else {
+        tracing::warn!(why, ?blocked, "no other node can take over the leadership");
+        return;
+    };
     tracing::warn!(why, ?blocked, to, "handing over the leadership");
     let raft = raft.clone();
     tokio::spawn(async move {

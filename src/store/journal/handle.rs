@@ -20,6 +20,8 @@ use super::writer::{self, WriteJob};
 
 /// A full queue blocks callers until the disk catches up.
 const MAX_QUEUED: usize = 1024;
+/// A commit that takes longer is logged, because all writes have waited for it.
+const SLOW_COMMIT: Duration = Duration::from_millis(500);
 
 /// Limits of the journal.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -317,9 +319,14 @@ impl SharedJournal {
 
     /// Commits the changes, and lets [`Journal::stalled_for`] see how long that takes.
     pub(super) fn commit(&self, changes: &[JournalChange]) -> Result<(), JournalError> {
-        *self.committing_since.lock() = Some(Instant::now());
+        let started = Instant::now();
+        *self.committing_since.lock() = Some(started);
         self.with_file(|file| file.commit(changes))?;
         *self.committing_since.lock() = None;
+        let took = started.elapsed();
+        if took > SLOW_COMMIT {
+            tracing::warn!(?took, "a commit of the journal was slow: the disk is overloaded");
+        }
         Ok(())
     }
 
