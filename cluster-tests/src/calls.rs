@@ -473,3 +473,12 @@ pub async fn wait_for_voters(client: &Client, expected: &[u64]) -> Result<()> {
     })
     .await
 }
+
+/// Takes a snapshot, and waits until the node has purged its log except for `kept_entries`.
+pub async fn shorten_log(client: &Client, kept_entries: u64) -> Result<()> {
+    let taken = take_snapshot(client).await?;
+    crate::wait_for("the log to be purged", async || {
+        Ok((status(client).await?.purged_index + kept_entries >= taken.index).then_some(()))
+    })
+    .await
+}

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use bytes::Bytes;
 use cluster_tests::calls::{
-    all_log_in, create_user, import, is_allowed, join_token, list_nodes, sha256_file, status, take_snapshot,
+    all_log_in, create_user, import, is_allowed, join_token, list_nodes, sha256_file, shorten_log, status,
     wait_for_voters,
 };
 use cluster_tests::load::Load;
@@ -41,7 +41,7 @@ async fn a_fourth_node_joins_by_snapshot_while_writes_go_on() -> Result<()> {
     let imported = import(&admin, header, many_users()?).await?;
     assert_eq!((imported.created, imported.failed), (IMPORTED, 0));
     for id in cluster.ids() {
-        take_snapshot(&cluster.patient_client(id).await?).await?;
+        shorten_log(&cluster.patient_client(id).await?, 5).await?;
     }
 
     let load = Load::start(&cluster, 2, Duration::from_millis(20))?;

@@ -153,6 +153,7 @@ async fn a_leader_whose_disk_hangs_hands_over_only_to_a_node_that_can_write() ->
     }
     cluster.start_all()?;
     cluster.initialize().await?;
+    cluster.ready().await?;
     cluster.create_built_in().await?;
     cluster.agree().await?;
     let leader = cluster.leader().await?;

@@ -124,7 +124,7 @@ async fn a_change_is_not_dropped_when_the_log_no_longer_has_the_first_one_with_i
     create_user(&client, "bob", "one").await?;
     assert!(is_accepted(&cluster, 1, "create", (create, "one")).await?);
     assert!(is_accepted(&cluster, 1, "update", (update, "two")).await?);
-    cluster_tests::calls::take_snapshot(&client).await?;
+    cluster_tests::calls::shorten_log(&client, 0).await?;
     assert!(!is_accepted(&cluster, 1, "update", (update, "three")).await?);
     assert!(!is_accepted(&cluster, 1, "create", (create, "two")).await?);
     assert!(is_accepted(&cluster, 1, "create", (create, "one")).await?);

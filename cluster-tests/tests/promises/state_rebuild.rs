@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use cluster_tests::calls::{all_log_in, create_user, take_snapshot};
+use cluster_tests::calls::{all_log_in, create_user, shorten_log};
 use cluster_tests::{Cluster, Options, node_binary};
 
 /// Creates users: half in a snapshot, half only in the log.
@@ -21,7 +21,7 @@ async fn with_users() -> Result<(Cluster, Vec<String>)> {
         names.push(name);
         if number == 40 {
             for id in cluster.ids() {
-                take_snapshot(&cluster.client(id).await?).await?;
+                shorten_log(&cluster.client(id).await?, 5).await?;
             }
         }
     }

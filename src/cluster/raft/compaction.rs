@@ -19,6 +19,8 @@ use super::types::{Raft, revision};
 const INTERVAL: Duration = Duration::from_millis(250);
 /// The log is measured and purged in segments of at most this size, or of one larger entry.
 const SEGMENT_BYTES: u64 = 1 << 20;
+/// About this much of the log is purged in each interval. Writes wait for a purge, and a gigabyte at once takes seconds.
+const PURGE_BYTES: u64 = 16 << 20;
 /// Writing a snapshot up to this size costs too little to put it off.
 const SMALL_SNAPSHOT_BYTES: u64 = 8 << 20;
 
@@ -80,6 +82,18 @@ impl LogSizes {
         later.map(|segment| segment.bytes).sum()
     }
 
+    /// The revision up to which the next step may purge, if everything up to `wanted` is to go.
+    fn purge_step_end(&self, wanted: u64) -> u64 {
+        let mut bytes = 0;
+        for segment in &self.segments {
+            bytes += segment.bytes;
+            if bytes >= PURGE_BYTES {
+                return segment.end.min(wanted);
+            }
+        }
+        wanted
+    }
+
     /// The last revision that is followed by at least `kept_bytes`; 0 if there is none.
     fn surplus_end(&self, kept_bytes: u64) -> u64 {
         let mut later = 0;
@@ -100,8 +114,9 @@ fn is_log_long(entries: u64, log_bytes: u64, snapshot_bytes: u64, settings: &Set
         && (snapshot_bytes <= SMALL_SNAPSHOT_BYTES || log_bytes >= snapshot_bytes)
 }
 
-/// Keeps the newest `snapshot_bytes` of the log for followers that lag a little, and purges the rest. Takes a snapshot when the log is
-/// long, when the file of the last one is gone, and when the retry of a failed one is due. Runs until consensus ends.
+/// Purges the log that the snapshot replaces. Up to `keep_entries` within the newest `snapshot_bytes` stay, for followers that lag a little
+/// or are loading a snapshot. Takes a snapshot when the log is long, when the file of the last one is gone, and when the retry of a failed
+/// one is due. Runs until consensus ends.
 pub(super) async fn run(raft: Raft, journal: Journal, snapshots: Snapshots, settings: Settings) {
     let max_bytes = settings.snapshot_bytes;
     let segment_bytes = usize::try_from(SEGMENT_BYTES.min(max_bytes / 8)).unwrap_or(usize::MAX);
@@ -122,8 +137,12 @@ pub(super) async fn run(raft: Raft, journal: Journal, snapshots: Snapshots, sett
             && file
                 .as_ref()
                 .is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
-        let surplus_end = sizes.surplus_end(max_bytes).min(snapshot);
-        if !is_missing && surplus_end > purged && raft.trigger().purge_log(surplus_end - 1).await.is_err() {
+        let surplus_by_size = sizes.surplus_end(max_bytes).min(snapshot);
+        let surplus_by_count = snapshot.saturating_sub(settings.keep_entries);
+        let purge_end = sizes.purge_step_end(surplus_by_size.max(surplus_by_count));
+        // Steps that queue up behind a slow commit would become one large commit.
+        let may_purge = !is_missing && journal.stalled_for() < INTERVAL;
+        if may_purge && purge_end > purged && raft.trigger().purge_log(purge_end - 1).await.is_err() {
             return;
         }
 
@@ -162,7 +181,7 @@ pub(super) async fn check_file(path: PathBuf) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Settings, is_log_long};
+    use super::{LogSizes, Segment, Settings, is_log_long};
 
     #[test]
     fn a_large_snapshot_is_replaced_only_when_the_log_is_as_large() {
@@ -171,5 +190,20 @@ mod tests {
         };
         assert!(!is_long(49_999, 63, 0) && is_long(50_000, 1, 8) && is_long(1, 64, 8));
         assert!(!is_long(900_000, 499, 500) && is_long(1, 500, 500));
+    }
+
+    #[test]
+    fn a_long_log_is_purged_in_steps_and_a_short_one_at_once() {
+        let log_of = |mib: u64| LogSizes {
+            segments: (1..=mib)
+                .map(|number| Segment {
+                    end: 100 * number,
+                    bytes: 1 << 20,
+                })
+                .collect(),
+        };
+        assert_eq!(log_of(1000).purge_step_end(90_000), 1600);
+        assert_eq!(log_of(1000).purge_step_end(250), 250);
+        assert_eq!(log_of(3).purge_step_end(295), 295);
     }
 }

@@ -66,12 +66,10 @@ impl Settings {
             max_payload_entries: 1024,
             // `compaction` decides, because it knows the sizes.
             snapshot_policy: SnapshotPolicy::Never,
-            // Must cover the writes during a snapshot transfer. Otherwise the follower needs another snapshot at once.
-            max_in_snapshot_log_to_keep: self.keep_entries,
+            // `compaction` also purges, because openraft would do that in one commit of any size.
+            max_in_snapshot_log_to_keep: u64::MAX,
             // Must be more than the distance between snapshots.
             replication_lag_threshold: snapshot_entries.saturating_mul(2),
-            // Each purge is a commit of the journal, so it is not done for every entry.
-            purge_batch_size: (self.keep_entries / 10).clamp(1, 1024),
             backoff: "50ms 100ms 200ms".to_owned(),
             ..Config::default()
         };
