@@ -20,6 +20,7 @@ mod key;
 mod merge;
 mod namespaces;
 mod operators;
+mod paced_file;
 mod pending_snapshot;
 mod reply;
 mod requests;
@@ -61,6 +62,7 @@ pub use self::operators::{
     AccountChange, AccountRecord, NewAccount, NewSession, OperatorRecord, Role, SecretHash, SessionRecord,
     SetupTokenRecord, account_name_error,
 };
+pub use self::paced_file::PacedFile;
 pub use self::pending_snapshot::PendingSnapshot;
 pub use self::reply::{Outcome, RecordLimit, Refusal, Reply};
 pub use self::requests::import_request_id;

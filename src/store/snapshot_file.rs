@@ -10,6 +10,7 @@ use tempfile::NamedTempFile;
 use zstd::{Decoder, Encoder};
 
 use super::error::StoreError;
+use super::paced_file::PacedFile;
 use super::transaction::Changes;
 use super::view::AppliedState;
 use super::{data_dir, value};
@@ -63,12 +64,12 @@ impl<W: Write> Write for HashingWriter<W> {
 /// Writes a snapshot under a temporary name.
 pub(super) struct SnapshotWriter {
     path: PathBuf,
-    output: BufWriter<Encoder<'static, HashingWriter<NamedTempFile>>>,
+    output: BufWriter<Encoder<'static, HashingWriter<PacedFile<NamedTempFile>>>>,
 }
 
 impl SnapshotWriter {
     pub(super) fn create(path: &Path, header: &SnapshotHeader) -> Result<Self, StoreError> {
-        let mut file = HashingWriter::new(data_dir::temporary_file(path)?);
+        let mut file = HashingWriter::new(PacedFile::new(data_dir::temporary_file(path)?));
         let output = file.write_all(&MAGIC).and_then(|()| Encoder::new(file, COMPRESSION));
         let mut writer = Self {
             path: path.to_owned(),
@@ -93,7 +94,7 @@ impl SnapshotWriter {
         } = output.and_then(Encoder::finish).map_err(write_error())?;
         let digest: [u8; 32] = hasher.finalize().into();
         file.write_all(&digest).map_err(write_error())?;
-        data_dir::persist(file, &self.path)
+        data_dir::persist(file.into_inner(), &self.path)
     }
 
     fn write_part(&mut self, part: &[u8]) -> io::Result<()> {

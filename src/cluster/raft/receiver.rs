@@ -9,9 +9,9 @@ use std::{fs, io};
 
 use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
-use portcullis_store::Store;
 use portcullis_store::disk::DiskState;
 use portcullis_store::journal::JournalContents;
+use portcullis_store::{PacedFile, Store};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
@@ -158,7 +158,7 @@ impl RaftNode {
     ) -> Result<(), String> {
         let disk_error = |error: io::Error| self.record_failure(error);
         self.disk.check_snapshot_space(bytes).map_err(disk_error)?;
-        let mut output = File::create(path).map_err(disk_error)?;
+        let mut output = PacedFile::new(File::create(path).map_err(disk_error)?);
         let mut received = 0;
         while let Some(chunk) = chunks.blocking_recv() {
             let chunk = chunk?;
@@ -171,7 +171,7 @@ impl RaftNode {
         if received != bytes {
             return Err(format!("{received} bytes were received, {bytes} were announced"));
         }
-        output.sync_all().map_err(disk_error)
+        output.into_inner().sync_all().map_err(disk_error)
     }
 
     fn check_snapshot(&self, path: &Path, announced: &SnapshotMeta) -> Result<(), String> {
