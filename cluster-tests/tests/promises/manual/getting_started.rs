@@ -58,18 +58,11 @@ async fn the_first_message_passes_through_mosquitto() -> Result<()> {
         fs::create_dir_all(clone.join(subfolder))?;
     }
     symlink(node_binary!(), clone.join("target/release/portcullis"))?;
-    for name in [
-        "Makefile",
-        "plugin.h",
-        "portcullis.c",
-        "clients.c",
-        "logins.c",
-        "nodes.c",
-        "reloads.c",
-        "revocations.c",
-    ] {
-        let file = &format!("deploy/mosquitto/{name}");
-        fs::copy(in_repository(file), clone.join(file))?;
+    for entry in fs::read_dir(in_repository("deploy/mosquitto"))? {
+        let entry = entry?;
+        if entry.file_name() != "portcullis.so" {
+            fs::copy(entry.path(), clone.join("deploy/mosquitto").join(entry.file_name()))?;
+        }
     }
     let mut dev = command(node_binary!(), clone);
     let mut dev = Dev(dev.args(["dev", "--base-port", &first.to_string()]).spawn()?);
