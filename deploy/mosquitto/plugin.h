@@ -149,6 +149,8 @@ struct plugin {
     bool is_reloading;
     /* Mosquitto 2.0.11 has no ticks with `per_listener_settings`. */
     bool has_ticks;
+    /* Whether Mosquitto has asked about the sender of a retained message. By default it does not, despite its manual. */
+    bool checks_retain_source;
     /* A tree of struct departure. */
     void *departures;
     /* A kick checks the subscriptions of its session again. A reload must neither wait for that nor remove any. */

@@ -59,6 +59,7 @@ static struct lease *find_lease(struct plugin *plugin, const struct question *qu
     struct lease *lease = offline_lease(plugin, names);
     bool is_will = question->event->access == MOSQ_ACL_WRITE && *names.address;
     if (lease && !is_will) lease->is_kept = true;
+    if (question->event->access == MOSQ_ACL_WRITE && !is_will) plugin->checks_retain_source = true;
     return lease;
 }
 
@@ -180,8 +181,8 @@ int on_topic(struct plugin *plugin, const struct mosquitto_evt_acl_check *event)
     if (question.lease) question.lease->used_at = now;
     int result = decide(plugin, &question);
 
-    /* Before each delivery of a retained message, Mosquitto asks again whether its sender may publish it, without an address. */
-    if (client && event->access == MOSQ_ACL_WRITE && event->retain && result == MOSQ_ERR_SUCCESS) {
+    /* With `check_retain_source`, Mosquitto asks before each delivery of a retained message about its sender, without an address. */
+    if (plugin->checks_retain_source && client && event->access == MOSQ_ACL_WRITE && event->retain && result == MOSQ_ERR_SUCCESS) {
         struct client_names sender = names_of(event->client);
         sender.address = "";
         prepare_offline_lease(plugin, sender);

@@ -96,7 +96,7 @@ async fn retain(client: &mut MqttClient, topics: impl IntoIterator<Item = String
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_need_no_node_and_a_denial_is_still_logged() -> Result<()> {
     let test = AdapterTest::start().await?;
-    let mut fleet = Fleet::start(&test, LONG_LEASES).await?;
+    let mut fleet = Fleet::start(&test, &format!("{LONG_LEASES}check_retain_source true\n")).await?;
     retain(&mut fleet.ada, (0..200).map(|number| format!("devices/ada/{number}"))).await?;
     assert_eq!(fleet.observer.received_topics().await?.len(), 200);
     assert_eq!(
@@ -105,7 +105,7 @@ async fn messages_need_no_node_and_a_denial_is_still_logged() -> Result<()> {
         "the node decides only about the subscription"
     );
 
-    // The sender's lease can still be on its way.
+    // One question is about the subscription, and one about the sender.
     assert_eq!(fleet.retained().await?.len(), 200);
     assert!(decisions(&test).await? <= 3);
 
@@ -155,7 +155,7 @@ async fn each_kind_of_change_reaches_a_connected_client() -> Result<()> {
 async fn retained_messages_follow_the_rights_of_a_sender_that_has_left() -> Result<()> {
     let test = AdapterTest::start().await?;
     let shell = Shell::new(&test.cluster, 1)?;
-    let fleet = Fleet::start(&test, LONG_LEASES).await?;
+    let fleet = Fleet::start(&test, &format!("{LONG_LEASES}check_retain_source true\n")).await?;
     let token = hs256_token(&json!({"acl": {"all": ["valve/#"]}}));
     for (login, topic) in [
         (Connect::new(ADA.0, ADA.1), TOPIC),
