@@ -12,9 +12,8 @@ mod verifier;
 pub use self::activity::ConnectionTrust;
 pub use self::connections::{CertificateStatus, ConnectionLimits, Connections, LimitedConnections};
 pub use self::http::{
-    BodyDeadline, ClientCertificate, ConnectionEnd, GRPC_PREFIX_BYTES, HttpSettings, IsTls, Port, PortLimits,
-    PortRoutes, PortTls, RequestBody, Serving, client_address, grpc_timeout, limit_request_body, single_message,
-    single_response,
+    BodyDeadline, ClientCertificate, ConnectionEnd, HttpSettings, IsTls, Port, PortLimits, PortRoutes, PortTls,
+    RequestBody, Serving, client_address, grpc_timeout, limit_request_body, single_response, take_single_message,
 };
 pub use self::listen::listen;
 pub use self::peer_tls::{NodeCertificate, NodeKey, PeerTls};

@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, StatusCode};
-use portcullis_cluster::net::{GRPC_PREFIX_BYTES, single_message, single_response};
+use portcullis_cluster::net::{single_response, take_single_message};
 use portcullis_model::auth::{Access, Action, Credentials, RequestedNamespace, Secret};
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -200,17 +200,13 @@ where
     Out: prost::Message + 'static,
     F: Future<Output = Result<Out, Status>>,
 {
-    let Ok(body) = to_bytes(std::mem::take(request.body_mut()), GRPC_PREFIX_BYTES + MAX_BODY_BYTES).await else {
-        call.refuse(Credentials::default(), INVALID_MESSAGE.to_owned());
-        return Status::out_of_range(INVALID_MESSAGE).into_http();
-    };
-    if let Some(sent) = single_message(&body).and_then(|message| In::decode(message).ok()) {
+    if let Some(sent) = take_single_message(&mut request, MAX_BODY_BYTES, |bytes| In::decode(bytes).ok()).await {
         return match respond(sent).await {
             Ok(message) => single_response(message.encoded_len(), |bytes| message.encode_raw(bytes)),
             Err(status) => status.into_http(),
         };
     }
-    *request.body_mut() = body.into();
+
     let service = tower::service_fn(move |request: tonic::Request<In>| {
         let response = respond(request.into_inner());
         async move { response.await.map(tonic::Response::new) }

@@ -123,10 +123,11 @@ async fn pass_on(caller: Option<Caller>, request: Request<RequestBody>, next: &S
     if let Some(caller) = caller {
         head.extensions.insert(caller);
     }
+    let body = limit_body(head.uri.path(), body);
     if head.uri.path() == "/portcullis.v1.Login/Authenticate" {
         return next.authenticate(Request::from_parts(head, body)).await;
     }
-    let body = limit_body(head.uri.path(), body);
+
     next.call(Request::from_parts(head, body)).await
 }
 

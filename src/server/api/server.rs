@@ -23,8 +23,8 @@ use portcullis_client::pb::v1::{
 };
 use portcullis_cluster::Cluster;
 use portcullis_cluster::net::{
-    ConnectionLimits, Connections, GRPC_PREFIX_BYTES, Port, PortLimits, PortRoutes, PortTls, RequestBody, Serving,
-    TlsError, limit_request_body, single_message, single_response,
+    ConnectionLimits, Connections, Port, PortLimits, PortRoutes, PortTls, RequestBody, Serving, TlsError,
+    single_response, take_single_message,
 };
 use portcullis_model::auth::BoxFuture;
 use portcullis_model::tasks::supervise;
@@ -83,14 +83,8 @@ pub(super) struct Services {
 impl Services {
     /// Serves the most frequent call, `Authenticate`, in one piece.
     pub(super) async fn authenticate(&self, mut request: Request<RequestBody>) -> Response<RequestBody> {
-        let limit = self.max_message_bytes.saturating_add(GRPC_PREFIX_BYTES);
-        let body = limit_request_body(std::mem::take(request.body_mut()), limit);
-        let body = match axum::body::to_bytes(body, usize::MAX).await {
-            Ok(body) => body,
-            Err(error) => return Status::from_error(error.into_inner()).into_http(),
-        };
-        let Some(sent) = single_message(&body).and_then(|message| AuthenticateRequest::decode(message).ok()) else {
-            *request.body_mut() = body.into();
+        let decode = |bytes| AuthenticateRequest::decode(bytes).ok();
+        let Some(sent) = take_single_message(&mut request, self.max_message_bytes, decode).await else {
             return Box::pin(self.call(request)).await;
         };
         let request = tonic::Request::from_http(request.map(|_| sent));

@@ -15,5 +15,5 @@ pub use self::body::{BodyDeadline, limit_request_body};
 pub use self::connection::{ClientCertificate, ConnectionEnd, IsTls, client_address, grpc_timeout};
 pub use self::port::{HttpSettings, Port, PortLimits, PortTls, Serving};
 pub use self::routes::PortRoutes;
-pub use self::whole_call::{GRPC_PREFIX_BYTES, single_message, single_response};
+pub use self::whole_call::{single_response, take_single_message};
 pub use axum::body::Body as RequestBody;

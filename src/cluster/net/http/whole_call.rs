@@ -1,22 +1,56 @@
 //! Reads and answers a gRPC call in one piece. The codec of tonic is made for streams, and takes two large buffers for each call.
 
 use std::convert::Infallible;
+use std::future::ready;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use axum::body::{Body, Bytes, HttpBody};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderValue, Response};
+use http::{HeaderMap, HeaderValue, Request, Response};
 use hyper::body::Frame;
 use tonic::Status;
 use tonic::metadata::GRPC_CONTENT_TYPE;
 
 /// A message follows a flag for compression and its length.
-pub const GRPC_PREFIX_BYTES: usize = 5;
+const GRPC_PREFIX_BYTES: usize = 5;
 const UNCOMPRESSED: u8 = 0;
 
-/// The message of a body that has exactly one, without compression. The caller leaves any other body to tonic, which knows the errors.
-pub fn single_message(body: &Bytes) -> Option<Bytes> {
+/// Takes the message of a request if it has arrived in one piece, has no compression and can be decoded. Any other request keeps its
+/// whole body. The caller leaves that to tonic, which knows the errors.
+pub async fn take_single_message<T>(
+    request: &mut Request<Body>,
+    max_bytes: usize,
+    decode: impl FnOnce(Bytes) -> Option<T>,
+) -> Option<T> {
+    if request
+        .headers()
+        .get("grpc-encoding")
+        .is_some_and(|encoding| encoding != "identity")
+    {
+        return None;
+    }
+    let chunks = std::mem::take(request.body_mut()).into_data_stream();
+    let mut chunks = chunks.try_filter(|chunk| ready(!chunk.is_empty()));
+    let first = chunks.next().await?;
+    let mut second = None;
+    if let Ok(chunk) = &first
+        && let Some(bytes) = single_message(chunk)
+        && bytes.len() <= max_bytes
+        && let Some(message) = decode(bytes)
+    {
+        second = chunks.next().await;
+        if second.is_none() {
+            return Some(message);
+        }
+    }
+    let read = stream::iter([first].into_iter().chain(second));
+    *request.body_mut() = Body::from_stream(read.chain(chunks));
+    None
+}
+
+fn single_message(body: &Bytes) -> Option<Bytes> {
     let ([UNCOMPRESSED, length @ ..], message) = body.split_first_chunk::<GRPC_PREFIX_BYTES>()? else {
         return None;
     };
@@ -65,14 +99,36 @@ impl HttpBody for NextFrame {
 mod tests {
     use super::*;
 
-    #[test]
-    fn only_a_body_with_exactly_one_plain_message_is_taken() {
-        let message = |body: &'static [u8]| single_message(&Bytes::from_static(body));
-        assert_eq!(message(b"\0\0\0\0\x02ab").unwrap(), "ab");
-        assert_eq!(message(b"\0\0\0\0\0").unwrap(), "");
-        assert_eq!(message(b"\0\0\0"), None);
-        assert_eq!(message(b"\0\0\0\0\x03ab"), None);
-        assert_eq!(message(b"\x01\0\0\0\x02ab"), None);
-        assert_eq!(message(b"\0\0\0\0\x01a\0\0\0\0\x01b"), None);
+    fn request_of(chunks: &[&'static [u8]]) -> Request<Body> {
+        let chunks = stream::iter(chunks.to_vec()).map(Ok::<_, Infallible>);
+        Request::new(Body::from_stream(chunks))
+    }
+
+    #[tokio::test]
+    async fn one_plain_message_is_taken() {
+        let mut request = request_of(&[b"\0\0\0\0\x02ab", b""]);
+        assert_eq!(take_single_message(&mut request, 2, Some).await.unwrap(), "ab");
+    }
+
+    #[tokio::test]
+    async fn any_other_request_keeps_its_body() {
+        let cases: [(&str, &[&[u8]]); 7] = [
+            ("identity", &[]),
+            ("identity", &[b"\0\0\0"]),
+            ("identity", &[b"\0\0\0\0\x02a", b"b"]),
+            ("identity", &[b"\0\0\0\0\x03abc"]),
+            ("identity", &[b"\x01\0\0\0\x02ab"]),
+            ("identity", &[b"\0\0\0\0\x01a", b"\0\0\0\0\x01", b"b"]),
+            ("gzip", &[b"\0\0\0\0\x02ab"]),
+        ];
+        for (encoding, chunks) in cases {
+            let mut request = request_of(chunks);
+            request
+                .headers_mut()
+                .insert("grpc-encoding", HeaderValue::from_static(encoding));
+            assert_eq!(take_single_message(&mut request, 2, Some).await, None);
+            let body = axum::body::to_bytes(request.into_body(), 100).await.unwrap();
+            assert_eq!(body, chunks.concat());
+        }
     }
 }
