@@ -4,11 +4,12 @@
 //! response is written on its own. So one task starts the calls that have arrived together, and their responses leave together.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt as _, StreamExt as _};
+use futures_util::{FutureExt as _, StreamExt as _, poll};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{Instant, timeout};
 
@@ -85,10 +86,20 @@ async fn finish_together(calls: Vec<PendingCall>) {
         .into_iter()
         .map(|call| AssertUnwindSafe(call).catch_unwind())
         .collect();
-    let finish = async { while calls.next().await.is_some() {} };
-    if timeout(MAX_SHARED_WAIT, finish).await.is_err() {
-        for call in calls {
-            tokio::spawn(call);
+    let _ = timeout(MAX_SHARED_WAIT, run_while_cheap(&mut calls)).await;
+    for call in calls {
+        tokio::spawn(call);
+    }
+}
+
+/// Returns when all calls have ended, or when those that have ended in a row took [`MAX_BATCH_TIME`].
+async fn run_while_cheap(calls: &mut FuturesUnordered<impl Future>) {
+    while calls.next().await.is_some() {
+        let end = Instant::now() + MAX_BATCH_TIME;
+        while let Poll::Ready(Some(_)) = poll!(calls.next()) {
+            if Instant::now() >= end {
+                return;
+            }
         }
     }
 }
@@ -112,6 +123,13 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
+
+    fn work_hard() {
+        let started = Instant::now();
+        while started.elapsed() < MAX_BATCH_TIME {
+            spin_loop();
+        }
+    }
 
     /// Runs `work` as a call. Returns the task in which it has ended.
     fn start(executor: &CallExecutor, work: impl Future<Output = ()> + Send + 'static) -> oneshot::Receiver<task::Id> {
@@ -141,12 +159,7 @@ mod tests {
     #[tokio::test]
     async fn calls_behind_an_expensive_one_move_to_other_tasks() {
         let executor = CallExecutor::in_batches();
-        let expensive = start(&executor, async {
-            let started = Instant::now();
-            while started.elapsed() < MAX_BATCH_TIME {
-                spin_loop();
-            }
-        });
+        let expensive = start(&executor, async { work_hard() });
         let next = start(&executor, async {});
         assert_ne!(expensive.await.unwrap(), next.await.unwrap());
     }
@@ -165,5 +178,18 @@ mod tests {
         assert_eq!(short[0], short[1]);
         let long = try_join_all(long).await.unwrap();
         assert_ne!(long[0], long[1]);
+    }
+
+    #[tokio::test]
+    async fn calls_that_are_expensive_after_a_wait_move_to_other_tasks() {
+        let executor = CallExecutor::in_batches();
+        let calls = [(); 4].map(|()| {
+            start(&executor, async {
+                task::yield_now().await;
+                work_hard();
+            })
+        });
+        let tasks = try_join_all(calls).await.unwrap();
+        assert!(tasks.iter().any(|task| *task != tasks[0]));
     }
 }
