@@ -166,11 +166,10 @@ async fn a_leader_whose_disk_hangs_hands_over_only_to_a_node_that_can_write() ->
     let writer = client.clone();
     let write = tokio::spawn(async move { create_user(&writer, "ada", "lovelace").await });
     cluster.wait_for_log(leader, "the disk of the journal hangs").await?;
-    disks[&leader].repair()?;
-    cluster.wait_for_log(leader, "a commit of the journal was slow").await?;
-    for id in cluster.others(leader) {
-        disks[&id].repair()?;
+    for disk in disks.values() {
+        disk.repair()?;
     }
+    cluster.wait_for_log(leader, "a commit of the journal was slow").await?;
     // The write may have timed out, but it is in the log.
     let _outcome = write.await?;
     wait_for("the write", async || {

@@ -22,6 +22,8 @@ use super::types::Raft;
 const HAND_OVER_AFTER: Duration = Duration::from_secs(5);
 /// A successor must have answered within this time, which is well after the leader began to hang.
 const MAX_SUCCESSOR_SILENCE: Duration = Duration::from_secs(3);
+/// So many checks in a row must find a successor, because disks that hang together do not recover at the same moment.
+const SUCCESSOR_CHECKS: u32 = 6;
 /// A node whose disk hangs for longer stops.
 const STOP_AFTER: Duration = Duration::from_secs(30);
 const WATCHDOG_INTERVAL: Duration = Duration::from_millis(500);
@@ -56,17 +58,28 @@ impl Watchdog {
 }
 
 fn run(mut api_threads: ApiThreads, raft: &Raft, journal: &Journal, stopped: &Receiver<()>) {
+    let mut checks_with_successor = 0_u32;
     while stopped.recv_timeout(WATCHDOG_INTERVAL) == Err(RecvTimeoutError::Timeout) {
         let disk_hangs = journal.stalled_for();
         if disk_hangs > STOP_AFTER {
             journal::stop_process(&format!("its disk has been hanging for {disk_hangs:?}"));
         }
-        if disk_hangs > HAND_OVER_AFTER {
-            hand_over(raft, "the disk of the journal hangs", disk_hangs);
-        }
         let api_hangs = api_threads.blocked_for();
+        if raft.metrics().borrow_watched().state != ServerState::Leader {
+            continue;
+        }
+        let successor = answering_successor(raft);
+        checks_with_successor = if successor.is_some() {
+            checks_with_successor.saturating_add(1)
+        } else {
+            0
+        };
+        let successor = successor.filter(|_| checks_with_successor >= SUCCESSOR_CHECKS);
+        if disk_hangs > HAND_OVER_AFTER {
+            hand_over(raft, successor, "the disk of the journal hangs", disk_hangs);
+        }
         if api_hangs > HAND_OVER_AFTER {
-            hand_over(raft, "the API threads are blocked", api_hangs);
+            hand_over(raft, successor, "the API threads are blocked", api_hangs);
         }
     }
 }
@@ -107,23 +120,19 @@ impl ApiThreads {
     }
 }
 
-/// Does nothing unless this node leads and another voter answers. A follower answers only when its log is on disk. So if the disks
-/// of all nodes hang, as on shared storage, the leader stays: an election would only make the pause longer.
-fn hand_over(raft: &Raft, why: &'static str, blocked: Duration) {
-    let to = {
-        let metrics = raft.metrics();
-        let metrics = metrics.borrow_watched();
-        if metrics.state != ServerState::Leader {
-            return;
-        }
-        let others = metrics
-            .membership_config
-            .voter_ids()
-            .filter(|voter| *voter != metrics.id);
-        others
-            .filter(|voter| has_answered_within(&metrics, *voter, MAX_SUCCESSOR_SILENCE))
-            .min_by_key(|voter| entries_behind(&metrics, *voter))
-    };
+/// The voter with the longest log among those that answer. A follower answers only when its new entries are on disk. So if a write
+/// hangs on all nodes, as on shared storage, the leader stays: an election would only make the pause longer.
+fn answering_successor(raft: &Raft) -> Option<u64> {
+    let metrics = raft.metrics();
+    let metrics = metrics.borrow_watched();
+    metrics
+        .membership_config
+        .voter_ids()
+        .filter(|voter| *voter != metrics.id && has_answered_within(&metrics, *voter, MAX_SUCCESSOR_SILENCE))
+        .min_by_key(|voter| entries_behind(&metrics, *voter))
+}
+
+fn hand_over(raft: &Raft, to: Option<u64>, why: &'static str, blocked: Duration) {
     let Some(to) = to else {
         tracing::warn!(why, ?blocked, "no other node can take over the leadership");
         return;
