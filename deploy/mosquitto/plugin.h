@@ -102,6 +102,8 @@ struct client {
 struct cached_decision {
     unsigned char request_hash[SHA256_DIGEST_LENGTH];
     uint64_t login;
+    /* The revision of the client's lease. A newer lease can mean other rights. */
+    double revision;
     int64_t expires_at;
     int result;
 };

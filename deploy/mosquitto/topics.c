@@ -28,6 +28,11 @@ static bool has_list(const struct plugin *plugin, const struct lease *lease, int
     return lease && lease->list && now < lease->expires_at && now < last_confirmation(plugin->leases, lease) + max_age_ms;
 }
 
+static double revision_of(const struct lease *lease)
+{
+    return lease ? lease->revision : 0;
+}
+
 static enum verdict match_list(const struct question *question)
 {
     const struct mosquitto_evt_acl_check *event = question->event;
@@ -114,12 +119,13 @@ static int decide_without_list(struct plugin *plugin, const struct question *que
     if (!is_hashed) return MOSQ_ERR_NOMEM;
     struct cached_decision *slot = &plugin->cache[(hash[0] << 8 | hash[1]) % CACHE_SLOTS];
     bool is_cached = slot->login == decision.login && !memcmp(slot->request_hash, hash, SHA256_DIGEST_LENGTH);
-    if (is_cached && now < slot->expires_at) return slot->result;
+    if (is_cached && now < slot->expires_at && slot->revision == revision_of(question->lease)) return slot->result;
 
     /* A rule that has just allowed a subscription must also allow the retained messages that follow it. */
     bool wants_lease = question->event->access == MOSQ_ACL_SUBSCRIBE || !has_list(plugin, question->lease, now, plugin->cache_ms);
     decision.result = ask_node(plugin, question, wants_lease, WITH_PAUSE);
     if (decision.result != MOSQ_ERR_UNKNOWN) {
+        decision.revision = revision_of(question->lease);
         /* A cached decision must not outlive the list that has come with it. */
         if (ask_list(plugin, question, now, plugin->cache_ms) == ASK_NODE) *slot = decision;
         return decision.result;

@@ -285,3 +285,16 @@ async fn a_list_ends_with_an_expiry_that_was_set_after_the_login() -> Result<()>
     .await?;
     test.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refused_subscription_is_granted_once_a_rule_allows_it() -> Result<()> {
+    let test = AdapterTest::start().await?;
+    let mut fleet = Fleet::start(&test, LONG_LEASES).await?;
+    assert!(!fleet.ada.may_subscribe("news").await?);
+    Shell::new(&test.cluster, 1)?.text("rules set 'allow all news'").await?;
+    wait_for("the subscription", async || {
+        Ok(fleet.ada.may_subscribe("news").await?.then_some(()))
+    })
+    .await?;
+    test.passed()
+}
