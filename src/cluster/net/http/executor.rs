@@ -120,7 +120,7 @@ mod tests {
     use hyper::rt::Executor as _;
     use tokio::sync::oneshot;
     use tokio::task;
-    use tokio::time::sleep;
+    use tokio::time::sleep_until;
 
     use super::*;
 
@@ -171,8 +171,8 @@ mod tests {
             task::yield_now().await;
             panic!("a planted fault")
         });
-        let short = [1, 2].map(|_| start(&executor, sleep(MAX_SHARED_WAIT / 2)));
-        let long = [1, 2].map(|_| start(&executor, sleep(MAX_SHARED_WAIT * 2)));
+        let short = [1, 2].map(|_| start(&executor, sleep_until(Instant::now() + MAX_SHARED_WAIT / 2)));
+        let long = [1, 2].map(|_| start(&executor, sleep_until(Instant::now() + MAX_SHARED_WAIT * 2)));
         assert!(broken.await.is_err());
         let short = try_join_all(short).await.unwrap();
         assert_eq!(short[0], short[1]);
