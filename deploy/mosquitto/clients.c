@@ -36,10 +36,20 @@ static int compare_clients(const void *one, const void *other)
     return memcmp(&a->connection, &b->connection, sizeof a->connection);
 }
 
+/* Mosquitto's record of a connection has more than 512 bytes, so neighbours in memory get different slots. */
+static struct client **recent_slot(struct plugin *plugin, const struct mosquitto *connection)
+{
+    return &plugin->recent_clients[(uintptr_t)connection / 512 % RECENT_CLIENT_SLOTS];
+}
+
 struct client *find_client(struct plugin *plugin, struct mosquitto *connection)
 {
+    struct client **recent = recent_slot(plugin, connection);
+    if (*recent && (*recent)->connection == connection) return *recent;
     struct client **found = tfind(&(struct client){.connection = connection}, &plugin->clients, compare_clients);
-    return found ? *found : NULL;
+    if (!found) return NULL;
+    *recent = *found;
+    return *found;
 }
 
 static void free_client(void *pointer)
@@ -67,14 +77,21 @@ static void clear_expiry(struct client *client)
     client->expires_at = NEVER;
 }
 
-void forget_client(struct plugin *plugin, struct mosquitto *connection)
+/* The caller frees the record. */
+static void remove_client(struct plugin *plugin, struct client *client)
 {
-    struct client *client = find_client(plugin, connection);
-    if (!client) return;
+    *recent_slot(plugin, client->connection) = NULL;
     tdelete(client, &plugin->clients, compare_clients);
     plugin->client_count--;
     clear_expiry(client);
     free_lease(plugin, client->lease);
+}
+
+void forget_client(struct plugin *plugin, struct mosquitto *connection)
+{
+    struct client *client = find_client(plugin, connection);
+    if (!client) return;
+    remove_client(plugin, client);
     free_client(client);
 }
 
@@ -197,10 +214,7 @@ void disconnect_expired_clients(struct plugin *plugin)
             next_expiry = least(next_expiry, client->expires_at);
             continue;
         }
-        tdelete(client, &plugin->clients, compare_clients);
-        plugin->client_count--;
-        clear_expiry(client);
-        free_lease(plugin, client->lease);
+        remove_client(plugin, client);
         client->next = expired;
         expired = client;
     }

@@ -38,6 +38,7 @@ __attribute__((weak)) struct mosquitto *mosquitto_client(const char *client_id);
 #define MAX_NODES 8
 #define MAX_RESPONSE_BYTES (4 << 20)
 #define CACHE_SLOTS 65536
+#define RECENT_CLIENT_SLOTS (1 << 16)
 #define RETRY_INTERVAL_MS 20
 #define NEVER INT64_MAX
 
@@ -141,6 +142,8 @@ struct plugin {
     int64_t next_warning;
     /* A tree of struct client. */
     void *clients;
+    /* A shortcut into that tree, because a search takes longer than the decision about a message. */
+    struct client *recent_clients[RECENT_CLIENT_SLOTS];
     long client_count;
     struct client *expiring;
     int64_t next_expiry;
