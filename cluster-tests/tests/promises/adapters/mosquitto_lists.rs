@@ -194,7 +194,7 @@ async fn a_client_that_leaves_in_an_outage_keeps_its_will_and_its_queue() -> Res
         ..Connect::new(ADA.0, ADA.1)
     };
     let mut sleeper = connect(&fleet.broker, session).await?;
-    sleeper.subscribe("devices/ada/#").await?;
+    sleeper.subscribe("devices/ada/during").await?;
     test.stop_nodes().await?;
     sleeper.vanish().await?;
     assert_eq!(fleet.observer.next_topic().await?, "devices/ada/will");

@@ -303,7 +303,9 @@ async fn logins_leave_a_node_that_hangs() -> Result<()> {
     let _client = Connect::new("ada", "pw").send(broker.address()).await?;
     assert_eq!(node.next_login().await?.0["username"], "ada");
     let requests = hanging.requests();
-    let lines: Vec<_> = requests.iter().map(Request::line).collect();
+    let mut lines: Vec<_> = requests.iter().map(Request::line).collect();
+    // On 2.1, a delayed login starts the poll.
+    lines.retain(|line| *line != "POST /mosquitto/revocations");
     assert_eq!(lines, ["POST /mosquitto/login", "POST /mosquitto/probe"]);
     admitted(&broker, Connect::new("observer", "pw")).await.map(drop)
 }
