@@ -169,7 +169,7 @@ async fn a_leader_whose_disk_hangs_hands_over_only_to_a_node_that_can_write() ->
     for disk in disks.values() {
         disk.repair()?;
     }
-    cluster.wait_for_log(leader, "a commit of the journal was slow").await?;
+
     // The write may have timed out, but it is in the log.
     let _outcome = write.await?;
     wait_for("the write", async || {
@@ -178,6 +178,7 @@ async fn a_leader_whose_disk_hangs_hands_over_only_to_a_node_that_can_write() ->
     .await?;
     cluster.agree().await?;
     assert_eq!(status(&client).await?.term, term);
+    cluster.wait_for_log(leader, "a commit of the journal was slow").await?;
 
     disks[&leader].hang()?;
     let _outcome = create_user(&client, "grace", "hopper").await;
