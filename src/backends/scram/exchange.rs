@@ -23,7 +23,7 @@ const NONCE_BYTES: usize = 12;
 const MAX_SEALED_BYTES: usize = 8 << 10;
 /// The header has the version and the ID of the key.
 const HEADER_BYTES: usize = 5;
-/// Maximum number of remembered exchanges (about 32 MiB): more than a node can complete within their lifetime.
+/// Maximum number of remembered exchanges (about 32 MiB). Further ones are refused as overload.
 const MAX_REMEMBERED: usize = 524_288;
 
 pub(super) type ExchangeId = [u8; 16];
