@@ -1,4 +1,4 @@
-//! Records whose rights can have changed at which revision, so that brokers can keep the topic lists of all other clients.
+//! Keeps the revision of the last change of rights for each bucket of names. A broker fetches new topic lists only for those names.
 //!
 //! The record is only in memory, and is no part of the replicated state. It has a fixed size, because names share buckets.
 

@@ -68,13 +68,14 @@ fn run(mut api_threads: ApiThreads, raft: &Raft, journal: &Journal, stopped: &Re
         if raft.metrics().borrow_watched().state != ServerState::Leader {
             continue;
         }
-        let successor = answering_successor(raft);
-        checks_with_successor = if successor.is_some() {
+        let candidate = answering_successor(raft);
+        checks_with_successor = if candidate.is_some() {
             checks_with_successor.saturating_add(1)
         } else {
             0
         };
-        let successor = successor.filter(|_| checks_with_successor >= SUCCESSOR_CHECKS);
+        let is_steady = checks_with_successor >= SUCCESSOR_CHECKS;
+        let successor = if is_steady { candidate } else { None };
         if disk_hangs > HAND_OVER_AFTER {
             hand_over(raft, successor, "the disk of the journal hangs", disk_hangs);
         }

@@ -71,7 +71,9 @@ async fn reconnect(broker: &Mosquitto, devices: u64, span: Duration) -> Result<(
 
 /// Connects until the broker accepts the device, and disconnects. Returns the number of retries.
 async fn visit(broker: SocketAddr, device: u64) -> Result<u32> {
-    let (name, started, mut retries) = (device_name(device), std::time::Instant::now(), 0);
+    let name = device_name(device);
+    let started = std::time::Instant::now();
+    let mut retries = 0;
     loop {
         if let Some(client) = Connect::new(&name, &name).attempt(broker).await? {
             client.disconnect().await?;

@@ -8,7 +8,7 @@ use crate::adapters::call::{AdapterCall, CallResult};
 use crate::adapters::messages::RequestFields;
 use crate::login::{IssuedLease, LoginRequest, LoginService};
 
-/// A response ends with the lease whose list exceeds this size. The plugin asks for the others again.
+/// A response takes no further lease once its lists together exceed this size. The plugin asks for the others again.
 const MAX_BATCH_LIST_BYTES: usize = 512 << 10;
 
 /// The times are durations, because the broker's clock can differ.
