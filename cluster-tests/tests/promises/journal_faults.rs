@@ -131,13 +131,14 @@ async fn a_write_that_fails_on_the_leaders_disk_is_not_acknowledged() -> Result<
     let status = cluster.node_mut(id)?.exited(TIMEOUT).await?;
     assert!(!status.success(), "{status}");
     let next = cluster.client(cluster.leader().await?).await?;
+    // A new leader applies the entries of the old one only with its own first commit.
+    create_user(&next, "grace", "hopper").await?;
     if acknowledged {
         assert!(
             is_allowed(&next, "ada", "lovelace").await?,
             "an acknowledged write is lost"
         );
     }
-    create_user(&next, "grace", "hopper").await?;
     cluster.agree().await?;
     cluster.passed()
 }
