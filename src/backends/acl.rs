@@ -9,7 +9,7 @@ use super::json::to_text;
 const ALL_TOPICS: [&str; 2] = ["#", "$SYS/#"];
 
 /// Conditions that cannot be passed on to the broker. Without them, the rule would apply to all clients.
-const UNSUPPORTED_CONDITIONS: [&str; 7] = [
+pub(super) const UNSUPPORTED_CONDITIONS: [&str; 7] = [
     "clientid_re",
     "ipaddr",
     "listener",
@@ -78,7 +78,7 @@ fn by_action(lists: &Map<String, Value>) -> Result<Vec<AclRule>, &'static str> {
 }
 
 /// Reads an item of a list, which has one rule for each of its topics.
-fn rule(value: &Value) -> Result<Vec<AclRule>, &'static str> {
+pub(super) fn rule(value: &Value) -> Result<Vec<AclRule>, &'static str> {
     let fields = value.as_object().ok_or("has a rule that is not an object")?;
     if UNSUPPORTED_CONDITIONS.iter().any(|name| fields.contains_key(*name)) {
         return Err("has a rule with a condition that is not supported, such as `ipaddr` or `clientid_re`");

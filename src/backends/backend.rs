@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use portcullis_hash::{Algorithm, Hasher};
 use portcullis_model::auth::{
-    AuthenticatorKey, Clock, KeyRing, Provider, ProviderError, Reason, Rehasher, UserDirectory, UserSource,
+    AuthenticatorKey, Clock, KeyRing, Provider, ProviderError, RULES_MECHANISM, Reason, Rehasher, UserDirectory,
+    UserSource,
 };
 use portcullis_model::fields;
 use portcullis_model::fields::{Fields, Violation};
@@ -13,6 +14,7 @@ use serde_json::Value;
 
 use super::credential_cache::CredentialCache;
 use super::egress::SecretHosts;
+use crate::sources::{with_cache_by_default, without_login_settings};
 
 /// An open authenticator, or why it cannot be opened.
 pub(super) type Opened = Result<Arc<dyn Provider>, ProviderError>;
@@ -95,6 +97,19 @@ impl BackendType {
                 Ok((Box::new(settings), json))
             },
             read: |given| Ok(Box::new(read::<T>(given)?)),
+        }
+    }
+
+    /// A rule source that contains the settings of an authenticator.
+    pub(super) const fn source<T: Fields + BackendSettings>(backend: &'static str) -> Self {
+        Self {
+            check: |given| {
+                let settings = read::<T>(&with_cache_by_default(given)?)?;
+                let mut json = fields::to_json(&settings);
+                without_login_settings(&mut json);
+                Ok((Box::new(settings), json))
+            },
+            ..Self::new::<T>(RULES_MECHANISM, backend)
         }
     }
 

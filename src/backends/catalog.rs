@@ -2,16 +2,16 @@
 
 use std::sync::LazyLock;
 
-use portcullis_model::auth::{AuthenticatorRecord, UserSource};
+use portcullis_model::auth::{AuthenticatorRecord, RULES_MECHANISM, UserSource};
 use portcullis_model::fields::{Violation, unknown};
 use serde_json::Value;
 
 use super::backend::{BackendSettings, BackendType};
 use super::expression::Precondition;
 use super::parsed::ParsedSettings;
-use super::{builtin, certificate, cinfo, http, jwt, ldap, mongodb, mysql, postgresql, redis, scram};
+use super::{builtin, certificate, cinfo, http, jwt, ldap, mongodb, mysql, postgresql, redis, scram, sources};
 
-static BACKENDS: [BackendType; 12] = [
+static BACKENDS: [BackendType; 13] = [
     BackendType::new::<builtin::BuiltinSettings>("password_based", "built_in_database").with_password(),
     BackendType::new::<postgresql::PostgreSqlSettings>("password_based", "postgresql").with_password(),
     BackendType::new::<mysql::MySqlSettings>("password_based", "mysql").with_password(),
@@ -25,6 +25,7 @@ static BACKENDS: [BackendType; 12] = [
     BackendType::new::<scram::ScramHttpSettings>("scram", "http"),
     BackendType::new::<certificate::CertificateSettings>("certificate", ""),
     BackendType::new::<cinfo::ClientInfoSettings>("cinfo", ""),
+    BackendType::new::<sources::RuleListSettings>(RULES_MECHANISM, "list"),
 ];
 
 /// A kind of authenticator, as forms and the API show it.
@@ -40,7 +41,13 @@ pub struct BackendInfo {
     pub schema: Value,
 }
 
-/// Every kind of authenticator.
+impl BackendInfo {
+    pub fn is_rule_source(&self) -> bool {
+        self.mechanism == RULES_MECHANISM
+    }
+}
+
+/// Every kind of authenticator and rule source.
 pub fn kinds() -> &'static [BackendInfo] {
     static KINDS: LazyLock<Vec<BackendInfo>> = LazyLock::new(|| {
         let info = |backend: &BackendType| {

@@ -16,6 +16,9 @@ impl Reconciler {
         listener: &str,
         limit: Duration,
     ) -> Result<Arc<Chain>, String> {
+        if draft.is_rule_source() {
+            return Err("a rule source decides no logins: save it, and then check a topic".to_owned());
+        }
         let mut links = self.links_beside(&draft.key.chain, listener)?;
         let instance = self.open_unsaved(draft, limit).await;
         let name = draft.key.chain.clone();
@@ -24,7 +27,11 @@ impl Reconciler {
             Some(saved) => *saved = draft,
             None => links.push(draft),
         }
-        Ok(Arc::new(Chain { name, links }))
+        Ok(Arc::new(Chain {
+            name,
+            links,
+            sources: Vec::new(),
+        }))
     }
 
     /// The links of a chain, if it decides for the listener.

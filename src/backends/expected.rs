@@ -63,3 +63,32 @@ pub(super) fn ldap_entry() -> Value {
     ];
     list("Attributes", &own, &[])
 }
+
+/// The fields of a row or a document of a rule source.
+pub(super) fn rules(title: &str) -> Value {
+    let own = [
+        ("permission", "Required: `allow` or `deny`."),
+        ("action", "Required: `publish`, `subscribe` or `all`."),
+        ("topic", "Required. A filter, which may have placeholders."),
+        ("qos", "The levels that the rule is for, such as `0,1`."),
+        ("retain", "`true` or `false`, if the rule is only for such messages."),
+    ];
+    list(title, &own, &[])
+}
+
+pub(super) fn redis_rules() -> Value {
+    let own = [
+        ("field", "A topic filter that the client may use."),
+        (
+            "value",
+            "`publish`, `subscribe` or `all`; or JSON with `action`, `qos` and `retain`.",
+        ),
+    ];
+    list("Hash", &own, &[])
+}
+
+pub(super) fn http_decision() -> Value {
+    let result =
+        "Required: `allow`, `deny`, or `ignore` for the later rules. Status 204 means `allow`, and 403 means `deny`.";
+    list("Response: JSON, status 200", &[("result", result)], &[])
+}

@@ -47,17 +47,26 @@ impl FailedClients {
 
     /// Ends the streak if the verdict shows that the authenticator works.
     pub(super) fn record_verdict(&self, verdict: &Verdict) {
-        if !self.has_streak.load(Ordering::Relaxed) {
-            return;
-        }
-        let mut streak = self.streak.lock();
-        let ended = streak.take_if(|streak| match verdict {
+        self.end_streak_if(|streak| match verdict {
             // A lookup that finds nothing does not show that records can be read.
             Verdict::Ignore(rejection) => {
                 rejection.reason == Reason::UnknownUser && streak.last_error.scope != FailureScope::Record
             }
             Verdict::Allow(_) | Verdict::Deny(_) | Verdict::Continue(_) => true,
         });
+    }
+
+    /// Ends the streak, because a rule source has answered.
+    pub(super) fn record_answer(&self) {
+        self.end_streak_if(|_| true);
+    }
+
+    fn end_streak_if(&self, has_ended: impl FnOnce(&mut Streak) -> bool) {
+        if !self.has_streak.load(Ordering::Relaxed) {
+            return;
+        }
+        let mut streak = self.streak.lock();
+        let ended = streak.take_if(has_ended);
         self.has_streak.store(streak.is_some(), Ordering::Relaxed);
         if ended.is_some_and(|ended| ended.is_long()) {
             let AuthenticatorKey { chain, id } = &self.key;

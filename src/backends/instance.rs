@@ -13,13 +13,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use portcullis_model::auth::{
     AuthenticatorKey, AuthenticatorRecord, BackendUsage, BoxFuture, ClientIdentity, Credentials, Health, LookupName,
-    LookupSource, Provider, ProviderError, ProviderStatus, Reason, StepLimit, Timestamp, TrustedAuthority,
-    UserPresence, Verdict,
+    LookupSource, NameProof, Provider, ProviderError, ProviderStatus, Reason, SourceReply, SourceRequest, StepLimit,
+    Timestamp, TrustedAuthority, UserPresence, Verdict,
 };
 use portcullis_model::fields::Violation;
 use tokio::sync::SetOnce;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::backend::{Context, unavailable};
 use super::catalog;
@@ -109,20 +109,42 @@ impl OpenAuthenticator {
         self.failed.record_failure(client, error, &self.provider.health());
     }
 
+    fn applies_to(&self, credentials: &Credentials) -> Result<bool, ProviderError> {
+        let Some(precondition) = &self.precondition else {
+            return Ok(true);
+        };
+        precondition.holds(credentials).map_err(|error| {
+            let detail = format!("the precondition has no value: {error}");
+            ProviderError::new(Reason::PreconditionError, detail)
+        })
+    }
+
+    async fn ask_for_rules(&self, mut request: SourceRequest) -> Result<SourceReply, ProviderError> {
+        if !self.applies_to(&request.client)? {
+            return Ok(SourceReply::SKIPPED);
+        }
+        let client = self
+            .hasher
+            .hash_one([&request.client.username, &request.client.client_id]);
+        let own_deadline = Instant::now().into_std() + self.timeout;
+        request.patience.deadline = request.patience.deadline.min(own_deadline);
+        let reply = self.provider.ask_for_rules(request).await;
+        match &reply {
+            Ok(SourceReply::NeedsTopic) => {}
+            Ok(_) => self.failed.record_answer(),
+            Err(error) => self.failed.record_failure(client, error, &self.provider.health()),
+        }
+        reply
+    }
+
     async fn decide(&self, credentials: &Credentials, followers: u32) -> Result<Verdict, ProviderError> {
         let method = &credentials.auth_method;
         // The chain could not check this before the authenticator was open.
         if !method.is_empty() && !self.provider.supports(method) {
             return Ok(Verdict::ignore(Reason::MethodMismatch));
         }
-        if let Some(precondition) = &self.precondition {
-            let applies = precondition.holds(credentials).map_err(|error| {
-                let detail = format!("the precondition has no value: {error}");
-                ProviderError::new(Reason::PreconditionError, detail)
-            })?;
-            if !applies {
-                return Ok(Verdict::ignore(Reason::PreconditionFalse));
-            }
+        if !self.applies_to(credentials)? {
+            return Ok(Verdict::ignore(Reason::PreconditionFalse));
         }
 
         let margin = OVERLOAD_MARGIN.min(self.timeout / 10);
@@ -302,6 +324,20 @@ impl Provider for Instance {
     fn authenticate<'a>(&'a self, credentials: &'a Credentials) -> BoxFuture<'a, Result<Verdict, ProviderError>> {
         let followers = self.followers.load(Ordering::Relaxed);
         Box::pin(async move { self.wait_until_open().await?.authenticate(credentials, followers).await })
+    }
+
+    fn ask_for_rules(&self, request: SourceRequest) -> BoxFuture<'_, Result<SourceReply, ProviderError>> {
+        Box::pin(async move {
+            let opened = timeout_at(request.patience.deadline.into(), self.wait_until_open()).await;
+            let opened =
+                opened.map_err(|_| ProviderError::new(Reason::NotReady, "the rule source is not open yet"))??;
+            opened.ask_for_rules(request).await
+        })
+    }
+
+    fn name_proof(&self) -> NameProof {
+        self.provider()
+            .map_or(NameProof::Subject, |provider| provider.name_proof())
     }
 
     fn on_allowed(&self, credentials: &Credentials, identity: &ClientIdentity) {

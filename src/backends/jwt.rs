@@ -16,8 +16,8 @@ mod token;
 use std::sync::Arc;
 
 use portcullis_model::auth::{
-    AuthenticatorKey, BoxFuture, Clock, Credentials, Health, Phase, Provider, ProviderError, Reason, Rejection,
-    Timestamp, Verdict,
+    AuthenticatorKey, BoxFuture, Clock, Credentials, Health, NameProof, Phase, Provider, ProviderError, Reason,
+    Rejection, Timestamp, Verdict,
 };
 
 pub(super) use self::cache::remove_unused_files;
@@ -147,6 +147,10 @@ impl Provider for JwtAuthenticator {
 
     fn looks_up_namespace(&self) -> bool {
         self.settings.claims.checks_namespace()
+    }
+
+    fn name_proof(&self) -> NameProof {
+        self.settings.claims.name_proof()
     }
 
     fn health(&self) -> Health {

@@ -1,5 +1,6 @@
 //! Kinds of authenticators: their settings, and how they check clients.
 
+mod access_value;
 mod account;
 mod acl;
 mod address;
@@ -39,6 +40,7 @@ mod resilience;
 mod scram;
 mod secrets;
 mod settings;
+mod sources;
 mod spelling;
 mod sql;
 mod ssl;
@@ -74,5 +76,6 @@ pub use self::reconcile::Reconciler;
 pub use self::scram::rewrite_scram_message;
 pub use self::secrets::{SecretReference, named_secrets, names_a_secret};
 pub use self::settings::Settings;
+pub use self::sources::MAX_RULE_BLOCKS;
 pub use self::timing::with_dummy_hash;
 pub use self::unfilled::unfilled_secrets;

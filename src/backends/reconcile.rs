@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use portcullis_model::auth::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, Chain, Clock, Health, Link,
-    LiveChains, LoginMetrics, OnFailure, Provider, ProviderError, ProviderStatus, TrustedAuthority,
+    LiveChains, LoginMetrics, OnFailure, Provider, ProviderError, ProviderStatus, SourceLink, TrustedAuthority,
 };
 use portcullis_model::tasks::run_blocking;
 use tokio::sync::watch;
@@ -19,6 +19,7 @@ use super::backend::{Context, unavailable};
 use super::instance::{Instance, OpenAuthenticator};
 use super::secrets::{doubtful_passwords, unfilled_source};
 use super::{catalog, jwt};
+use crate::sources::uses_sent_username;
 
 const HEALTH_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How often changes of named secrets are noticed.
@@ -295,10 +296,15 @@ impl Reconciler {
         links.filter_map(|link| link.users?.separator).collect()
     }
 
-    /// The chain with this name.
+    /// The chain with this name, if it has an authenticator.
     pub(super) fn chain_named(&self, name: &str) -> Option<Arc<Chain>> {
+        self.chains().named(name).filter(|chain| !chain.links.is_empty())
+    }
+
+    /// All chains, with all changes that this node has applied.
+    pub fn chains(&self) -> &LiveChains {
         self.catch_up();
-        self.chains.named(name)
+        &self.chains
     }
 
     pub fn clock(&self) -> &Arc<dyn Clock> {
@@ -354,7 +360,7 @@ fn count_followers(running: &[RunningAuthenticator]) {
             0
         };
         instance.set_followers(followers);
-        if record.enabled {
+        if record.enabled && !record.is_rule_source() {
             *later += 1;
         }
     }
@@ -371,7 +377,16 @@ fn chains_of(running: &[RunningAuthenticator]) -> HashMap<String, Arc<Chain>> {
     {
         let provider = Arc::clone(instance) as Arc<dyn Provider>;
         let chain = chains.entry(record.key.chain.clone()).or_default();
-        chain.links.push(link(record, provider, Arc::clone(metrics)));
+        if !record.is_rule_source() {
+            chain.links.push(link(record, provider, Arc::clone(metrics)));
+        } else if record.enabled {
+            chain.sources.push(Arc::new(SourceLink {
+                id: record.key.id.clone(),
+                uses_sent_username: uses_sent_username(record),
+                provider,
+                metrics: Arc::clone(metrics),
+            }));
+        }
     }
     chains
         .into_iter()

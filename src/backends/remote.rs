@@ -6,7 +6,7 @@ use std::sync::Arc;
 use portcullis_hash::Algorithm;
 use portcullis_model::auth::{
     AuthenticatorKey, BackendUsage, BoxFuture, Clock, Credentials, FailureScope, Health, LoginTrace, LookupName,
-    Provider, ProviderError, Reason, Rejection, Verdict,
+    NameProof, Provider, ProviderError, Reason, Rejection, Verdict,
 };
 use serde_json::{Map, Value};
 
@@ -182,6 +182,14 @@ impl<L: Lookup<Output = LookupResult>> Provider for RemoteProvider<L> {
 
     fn looks_up_namespace(&self) -> bool {
         self.client.looks_up_namespace()
+    }
+
+    fn name_proof(&self) -> NameProof {
+        if self.client.looks_up_username() {
+            NameProof::SentName
+        } else {
+            NameProof::Subject
+        }
     }
 
     fn health(&self) -> Health {

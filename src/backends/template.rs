@@ -9,6 +9,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use portcullis_model::auth::Credentials;
 
+use crate::access_value::AccessValue;
+
 /// Longest template, in bytes.
 const MAX_LENGTH: usize = 64 << 10;
 /// Each placeholder may be replaced with as much as a client can send.
@@ -31,10 +33,11 @@ pub(super) enum Placeholder {
     /// The namespace that the API key is limited to, or else the one that the request names.
     Namespace,
     ClientAttr(String),
+    Access(AccessValue),
 }
 
 /// Names in templates. The first one of each placeholder is shown.
-const NAMES: [(&str, Placeholder); 14] = [
+const NAMES: [(&str, Placeholder); 21] = [
     ("username", Placeholder::Username),
     ("clientid", Placeholder::ClientId),
     ("client_id", Placeholder::ClientId),
@@ -49,6 +52,13 @@ const NAMES: [(&str, Placeholder); 14] = [
     ("zone", Placeholder::Zone),
     ("listener", Placeholder::Listener),
     ("namespace", Placeholder::Namespace),
+    ("topic", Placeholder::Access(AccessValue::Topic)),
+    ("full_topic", Placeholder::Access(AccessValue::FullTopic)),
+    ("action", Placeholder::Access(AccessValue::Action)),
+    ("access", Placeholder::Access(AccessValue::EmqxNumber)),
+    ("acc", Placeholder::Access(AccessValue::GoAuthNumber)),
+    ("qos", Placeholder::Access(AccessValue::Qos)),
+    ("retain", Placeholder::Access(AccessValue::Retain)),
 ];
 
 impl Placeholder {
@@ -61,6 +71,10 @@ impl Placeholder {
         }
         let named = NAMES.into_iter().find(|(known, _)| *known == name);
         named.map(|(_, placeholder)| placeholder)
+    }
+
+    pub(super) const fn is_of_access(&self) -> bool {
+        matches!(self, Self::Access(_))
     }
 
     /// The name in templates.
@@ -93,6 +107,7 @@ impl Placeholder {
             Self::CertPem if credentials.cert_pem.is_empty() => None,
             Self::CertPem => Some(Cow::Owned(STANDARD.encode(&credentials.cert_pem).into_bytes())),
             Self::Zone => text(&credentials.zone),
+            Self::Access(part) => part.of(credentials.access.as_ref()?),
             Self::Listener => text(&credentials.listener),
             Self::Namespace => text(&credentials.namespace.name),
             Self::ClientAttr(name) => {
@@ -101,6 +116,15 @@ impl Placeholder {
             }
         }
     }
+}
+
+/// What a template is filled in for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum TemplateUse {
+    #[default]
+    Client,
+    /// The template can also have `${topic}` and the other parts of an access.
+    Access,
 }
 
 /// A part of a template.
@@ -158,7 +182,14 @@ impl Template {
 
     /// Reads a template in which unknown placeholders are errors.
     pub(super) fn parse_strictly(text: &str) -> Result<Self, String> {
-        let template = Self::parse(text, |_| true)?;
+        Self::parse_for(text, TemplateUse::Client)
+    }
+
+    /// Like [`Self::parse_strictly`], for a template that can also be about an access.
+    pub(super) fn parse_for(text: &str, usage: TemplateUse) -> Result<Self, String> {
+        let template = Self::parse(text, |placeholder| {
+            usage == TemplateUse::Access || !placeholder.is_of_access()
+        })?;
         match template.unknown.first() {
             Some(unknown) => Err(format!("has an unknown placeholder `${{{unknown}}}`")),
             None => Ok(template),

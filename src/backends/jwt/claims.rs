@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use portcullis_model::auth::{ClientIdentity, Credentials, Reason, Rejection, Timestamp};
+use portcullis_model::auth::{ClientIdentity, Credentials, NameProof, Reason, Rejection, Timestamp};
 use portcullis_model::fields::{BoundedDuration, KEEPS_SECRETS, Texts, Violation, marked};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -157,7 +157,20 @@ impl ClaimSettings {
 
     /// Whether a claim must have the namespace of the login.
     pub(super) fn checks_namespace(&self) -> bool {
-        self.expected.iter().any(|claim| claim.value.has_namespace())
+        self.expected
+            .iter()
+            .any(|claim| claim.value.has(&Placeholder::Namespace))
+    }
+
+    pub(super) fn name_proof(&self) -> NameProof {
+        if self
+            .expected
+            .iter()
+            .any(|claim| claim.value.has(&Placeholder::Username))
+        {
+            return NameProof::SentName;
+        }
+        NameProof::Subject
     }
 
     /// Returns the time when the token expires, with the leeway if that is what keeps it valid.
@@ -313,11 +326,11 @@ impl ExpectedValue {
         }
     }
 
-    fn has_namespace(&self) -> bool {
+    fn has(&self, wanted: &Placeholder) -> bool {
         match self {
-            Self::Text(template) => template.placeholders().any(|one| *one == Placeholder::Namespace),
+            Self::Text(template) => template.placeholders().any(|one| one == wanted),
             Self::NumberOrBoolean(_) => false,
-            Self::List(items) => items.iter().any(Self::has_namespace),
+            Self::List(items) => items.iter().any(|item| item.has(wanted)),
         }
     }
 

@@ -23,17 +23,17 @@ use crate::template::Placeholder;
 pub(crate) struct CacheSettings {
     /// # Enable the cache
     /// Repeated logins then need no lookup.
-    pub(super) enable: bool,
+    pub(crate) enable: bool,
     /// # Time to live
     /// How long a result is used.
-    ttl: BoundedDuration<0, 86_400_000, 60_000>,
+    pub(crate) ttl: BoundedDuration<0, 86_400_000, 60_000>,
     /// # Negative time to live
     /// How long a result is used if the backend does not let the client in.
     negative_ttl: BoundedDuration<0, 86_400_000, 5_000>,
     /// # Entries
     /// Results that each node keeps at most.
     #[schemars(range(min = 1, max = 10_000_000))]
-    max_entries: u64,
+    pub(crate) max_entries: u64,
 }
 
 impl Default for CacheSettings {

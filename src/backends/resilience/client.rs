@@ -147,7 +147,9 @@ impl<L: Lookup> BackendClient<L> {
         if !self.skip_if_missing {
             return None;
         }
-        self.inputs.iter().find(|input| input.value(credentials).is_none())
+        self.inputs
+            .iter()
+            .find(|input| !input.is_of_access() && input.value(credentials).is_none())
     }
 
     /// Looks a client up, or returns the cached result.
@@ -177,7 +179,7 @@ impl<L: Lookup> BackendClient<L> {
         self.look_up(credentials).await
     }
 
-    async fn look_up_uncached(&self, credentials: &Credentials) -> Result<L::Output, ProviderError> {
+    pub(crate) async fn look_up_uncached(&self, credentials: &Credentials) -> Result<L::Output, ProviderError> {
         let breaker = &self.backend.breaker;
         breaker.check()?;
         let client = self.client_hash(credentials);
@@ -302,9 +304,16 @@ impl<L: Lookup> BackendClient<L> {
         self.inputs.contains(&Placeholder::Namespace)
     }
 
+    pub(crate) fn looks_up_username(&self) -> bool {
+        self.inputs.contains(&Placeholder::Username)
+    }
+
     /// A hash of all inputs except the password.
     pub(crate) fn lookup_key(&self, credentials: &Credentials) -> u64 {
-        let others = self.inputs.iter().filter(|input| **input != Placeholder::Password);
+        let others = self
+            .inputs
+            .iter()
+            .filter(|input| **input != Placeholder::Password && !input.is_of_access());
         let others: Vec<_> = others.map(|input| input.value(credentials)).collect();
         self.hasher.hash_one(others)
     }

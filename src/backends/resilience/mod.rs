@@ -6,6 +6,6 @@ mod client;
 mod limiter;
 mod settings;
 
-pub(super) use self::cache::{CachedResult, LookupOutput};
+pub(super) use self::cache::{CacheSettings, CachedResult, LookupOutput};
 pub(super) use self::client::{BackendClient, Lookup};
 pub(super) use self::settings::{LookupTimeout, RemoteSettings};

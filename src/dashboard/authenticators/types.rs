@@ -23,7 +23,7 @@ pub(crate) const NEW_CHAIN: &str = "/chains/new";
 
 /// Whether the chain has an authenticator of this type.
 pub(crate) fn is_in_use(admin: &ClusterView, chain: &str, kind: &BackendInfo) -> bool {
-    let mut steps = admin.authenticators(chain).into_iter();
+    let mut steps = admin.authenticators_and_sources(chain).into_iter();
     steps.any(|step| step.record.mechanism == kind.mechanism && step.record.backend == kind.backend)
 }
 
@@ -49,7 +49,7 @@ pub(crate) async fn page(session: Session, Query(query): Query<ChainQuery>) -> R
     let chain = query.name();
     let body = html! {
         div { @for words::MechanismWords { name: mechanism, title, description } in words::MECHANISMS {
-            section.types {
+            section.types id=(mechanism) {
                 div { h2 { (title) } p.small.muted { (description) } }
                 div { @for kind in portcullis_backends::kinds().iter().filter(|kind| kind.mechanism == *mechanism) {
                     a href=(urls::new_of_type(chain, mechanism, kind.backend)) {

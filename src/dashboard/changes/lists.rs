@@ -132,7 +132,10 @@ fn stored_actor(admin: &ClusterView, typed: &str) -> String {
 
 /// The id of the authenticator or API key that pages show with this name. Any other name stays as it was typed.
 fn stored_object(admin: &ClusterView, typed: &str) -> String {
-    let stored_ids = admin.authenticators("").into_iter().map(|view| view.record.key.id);
+    let stored_ids = admin
+        .authenticators_and_sources("")
+        .into_iter()
+        .map(|view| view.record.key.id);
     let default_ids = portcullis_backends::kinds()
         .iter()
         .map(|kind| default_id(kind.mechanism, kind.backend));

@@ -5,7 +5,8 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 use portcullis_model::auth::{
-    Access, Action, AuthenticatorKey, GLOBAL_CHAIN, LoginTest, LoginTestResult, PermissionSource, Reason, default_id,
+    Access, Action, AuthenticatorKey, GLOBAL_CHAIN, LoginTest, LoginTestResult, Permission, PermissionSource, Reason,
+    default_id,
 };
 use portcullis_server::admin::{AdminError, AuthenticatorView, NodeLoginTest, WholeCluster, op};
 use portcullis_server::words;
@@ -97,7 +98,11 @@ fn open_form(session: &Session, query: &FormData) -> Response {
     } else {
         FormErrors::default()
     };
-    (StatusCode::OK, test_page(session, query, draft.as_ref(), &errors, &[])).into_response()
+    (
+        StatusCode::OK,
+        test_page(session, query, draft.as_ref(), &errors, &[], None),
+    )
+        .into_response()
 }
 
 /// `POST /try`. The login is not logged or counted, and the response does not contain the password.
@@ -120,7 +125,7 @@ pub(crate) async fn submit(session: Session, input: FormData) -> Result<Response
         errors = FormErrors::general(DRAFT_EXPIRED);
     }
     if !errors.is_empty() {
-        return Ok(test_page(&session, &input, draft.as_ref(), &errors, &[]));
+        return Ok(test_page(&session, &input, draft.as_ref(), &errors, &[], None));
     }
 
     let node = match input.text("node") {
@@ -133,14 +138,18 @@ pub(crate) async fn submit(session: Session, input: FormData) -> Result<Response
         Err(error) => Err(error),
     };
     Ok(match tested {
-        Ok(results) => test_page(&session, &input, draft.as_ref(), &errors, &results),
+        Ok(results) => {
+            let chain = deciding_chain(&session, &input, draft.as_ref());
+            let permission = render_permission(&session, &input, &chain, &results).await;
+            test_page(&session, &input, draft.as_ref(), &errors, &results, permission)
+        }
         Err(AdminError::Unavailable { why, retry_after, .. }) => {
             let seconds = retry_after.as_secs_f64().ceil();
             let errors = FormErrors::general(format!("Not tested: {why}. Try again in {seconds} s."));
-            let page = test_page(&session, &input, draft.as_ref(), &errors, &[]);
+            let page = test_page(&session, &input, draft.as_ref(), &errors, &[], None);
             (StatusCode::TOO_MANY_REQUESTS, page).into_response()
         }
-        Err(error) => test_page(&session, &input, draft.as_ref(), &FormErrors::from(&error), &[]),
+        Err(error) => test_page(&session, &input, draft.as_ref(), &FormErrors::from(&error), &[], None),
     })
 }
 
@@ -172,12 +181,24 @@ fn draft_banner(draft: &Draft, sealed: &str) -> Markup {
     banner(Tone::Info, &text, Some(links))
 }
 
+fn deciding_chain(session: &Session, form: &FormData, draft: Option<&Draft>) -> String {
+    if let Some(draft) = draft {
+        return draft.wanted.chain.clone();
+    }
+    let own = listener(form);
+    if own.is_empty() || session.admin().authenticators(own).is_empty() {
+        return GLOBAL_CHAIN.to_owned();
+    }
+    own.to_owned()
+}
+
 fn test_page(
     session: &Session,
     form: &FormData,
     draft: Option<&Draft>,
     errors: &FormErrors,
     results: &[NodeLoginTest],
+    permission: Option<Markup>,
 ) -> Response {
     let main_fields = ["username", "client_id", "password", "topic"];
     let fields: Vec<_> = main_fields
@@ -191,10 +212,7 @@ fn test_page(
         .missing_role(op::TestPassword)
         .map(|_| "Only editors and admins can test passwords.");
     let chains = session.admin().chains();
-    let chain = draft
-        .map(|draft| &draft.wanted.chain)
-        .or(chains.iter().find(|name| *name == listener(form)))
-        .map_or(GLOBAL_CHAIN, String::as_str);
+    let chain = &*deciding_chain(session, form, draft);
     let steps = session.admin().authenticators(chain);
 
     let has_more = MORE_FIELDS
@@ -237,7 +255,7 @@ fn test_page(
                 } @else {
                     (login_result::render(results, &steps))
                 }
-                @if let Some(permission) = render_permission(session, form, chain, results) { (permission) }
+                @if let Some(permission) = permission { (permission) }
             }
         }
     };
@@ -310,7 +328,12 @@ fn node_choice(session: &Session, selected: &str) -> Markup {
 }
 
 /// The decision about the topic, if the form has one and the login is allowed.
-fn render_permission(session: &Session, form: &FormData, chain: &str, results: &[NodeLoginTest]) -> Option<Markup> {
+async fn render_permission(
+    session: &Session,
+    form: &FormData,
+    chain: &str,
+    results: &[NodeLoginTest],
+) -> Option<Markup> {
     let access = read_access(form)?;
     let mut allowed = results.iter().filter_map(|test| test.result.as_ref().ok());
     let (id, identity) =
@@ -322,8 +345,8 @@ fn render_permission(session: &Session, form: &FormData, chain: &str, results: &
     };
     let permission = session
         .admin()
-        .rules_after_test(&key, &client, identity)
-        .decide(&access, client.names());
+        .permission_after_test(&key, &client, identity, &access)
+        .await?;
 
     let shared = |kind| format!("Rule of the {kind} {}: ", permission.source_name);
     let why = match permission.source {
@@ -336,15 +359,32 @@ fn render_permission(session: &Session, form: &FormData, chain: &str, results: &
         PermissionSource::NameRule => &shared("name"),
         PermissionSource::NamespaceRule => &shared("namespace"),
         PermissionSource::Ban => "The client is banned.",
+        PermissionSource::RuleSource => &source_sentence(&permission),
     };
     Some(html! {
         section.tight aria-label="Permission" {
             p {
-                @if permission.denial.is_none() { (pill(Tone::Ok, "Allowed")) } @else { (pill(Tone::Error, "Denied")) }
+                @if permission.denial.is_none() { (pill(Tone::Ok, "Allowed")) }
+                @else if permission.failure().is_some() { (pill(Tone::Warn, "Not decided")) }
+                @else { (pill(Tone::Error, "Denied")) }
                 @if access.action == Action::Publish { " Publish to " } @else { " Subscribe to " }
                 code { (access.topic) }
             }
             p { (why) @if let Some(rule) = permission.rule { code { (rule) } } }
         }
     })
+}
+
+fn source_sentence(permission: &Permission) -> String {
+    let name = words::authenticator(&permission.source_name);
+    if permission.failure().is_some() {
+        return format!(
+            "The source {name} has failed. {}.",
+            words::cause(&permission.detail).replace('`', "")
+        );
+    }
+    match permission.source_row {
+        0 => format!("The source {name} has decided."),
+        row => format!("Row {row} of {name}: "),
+    }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::RULES_MECHANISM;
 use super::clock::Timestamp;
 
 /// The chain of every listener without its own chain.
@@ -61,6 +62,10 @@ pub struct AuthenticatorRecord {
 impl AuthenticatorRecord {
     /// Stands for the settings on a node that does not have the root key. No backend accepts it.
     pub const SEALED: &str = "$sealed$";
+
+    pub fn is_rule_source(&self) -> bool {
+        self.mechanism == RULES_MECHANISM
+    }
 }
 
 /// Hides the settings, which may hold secrets.

@@ -20,6 +20,7 @@ use super::reason::Reason;
 use super::settings::NoAuthenticator;
 use super::standing::{GuessRefusal, PassOnly};
 use super::trace::StepTimes;
+use super::{SourceLink, SourceStep};
 
 /// One authenticator of a chain.
 #[derive(Clone)]
@@ -42,6 +43,8 @@ pub struct Chain {
     /// `global` or the id of a listener.
     pub name: String,
     pub links: Vec<Link>,
+    /// The enabled rule sources, in their order.
+    pub sources: Vec<Arc<SourceLink>>,
 }
 
 impl Default for Chain {
@@ -49,6 +52,7 @@ impl Default for Chain {
         Self {
             name: GLOBAL_CHAIN.to_owned(),
             links: Vec::new(),
+            sources: Vec::new(),
         }
     }
 }
@@ -221,23 +225,30 @@ pub struct LiveChains(ArcSwap<VersionedChains>);
 #[derive(Default)]
 struct VersionedChains {
     version: u64,
+    has_sources: bool,
     chains: HashMap<String, Arc<Chain>>,
 }
 
 impl LiveChains {
     /// Replaces all chains. Logins in progress continue with the old ones. `version` is that of [`super::AuthenticatorFeed`].
     pub fn replace(&self, version: u64, chains: HashMap<String, Arc<Chain>>) {
-        self.0.store(Arc::new(VersionedChains { version, chains }));
+        let has_sources = chains.values().any(|chain| !chain.sources.is_empty());
+        self.0.store(Arc::new(VersionedChains {
+            version,
+            has_sources,
+            chains,
+        }));
     }
 
     pub fn version(&self) -> u64 {
         self.0.load().version
     }
 
-    /// The chain that decides for a listener: its own, else `global`.
+    /// The chain that decides for a listener: its own if that has an authenticator, else `global`.
     pub fn for_listener(&self, listener: &str) -> Option<Arc<Chain>> {
         let chains = &self.0.load().chains;
-        chains.get(listener).or_else(|| chains.get(GLOBAL_CHAIN)).cloned()
+        let own = chains.get(listener).filter(|chain| !chain.links.is_empty());
+        own.or_else(|| chains.get(GLOBAL_CHAIN)).cloned()
     }
 
     pub fn all(&self) -> Vec<Arc<Chain>> {
@@ -247,6 +258,24 @@ impl LiveChains {
     /// The chain of exactly this name.
     pub fn named(&self, name: &str) -> Option<Arc<Chain>> {
         self.0.load().chains.get(name).cloned()
+    }
+
+    /// The rule sources of a chain, for a client with these user names.
+    pub fn source_steps(&self, chain: &str, proven_name: &str, sent_name: &str) -> Vec<SourceStep> {
+        let current = self.0.load();
+        if !current.has_sources {
+            return Vec::new();
+        }
+        let sources = current.chains.get(chain).into_iter().flat_map(|chain| &chain.sources);
+        let step = |link: &Arc<SourceLink>| {
+            let username = if link.uses_sent_username {
+                sent_name
+            } else {
+                proven_name
+            };
+            SourceStep::new(link, username)
+        };
+        sources.map(step).collect()
     }
 }
 

@@ -23,10 +23,12 @@ mod reason;
 mod remembered;
 mod rule;
 mod rule_set;
+mod rule_source;
 mod scope;
 mod secrets;
 mod settings;
 mod shared_cache;
+mod source_steps;
 mod standing;
 mod status;
 mod testing;
@@ -62,17 +64,21 @@ pub use self::owner::UserOwner;
 pub use self::password_record::{PasswordRecord, SEALED_PREFIX};
 pub use self::permissions::{ChainRules, ClientRules, Permission, PermissionSource, client_id_prefix_error};
 pub use self::provider::{
-    BoxFuture, Challenge, ClientIdentity, Credentials, FailureScope, Provider, ProviderError, Rejection, UserMatch,
-    Verdict,
+    BoxFuture, Challenge, ClientIdentity, Credentials, FailureScope, NameProof, Provider, ProviderError, Rejection,
+    UserMatch, Verdict,
 };
 pub use self::reason::Reason;
 pub use self::remembered::{LoginCursor, LoginEntry, LoginEntryKey, LoginPage};
 pub use self::rule::{Access, AclRule, Action, ClientNames, Placeholders, RuleAction, RulePermission};
 pub use self::rule_set::{GROUPS_ATTRIBUTE, RuleSet, RuleSetKey, RuleSetKind, group_error, groups_in};
+pub use self::rule_source::{
+    Patience, RULES_MECHANISM, SourceAnswer, SourceLink, SourcePurpose, SourceReply, SourceRequest, SourceRule,
+};
 pub use self::scope::{Adapter, KeyScope};
 pub use self::secrets::{ClusterKey, KeyRing, SealingKey, Secret, SharedKeys, without_token};
 pub use self::settings::{ClusterSettings, NoAuthenticator};
 pub use self::shared_cache::{CachePage, CachePages, CacheTag, SharedCache};
+pub use self::source_steps::{SourceCall, SourceStep};
 pub use self::standing::{GuessRefusal, GuessStanding};
 pub use self::status::{AuthenticatorReport, BackendUsage, CacheUsage, Health, ProviderStatus, TrustedAuthority};
 pub use self::testing::TestClock;

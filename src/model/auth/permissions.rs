@@ -1,4 +1,5 @@
-//! Decides whether a client may use a topic: by its own rules, those that it shares with others, those of its chain, then the chain's `no_match`.
+//! Decides whether a client may use a topic: by its own rules, those that it shares with others, those of the rule sources and of its chain,
+//! then the chain's `no_match`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use super::encoding::{Since, is_unset};
 use super::reason::Reason;
 use super::rule::{Access, AclRule, Action, ClientNames, Placeholders, RulePart};
 use super::rule_set::{RuleSetKey, RuleSetKind};
+use super::{SourceAnswer, SourceStep};
 
 /// The rules for all clients of a chain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,6 +72,8 @@ pub struct ClientRules {
     pub own: Vec<AclRule>,
     /// The rules for the client's names, groups and namespace, in the order in which they are checked.
     pub shared: Vec<(RuleSetKey, Vec<AclRule>)>,
+    /// A source that was not asked leaves every access undecided that reaches it.
+    pub sources: Vec<SourceStep>,
     pub chain: Arc<ChainRules>,
     pub namespace: String,
     /// The attributes that the authenticator has returned.
@@ -86,21 +90,32 @@ pub struct Permission {
     pub source: PermissionSource,
     /// The first rule that matches.
     pub rule: Option<AclRule>,
-    /// The group, name or namespace that has this rule.
+    /// The group, name, namespace or rule source that has this rule.
     pub source_name: String,
+    /// The row of the rule source that has this rule; otherwise 0.
+    pub source_row: u32,
+    /// Why a rule source has failed. Only operators see this text.
+    pub detail: String,
 }
 
 impl Permission {
-    fn new(is_allowed: bool, source: PermissionSource) -> Self {
+    /// Why there is no decision, if a rule source has failed.
+    pub fn failure(&self) -> Option<Reason> {
+        self.denial.filter(|reason| reason.is_failure())
+    }
+
+    pub(super) fn new(is_allowed: bool, source: PermissionSource) -> Self {
         Self {
             denial: if is_allowed { None } else { Some(Reason::NotAuthorized) },
             source,
             rule: None,
             source_name: String::new(),
+            source_row: 0,
+            detail: String::new(),
         }
     }
 
-    fn by_rule(rule: &AclRule, source: PermissionSource) -> Self {
+    pub(super) fn by_rule(rule: &AclRule, source: PermissionSource) -> Self {
         Self {
             rule: Some(rule.clone()),
             ..Self::new(rule.allows(), source)
@@ -131,6 +146,7 @@ pub enum PermissionSource {
     NameRule,
     NamespaceRule,
     Ban,
+    RuleSource,
 }
 
 impl From<RuleSetKind> for PermissionSource {
@@ -156,6 +172,7 @@ impl PermissionSource {
             Self::NameRule => "NAME_RULE",
             Self::NamespaceRule => "NAMESPACE_RULE",
             Self::Ban => "BAN",
+            Self::RuleSource => "RULE_SOURCE",
         }
     }
 }
@@ -172,39 +189,75 @@ impl ClientRules {
         }
     }
 
-    /// All rules in the order in which they are checked.
-    pub fn in_order(&self) -> impl Iterator<Item = &AclRule> {
-        self.own
-            .iter()
-            .chain(self.shared.iter().flat_map(|(_, acl)| acl))
-            .chain(&self.chain.acl)
+    /// The rules in the order in which they are checked, each with the values of its placeholders. They end at the first source that
+    /// has no rules to list.
+    pub fn in_order<'a>(&'a self, names: ClientNames<'a>) -> impl Iterator<Item = (&'a AclRule, Placeholders<'a>)> {
+        let values = self.placeholders(names);
+        let with_values = move |rule| (rule, values);
+        let stored = self.own.iter().chain(self.shared.iter().flat_map(|(_, acl)| acl));
+        let of_sources = self.sources.iter().map_while(move |step| {
+            let rules = step.rules()?.iter();
+            Some(rules.map(move |one| (&one.rule, step.placeholders(values))))
+        });
+        let of_chain = match self.last_source() {
+            Some(_) => &[],
+            None => self.chain.acl.as_slice(),
+        };
+        stored
+            .map(with_values)
+            .chain(of_sources.flatten())
+            .chain(of_chain.iter().map(with_values))
+    }
+
+    /// Whether an access is allowed that no rule of [`Self::in_order`] matches. `None` if a source must be asked.
+    pub fn allows_rest(&self) -> Option<bool> {
+        match self.last_source() {
+            Some(step) => step.answer().map(|answer| *answer == SourceAnswer::Allow),
+            None => Some(self.chain.allows_no_match),
+        }
+    }
+
+    /// The source that no access gets past.
+    fn last_source(&self) -> Option<&SourceStep> {
+        self.sources.iter().find(|step| step.rules().is_none())
     }
 
     pub fn decide(&self, access: &Access, names: ClientNames<'_>) -> Permission {
+        if let Some(permission) = self.decide_before_sources(access, names) {
+            return permission;
+        }
+        let values = self.placeholders(names);
+        if let Some(permission) = self.sources.iter().find_map(|step| step.decide(access, values)) {
+            return permission;
+        }
+        if let Some(rule) = self.chain.acl.iter().find(|rule| rule.matches(access, values)) {
+            return Permission::by_rule(rule, PermissionSource::ChainRule);
+        }
+        Permission::new(self.chain.allows_no_match, PermissionSource::NoMatch)
+    }
+
+    pub(super) fn decide_before_sources(&self, access: &Access, names: ClientNames<'_>) -> Option<Permission> {
         if let Some(reason) = self.blocked {
-            return Permission::blocked(reason);
+            return Some(Permission::blocked(reason));
         }
         if self.is_superuser {
-            return Permission::new(true, PermissionSource::Superuser);
+            return Some(Permission::new(true, PermissionSource::Superuser));
         }
 
         let values = self.placeholders(names);
         let matches = |rule: &&AclRule| rule.matches(access, values);
         if let Some(rule) = self.own.iter().find(matches) {
-            return Permission::by_rule(rule, PermissionSource::ClientRule);
+            return Some(Permission::by_rule(rule, PermissionSource::ClientRule));
         }
         for (key, acl) in &self.shared {
             if let Some(rule) = acl.iter().find(matches) {
-                return Permission {
+                return Some(Permission {
                     source_name: key.subject().to_owned(),
                     ..Permission::by_rule(rule, key.kind.into())
-                };
+                });
             }
         }
-        if let Some(rule) = self.chain.acl.iter().find(matches) {
-            return Permission::by_rule(rule, PermissionSource::ChainRule);
-        }
-        Permission::new(self.chain.allows_no_match, PermissionSource::NoMatch)
+        None
     }
 
     /// Whether the client may receive some of the topics of a subscription. That is enough for a broker that asks about each delivery.
@@ -215,8 +268,8 @@ impl ClientRules {
         }
         let mut has_part = false;
         for part in self
-            .in_order()
-            .filter_map(|rule| rule.part_of(access, self.placeholders(names)))
+            .in_order(names)
+            .filter_map(|(rule, values)| rule.part_of(access, values))
         {
             match part {
                 RulePart::Allows { is_whole: true } => return true,
@@ -225,7 +278,7 @@ impl ClientRules {
                 RulePart::Refuses => return false,
             }
         }
-        has_part || self.chain.allows_no_match
+        has_part || self.allows_rest() == Some(true)
     }
 }
 

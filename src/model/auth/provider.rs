@@ -19,6 +19,7 @@ use super::status::{BackendUsage, Health, TrustedAuthority};
 use super::trace::LoginTrace;
 use super::user_fields::UserRecord;
 use super::user_history::LastLogin;
+use super::{Access, SourceReply, SourceRequest};
 
 /// The credentials of a client and what else is known about it. An empty text means that the client has none.
 #[derive(Clone, Debug, Default)]
@@ -56,6 +57,8 @@ pub struct Credentials {
     pub trace: LoginTrace,
     pub standing: GuessStanding,
     pub deadline: Deadline,
+    /// The access that a rule source is asked about.
+    pub access: Option<Box<Access>>,
 }
 
 impl Credentials {
@@ -74,6 +77,21 @@ pub trait Provider: Send + Sync {
     /// Checks a client. Must not hash on the calling thread. Must not change anything, because explanations call it too, except that an
     /// exchange can be completed only once.
     fn authenticate<'a>(&'a self, credentials: &'a Credentials) -> BoxFuture<'a, Result<Verdict, ProviderError>>;
+
+    /// Answers a question about topics. Only a rule source is asked.
+    fn ask_for_rules(&self, _request: SourceRequest) -> BoxFuture<'_, Result<SourceReply, ProviderError>> {
+        Box::pin(async {
+            Err(ProviderError::new(
+                Reason::BackendUnavailable,
+                "an authenticator is no rule source",
+            ))
+        })
+    }
+
+    /// Which name an allowed client has proved, unless it is a built-in user.
+    fn name_proof(&self) -> NameProof {
+        NameProof::Subject
+    }
 
     /// Runs after this authenticator has allowed a login, but not after an explanation. Must not block.
     fn on_allowed(&self, _credentials: &Credentials, _identity: &ClientIdentity) {}
@@ -126,6 +144,16 @@ pub trait Provider: Send + Sync {
     fn timeout_reason(&self) -> Reason {
         Reason::BackendTimeout
     }
+}
+
+/// The name that a login proves. Tickets contain this type, so its variants keep their order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NameProof {
+    /// The authenticator checks the user name that the client sends.
+    #[default]
+    SentName,
+    /// The login proves only its subject, if it has one.
+    Subject,
 }
 
 /// Why a provider could not decide.

@@ -55,8 +55,7 @@ fn add_rules(list: &mut String, rules: &ClientRules, names: ClientNames<'_>) -> 
     if rules.is_superuser {
         return ListVerdict::Allow;
     }
-    let values = rules.placeholders(names);
-    for rule in rules.in_order() {
+    for (rule, values) in rules.in_order(names) {
         let Some(filter) = rule.filter(values) else {
             continue;
         };
@@ -71,7 +70,7 @@ fn add_rules(list: &mut String, rules: &ClientRules, names: ClientNames<'_>) -> 
         }
         add_line(list, ListVerdict::of(rule.allows()), messages, &filter);
     }
-    ListVerdict::of(rules.chain.allows_no_match)
+    rules.allows_rest().map_or(ListVerdict::AskNode, ListVerdict::of)
 }
 
 fn add_line(list: &mut String, verdict: ListVerdict, messages: u8, filter: &str) {

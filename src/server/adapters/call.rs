@@ -152,8 +152,12 @@ impl AdapterCall<'_> {
 
     /// Returns for each access whether it is allowed.
     pub(super) async fn authorize_each(&self, client: Credentials, accesses: Vec<Access>) -> CallResult<Vec<bool>> {
-        let permissions = self.ask(client, accesses).await?.permissions;
-        Ok(permissions
+        let answer = self.ask(client, accesses).await?;
+        if let Some(reason) = answer.failure() {
+            return Err(CallError::Undecided(reason));
+        }
+        Ok(answer
+            .permissions
             .iter()
             .map(|permission| permission.denial.is_none())
             .collect())

@@ -100,9 +100,10 @@ fn need_for(
         "namespace" if call.only_namespace.is_some() => return Ok(None),
         "namespace" if has_namespaces(call) => "the cluster has namespaces",
         "listener" if has_listener_chains(call) => "the cluster has chains for listeners",
-        _ if request == EmqxRequest::Login && chain_reads(call, fields.text(&["listener"])?, field) => {
-            "an authenticator uses it"
-        }
+        _ if chain_reads(call, fields.text(&["listener"])?, field, request) => match request {
+            EmqxRequest::Login => "an authenticator uses it",
+            EmqxRequest::Topic => "a rule source uses it",
+        },
         _ => return Ok(None),
     };
     Ok(Some(need))
@@ -129,10 +130,14 @@ fn is_listener_name(chain: &str) -> bool {
     prefix.split(':').any(|part| LISTENER_TYPES.contains(&part))
 }
 
-/// Whether an enabled authenticator of the chain that will decide depends on the variable.
-fn chain_reads(call: &AdapterCall<'_>, listener: &str, variable: &str) -> bool {
+/// Whether an enabled authenticator or rule source of the chain that will decide depends on the variable.
+fn chain_reads(call: &AdapterCall<'_>, listener: &str, variable: &str, request: EmqxRequest) -> bool {
     let records = call.login.store.authenticators();
-    let exists = |chain: &&str| records.iter().any(|record| record.key.chain == *chain);
+    let exists = |chain: &&str| {
+        records
+            .iter()
+            .any(|record| record.key.chain == *chain && !record.is_rule_source())
+    };
     let chain = match &call.only_chain {
         Some(own) => own.as_str(),
         None => [listener, call.name].into_iter().find(exists).unwrap_or(GLOBAL_CHAIN),
@@ -143,6 +148,7 @@ fn chain_reads(call: &AdapterCall<'_>, listener: &str, variable: &str) -> bool {
             precondition: &record.precondition,
             settings: &record.settings,
         };
-        record.enabled && record.key.chain == chain && texts.reads(variable)
+        let is_asked = record.is_rule_source() == (request == EmqxRequest::Topic);
+        is_asked && record.enabled && record.key.chain == chain && texts.reads(variable)
     })
 }

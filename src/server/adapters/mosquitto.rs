@@ -23,6 +23,11 @@ use crate::permissions::PastLogin;
 /// The released plugins read responses of at most 32 KiB. With more names, a plugin checks all its clients.
 const MAX_NAME_BYTES: usize = 16 << 10;
 
+/// How long rule sources may take for a plugin that names no time. By default it waits 250 ms, and then avoids the node.
+const DEFAULT_SOURCE_WAIT: Duration = Duration::from_millis(180);
+/// A login waits this long for the rules of its lease. If they come later, the first message finds them.
+const LOGIN_SOURCE_WAIT: Duration = Duration::from_millis(20);
+
 pub(super) async fn serve(mut call: AdapterCall<'_>, endpoint: &str, request: Request) -> HttpResult {
     let result = match endpoint {
         "login" => log_in(&mut call, request).await,
@@ -57,6 +62,9 @@ struct PermissionFields {
     result: &'static str,
     #[serde(skip_serializing_if = "is_unset")]
     is_cut_off: bool,
+    /// A rule source has failed. An error in place of the denial would look like an outage of the node.
+    #[serde(skip_serializing_if = "is_unset")]
+    is_undecided: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     lease: Option<LeaseFields>,
 }
@@ -144,6 +152,7 @@ async fn log_in(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Resp
             if leases::is_wanted(&fields)? {
                 let mut admitted = call.request(client(&fields)?);
                 admitted.login = session;
+                admitted.patience = Some(leases::patience(LOGIN_SOURCE_WAIT));
                 // The plugin gives the proven name to a client that has sent none.
                 if admitted.credentials.username.is_empty() {
                     admitted.credentials.username = response.username.unwrap_or_default().to_owned();
@@ -177,16 +186,29 @@ async fn authorize(call: &mut AdapterCall<'_>, request: Request) -> CallResult<R
         filters_deliveries: fields.parsed("filters_deliveries")?.unwrap_or_default(),
         is_offline: fields.parsed("is_offline")?.unwrap_or_default(),
     };
-    let answer = call.ask(client(&fields)?, vec![fields.access(action)?]).await?;
+    let wait = fields
+        .parsed("timeout_ms")?
+        .map_or(DEFAULT_SOURCE_WAIT, Duration::from_millis);
+    let patience = Some(leases::patience(wait.min(call.timeout)));
+    let question = LoginRequest {
+        accesses: vec![fields.access(action)?],
+        patience,
+        ..call.request(client(&fields)?)
+    };
+    let answer = call.login.authorize(question, call.checks).await?;
     let is_cut_off = answer.client.cut_off().is_some();
     let is_allowed = !is_cut_off && answer.permissions.iter().all(|permission| permission.denial.is_none());
     let mut response = PermissionFields {
         result: if is_allowed { "allow" } else { "deny" },
         is_cut_off,
+        is_undecided: answer.failure().is_some(),
         lease: None,
     };
     if leases::is_wanted(&fields)? {
-        response.lease = leases::beside_decision(call, connected_client(call, &fields)?).await;
+        let mut client = connected_client(call, &fields)?;
+        // The decision has got the answers that it needs, and the broker should not wait for others.
+        client.patience = Some(leases::patience(Duration::ZERO));
+        response.lease = leases::beside_decision(call, client).await;
     }
     Ok(json_response(&response))
 }

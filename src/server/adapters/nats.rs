@@ -38,6 +38,8 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for the response to reach the server.
 const RESPONSE_MARGIN: Duration = Duration::from_millis(500);
 const MIN_BACKOFF: Duration = Duration::from_millis(200);
+/// The rules of a source hold at least this long, whatever its cache says.
+const MIN_CONNECTION_TIME: Duration = Duration::from_secs(2);
 
 /// Answers the auth callouts of NATS servers.
 pub struct NatsCallout {
@@ -157,13 +159,26 @@ impl NatsCallout {
             peer_host: field("/nats/client_info/host").into(),
             ..Credentials::default()
         };
+        let started = Instant::now();
         let decision = self.log_in(call, &credentials, server_timeout(request)).await?.decision;
         let LoginOutcome::Allow(identity) = decision.outcome else {
             return Err(CallError::Denied);
         };
+        let mut client = call.request(credentials);
+        client.timeout = server_timeout(request).saturating_sub(started.elapsed());
         let rules = self
             .login
-            .rules_at_login(&credentials, &decision.authenticator, &identity);
+            .rules_for_connection(&client, &decision.authenticator, &identity)
+            .await;
+        if let Some(error) = rules.source_failure() {
+            return Err(CallError::Undecided(error.reason));
+        }
+        // NATS keeps the permissions of a connection, so only a new login brings the changes of a rule source.
+        let sources_end = rules
+            .sources_valid_for()
+            .map(|time| self.login.clock.now().plus(time.max(MIN_CONNECTION_TIME)));
+        let end = identity.rules_end().into_iter().chain(sources_end).min();
+
         let is_mqtt = field("/nats/client_info/type") == "mqtt";
         let user = json!({
             "type": "user", "version": 2, "subs": -1, "data": -1, "payload": -1,
@@ -171,12 +186,7 @@ impl NatsCallout {
             "sub": permissions(&rules, Action::Subscribe, names, is_mqtt),
             "resp": may_respond(&rules, names).then(|| json!({"max": 1})),
         });
-        Ok(self.sign(
-            request,
-            &self.account,
-            identity.rules_end().map(|end| end.0.div_ceil(1000)),
-            &user,
-        ))
+        Ok(self.sign(request, &self.account, end.map(|end| end.0.div_ceil(1000)), &user))
     }
 
     /// Retries after an overload for as long as the server waits. Clients cannot tell an error from a wrong password, and soon give up.

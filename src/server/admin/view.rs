@@ -2,12 +2,13 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
+use std::time::Instant;
 
 use portcullis_backends::user_source;
 use portcullis_client::pb::v1::{Finding, ImportTemplate, ObjectVersion};
 use portcullis_model::auth::{
-    AuthenticatorKey, ChainRules, ClientIdentity, ClientRules, Credentials, Timestamp, UserDirectory as _, UserKey,
-    UserOwner,
+    Access, AuthenticatorKey, ChainRules, ClientIdentity, Credentials, NameProof, Patience, Permission, SourceCall,
+    Timestamp, UserDirectory as _, UserKey, UserOwner,
 };
 use portcullis_store::{AccountRecord, OperatorRecord, Role, SessionRecord, VersionedObject};
 
@@ -151,6 +152,13 @@ impl ClusterView {
 
     /// The authenticators of a chain as a viewer sees them. An empty name means all chains.
     pub fn authenticators(&self, chain: &str) -> Vec<AuthenticatorView> {
+        let mut views = self.authenticators_and_sources(chain);
+        views.retain(|view| !view.record.is_rule_source());
+        views
+    }
+
+    /// Like [`Self::authenticators`], with the rule sources.
+    pub fn authenticators_and_sources(&self, chain: &str) -> Vec<AuthenticatorView> {
         self.only_for(
             op::ListAuthenticators::POLICY,
             self.admin.authenticators(Role::Viewer, chain),
@@ -173,13 +181,19 @@ impl ClusterView {
         self.admin.store.has_namespaces(&key.chain, &key.id)
     }
 
-    /// The rules that a client gets after a test of its login. The node that has decided does not say which user it has found.
-    pub fn rules_after_test(
+    /// Decides about an access of a client after a test of its login. The node that has decided does not say which user it has found.
+    pub async fn permission_after_test(
         &self,
         key: &AuthenticatorKey,
         client: &Credentials,
         identity: &ClientIdentity,
-    ) -> ClientRules {
+        access: &Access,
+    ) -> Option<Permission> {
+        let reconciler = self.admin.reconciler.upgrade()?;
+        let chain = reconciler.chain(&key.chain);
+        let name_proof = chain
+            .link(&key.id)
+            .map_or(NameProof::Subject, |link| link.provider.name_proof());
         let store = &self.admin.store;
         let mut identity = identity.clone();
         let users = store.authenticator(key).and_then(|record| user_source(&record));
@@ -197,6 +211,7 @@ impl ClusterView {
             chain: &key.chain,
             authenticator: &key.id,
             users,
+            name_proof,
             identity: &identity,
             revision: self.admin.revision(),
         };
@@ -205,7 +220,17 @@ impl ClusterView {
             sent: client,
             now: self.admin.clock.now(),
         };
-        rules_at_login(login, view)
+        let mut rules = rules_at_login(login, reconciler.chains(), view);
+        let call = SourceCall {
+            sent: client,
+            patience: Patience {
+                deadline: Instant::now() + super::DEFAULT_TIMEOUT,
+                blocks_broker: false,
+            },
+            clock: &*self.admin.clock,
+        };
+        rules.ask_sources(access, call).await;
+        Some(rules.decide(access, client.names()))
     }
 
     /// The user in the namespace with which a name begins, if logins read the name in this way.

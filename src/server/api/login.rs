@@ -13,8 +13,8 @@ use tonic::{Request, Status, Streaming};
 use super::convert::{MessageStream, RpcResult, with_caller};
 use super::guard::while_key_works;
 use super::login_messages::{
-    authorize_request, authorize_response, call_span, from_caller, login_request, login_timeout, permission, response,
-    step,
+    authorize_request, authorize_response, call_span, explained_permission, from_caller, login_request, login_timeout,
+    response, step,
 };
 use super::pipeline::pipeline;
 use super::revocations;
@@ -178,7 +178,7 @@ impl Login for LoginApi {
         let response = v1::ExplainResponse {
             decision: Some(response(id, &self.node, explanation.response)),
             steps: explanation.steps.into_iter().map(step).collect(),
-            permissions: explanation.permissions.into_iter().map(permission).collect(),
+            permissions: explanation.permissions.into_iter().map(explained_permission).collect(),
         };
         Ok(response.into())
     }

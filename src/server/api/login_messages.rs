@@ -39,6 +39,7 @@ pub(super) fn login_request(request: v1::AuthenticateRequest, timeout: Duration,
         violations.push(Violation::new("accesses", "each `action` must be PUBLISH or SUBSCRIBE"));
     }
     LoginRequest {
+        patience: None,
         accesses: accesses.unwrap_or_default(),
         only_chain: None,
         only_namespace: None,
@@ -287,10 +288,21 @@ pub(super) fn permission(permission: Permission) -> v1::Permission {
         decision: decision.into(),
         reason: permission.denial.map_or(v1::Reason::Unspecified, reason).into(),
         source_name: permission.source_name,
+        source_row: permission.source_row,
+        detail: String::new(),
         rule: permission.rule.map(|rule| rule.to_string()).unwrap_or_default(),
         source: v1::permission::Source::from_str_name(permission.source.name())
             .unwrap_or_default()
             .into(),
+    }
+}
+
+/// A permission with the details that only operators may see.
+pub(super) fn explained_permission(mut decided: Permission) -> v1::Permission {
+    let detail = std::mem::take(&mut decided.detail);
+    v1::Permission {
+        detail,
+        ..permission(decided)
     }
 }
 

@@ -27,6 +27,13 @@ pub struct Authorization {
     pub freshness: Freshness,
 }
 
+impl Authorization {
+    /// Why an access has no decision, if a rule source has failed.
+    pub fn failure(&self) -> Option<Reason> {
+        self.permissions.iter().find_map(Permission::failure)
+    }
+}
+
 impl LoginService {
     /// Decides each access of the request. Of its credentials, only the listener, the names and the address matter.
     pub async fn authorize(
@@ -64,22 +71,10 @@ impl LoginService {
     ) -> Result<Authorization, LoginError> {
         let (chain, freshness) = self.admit(request).await?;
         let request = &*request;
-        let decide = |freshness| {
-            let client = self.decider().permissions(request, &chain, checks.is_offline);
-            let names = request.credentials.names();
-            let permissions = request
-                .accesses
-                .iter()
-                .map(|access| client.decide(access, names, checks.filters_deliveries));
-            Authorization {
-                permissions: permissions.collect(),
-                client,
-                freshness,
-            }
-        };
-        let mut answer = decide(freshness);
+        let decide = |freshness| self.decide_accesses(request, &chain, checks, freshness);
+        let mut answer = decide(freshness).await;
         if can_lack_login(&answer, request, &chain) && self.caches.fetch_logins(&self.cluster, &self.store).await {
-            answer = decide(freshness);
+            answer = decide(freshness).await;
         }
         // The client has logged in at a node that is ahead, so this one can lack its user or its authenticator.
         let login_revision = answer.client.login_revision;
@@ -88,14 +83,41 @@ impl LoginService {
                 linearizable: false,
                 min_revision: login_revision,
             };
-            answer = decide(self.wait_until_fresh(requirement, request.timeout).await?);
+            answer = decide(self.wait_until_fresh(requirement, request.timeout).await?).await;
         }
         Ok(answer)
+    }
+
+    async fn decide_accesses(
+        &self,
+        request: &LoginRequest,
+        chain: &Chain,
+        checks: BrokerChecks,
+        freshness: Freshness,
+    ) -> Authorization {
+        let mut client = self.decider().permissions(request, chain, checks.is_offline);
+        let accesses = &request.accesses;
+        let permissions = if client.has_sources() {
+            let call = self.decider().source_call(request);
+            Box::pin(client.ask_and_decide(accesses, checks.filters_deliveries, call)).await
+        } else {
+            let decide = |access| client.decide(access, request.credentials.names(), checks.filters_deliveries);
+            accesses.iter().map(decide).collect()
+        };
+        Authorization {
+            permissions,
+            client,
+            freshness,
+        }
     }
 }
 
 /// Whether a login that another node has just allowed could change the answer in a way that matters.
 fn can_lack_login(answer: &Authorization, request: &LoginRequest, chain: &Chain) -> bool {
+    // A second attempt would wait for the source again.
+    if answer.failure().is_some() {
+        return false;
+    }
     let is_cut_off = answer.client.cut_off().is_some();
     let is_denied = is_cut_off || answer.permissions.iter().any(|permission| permission.denial.is_some());
     // A sweep over all clients would otherwise wait for each that is not remembered.

@@ -1,9 +1,12 @@
 //! Decides logins and topics from the state of this node. It needs no cluster, so tests can run it in their process.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use portcullis_backends::Reconciler;
-use portcullis_model::auth::{Chain, Clock, ClusterSettings, Credentials, Decision, LoginOutcome};
+use portcullis_model::auth::{
+    Chain, Clock, ClusterSettings, Credentials, Decision, LoginOutcome, Patience, SourceCall,
+};
 use portcullis_store::Store;
 use tokio::time::Instant;
 
@@ -12,6 +15,8 @@ use super::chain::{ChainAnswer, LimitedChain};
 use super::request::LoginRequest;
 use super::service::LoginError;
 use crate::permissions::{AddedLogin, AllowedLogin, ClientPermissions, NewLogin, Question, StoreView};
+
+const MAX_SOURCE_WAIT: Duration = Duration::from_secs(60);
 
 /// The parts of a node that a decision reads.
 #[derive(Clone, Copy)]
@@ -96,12 +101,27 @@ impl<'a> Decider<'a> {
         self.caches.memory.permissions(Question {
             view: self.view(&request.credentials),
             chain,
+            chains: self.authenticators.chains(),
             past: &request.login,
             asker: request.asker,
             operator: &request.operator,
             only_chain: request.only_chain.as_deref(),
             is_offline,
         })
+    }
+
+    /// The terms on which rule sources are asked about the client of a request.
+    pub(super) fn source_call(&self, request: &'a LoginRequest) -> SourceCall<'a> {
+        // The caller must get the failure of a source before its own deadline.
+        let own_wait = request.timeout.min(MAX_SOURCE_WAIT) * 9 / 10;
+        SourceCall {
+            sent: &request.credentials,
+            patience: request.patience.unwrap_or_else(|| Patience {
+                deadline: Instant::now().into_std() + own_wait,
+                blocks_broker: false,
+            }),
+            clock: self.clock,
+        }
     }
 
     pub(super) fn view(&self, sent: &'a Credentials) -> StoreView<'a> {

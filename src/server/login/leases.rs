@@ -1,5 +1,7 @@
 //! Issues the leases with which a broker decides about messages by itself.
 
+use portcullis_model::auth::{ClientIdentity, ClientRules, SourcePurpose};
+
 use super::request::LoginRequest;
 use super::service::{LoginError, LoginService};
 use crate::permissions::Lease;
@@ -14,6 +16,20 @@ pub(crate) struct IssuedLease {
 }
 
 impl LoginService {
+    /// The rules of a client that has just logged in, for a broker that cannot ask later.
+    pub(crate) async fn rules_for_connection(
+        &self,
+        request: &LoginRequest,
+        authenticator: &str,
+        identity: &ClientIdentity,
+    ) -> ClientRules {
+        let mut rules = self.rules_at_login(&request.credentials, authenticator, identity);
+        rules
+            .list_sources(SourcePurpose::Connection, self.decider().source_call(request))
+            .await;
+        rules
+    }
+
     /// Revisions can be compared only within an epoch. A restore begins a new one, because it replaces the key of tickets.
     pub(crate) fn lease_epoch(&self) -> Option<String> {
         Some(self.caches.memory.key(&self.store)?.id.clone())
@@ -43,10 +59,13 @@ impl LoginService {
             }
         };
         let decider = self.decider();
-        let client = decider.permissions(&request, &chain, is_offline);
+        let mut client = decider.permissions(&request, &chain, is_offline);
         // The client has logged in at a node that is ahead.
         if client.login_revision > freshness.revision {
             return Ok(None);
+        }
+        if client.has_sources() {
+            Box::pin(client.list_sources(decider.source_call(&request))).await;
         }
         Ok(Some(IssuedLease {
             lease: client.lease(&chain, decider.view(&request.credentials)),

@@ -9,7 +9,8 @@ use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign};
 use parking_lot::Mutex;
 use portcullis_model::auth::{
     Access, AuthenticatorKey, Chain, Clock, Credentials, Decision, DeniedLogin, FirstLogin, Instant, LoginActivity,
-    LoginOutcome, LoginStep, Permission, Reason, StepVerdict, Timestamp, namespace_error, without_token,
+    LoginOutcome, LoginStep, Permission, PermissionSource, Reason, StepVerdict, Timestamp, namespace_error,
+    without_token,
 };
 use portcullis_model::text::{first_chars, non_empty};
 use serde::{Deserialize, Serialize};
@@ -294,6 +295,9 @@ impl LoginLog {
             topic = shown(&access.topic),
             reason = permission.denial.map(Reason::name),
             source = permission.source.name(),
+            rule_source = (permission.source == PermissionSource::RuleSource).then_some(&*permission.source_name),
+            row = (permission.source_row > 0).then_some(permission.source_row),
+            error = permission.failure().map(|_| &*permission.detail),
             known_by = basis.name(),
             rule = permission.rule.as_ref().and_then(|rule| shown(&rule.to_string())),
             omitted,

@@ -42,9 +42,10 @@ impl LoginService {
             QueueOwner::AnotherClient => return Ok(false),
             QueueOwner::Unknown => {}
         }
-        let is_allowed_by_rule = accesses
-            .iter()
-            .all(|access| client.decide(access, view.sent.names(), false).denial.is_none());
+        let permissions = client
+            .ask_and_decide(&accesses, false, self.decider().source_call(&request))
+            .await;
+        let is_allowed_by_rule = permissions.iter().all(|permission| permission.denial.is_none());
         // A client with a rule does not need to own an older queue, and would take it from the client that has declared it.
         let adopts_older_queue = expects_queues_without_owner(view) && !is_allowed_by_rule;
         if usage == QueueUse::ReadOrBind && !adopts_older_queue {

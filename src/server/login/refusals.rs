@@ -56,7 +56,7 @@ impl LoginService {
         let chain = self.decider().choose_chain(&mut scoped).unwrap_or_else(|_| {
             let own = Chain {
                 name: request.only_chain.clone().unwrap_or_default(),
-                links: Vec::new(),
+                ..Chain::default()
             };
             own.into()
         });

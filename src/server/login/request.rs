@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use portcullis_backends::{Violation, fill_certificate_names};
 use portcullis_cluster::ReadRequirement;
-use portcullis_model::auth::{Access, Credentials, NAMESPACE_ATTRIBUTE, RequestedNamespace};
+use portcullis_model::auth::{Access, Credentials, NAMESPACE_ATTRIBUTE, Patience, RequestedNamespace};
 
 use super::service::LoginError;
 use crate::permissions::{Asker, LaterQuestions, PastLogin};
@@ -48,6 +48,8 @@ pub struct LoginRequest {
     pub requirement: ReadRequirement,
     /// How long the caller waits for the response.
     pub timeout: Duration,
+    /// How long rule sources may take, if that is not for `timeout` to say.
+    pub patience: Option<Patience>,
     pub call: CallSpan,
     /// Errors that the interface found. They are reported together with fields that are too long.
     pub violations: Vec<Violation>,

@@ -111,13 +111,12 @@ impl LoginService {
         let steps = std::mem::take(&mut response.decision.steps);
         let mut permissions = Vec::new();
         if let LoginOutcome::Allow(identity) = &response.decision.outcome {
-            let rules = self.rules_at_login(&request.credentials, &response.decision.authenticator, identity);
-            permissions.extend(
-                request
-                    .accesses
-                    .iter()
-                    .map(|access| rules.decide(access, request.credentials.names())),
-            );
+            let mut rules = self.rules_at_login(&request.credentials, &response.decision.authenticator, identity);
+            let call = self.decider().source_call(&request);
+            for access in &request.accesses {
+                rules.ask_sources(access, call).await;
+                permissions.push(rules.decide(access, request.credentials.names()));
+            }
         }
         Ok(Explanation {
             response: response.unless_undecided(),
@@ -165,7 +164,7 @@ impl LoginService {
     pub fn rules_at_login(&self, sent: &Credentials, authenticator: &str, identity: &ClientIdentity) -> ClientRules {
         let chain = self.authenticators.chain(&sent.listener);
         let login = AllowedLogin::new(&chain, authenticator, identity, self.cluster.freshness().revision);
-        rules_at_login(login, self.decider().view(sent))
+        rules_at_login(login, self.authenticators.chains(), self.decider().view(sent))
     }
 
     async fn decide(&self, request: &mut LoginRequest) -> Result<DecidedLogin, LoginError> {

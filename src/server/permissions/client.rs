@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use portcullis_model::auth::{
-    AclRule, Chain, ClientIdentity, Credentials, Moment, NameKind, Timestamp, UserKind, UserName, UserRecord,
-    UserSource,
+    AclRule, Chain, ClientIdentity, Credentials, Moment, NameKind, NameProof, Timestamp, UserKind, UserName,
+    UserRecord, UserSource,
 };
 use portcullis_store::Store;
 use serde::{Deserialize, Serialize};
@@ -51,6 +51,7 @@ pub struct BackendRights {
     pub(super) expires_at: Option<Timestamp>,
     /// The rights come from a token without a subject.
     pub(super) is_anonymous: bool,
+    pub(super) name_proof: NameProof,
 }
 
 /// When a client has logged in.
@@ -80,6 +81,7 @@ pub(crate) struct AllowedLogin<'a> {
     pub(crate) authenticator: &'a str,
     /// Set if that authenticator has built-in users.
     pub(crate) users: Option<UserSource>,
+    pub(crate) name_proof: NameProof,
     pub(crate) identity: &'a ClientIdentity,
     /// The revision that the node had applied before it asked the chain.
     pub(crate) revision: u64,
@@ -87,10 +89,12 @@ pub(crate) struct AllowedLogin<'a> {
 
 impl<'a> AllowedLogin<'a> {
     pub(crate) fn new(chain: &'a Chain, authenticator: &'a str, identity: &'a ClientIdentity, revision: u64) -> Self {
+        let link = chain.link(authenticator);
         Self {
             chain: &chain.name,
             authenticator,
-            users: chain.link(authenticator).and_then(|link| link.users),
+            users: link.and_then(|link| link.users),
+            name_proof: link.map_or(NameProof::Subject, |link| link.provider.name_proof()),
             identity,
             revision,
         }
@@ -135,6 +139,7 @@ impl Client {
                 attributes: identity.client_attrs.clone(),
                 expires_at: identity.rules_end(),
                 is_anonymous: identity.subject.as_deref() == Some(""),
+                name_proof: login.name_proof,
             });
         }
         client
@@ -170,6 +175,23 @@ impl Client {
             subject: String::new(),
             rule_name: None,
             source: Source::NoLogin,
+        }
+    }
+
+    /// The user name that the login has proved; empty if it has proved none.
+    pub(super) fn proven_name<'a>(&'a self, sent: &'a Credentials) -> &'a str {
+        if let Some(name) = &self.rule_name {
+            return name;
+        }
+        match &self.source {
+            Source::User {
+                user_id,
+                id_type: NameKind::Username,
+                ..
+            } => user_id,
+            Source::User { .. } => "",
+            Source::Backend(rights) if rights.name_proof == NameProof::SentName => &sent.username,
+            Source::Backend(_) | Source::NoLogin => &self.subject,
         }
     }
 

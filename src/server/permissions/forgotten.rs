@@ -1,6 +1,6 @@
 //! Who a client can be if the node has only its names: it has not logged in here, or its login is forgotten.
 
-use portcullis_model::auth::{Link, Reason, UserKind, UserName, namespace_error};
+use portcullis_model::auth::{Link, NameProof, Reason, UserKind, UserName, namespace_error};
 use portcullis_store::Store;
 
 use super::client::{BackendRights, Client, LoginTime, Source};
@@ -149,7 +149,11 @@ fn unproven(client: Client) -> Candidate {
 fn client_of_backend(authenticator: &str, question: Question<'_>) -> Candidate {
     let mut candidate = Candidate::without_login(question);
     authenticator.clone_into(&mut candidate.client.authenticator);
-    candidate.client.source = Source::Backend(BackendRights::default());
+    let link = question.chain.link(authenticator);
+    candidate.client.source = Source::Backend(BackendRights {
+        name_proof: link.map_or(NameProof::Subject, |link| link.provider.name_proof()),
+        ..BackendRights::default()
+    });
     candidate
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use portcullis_model::auth::{Chain, Reason, topic_list};
+use portcullis_model::auth::{Chain, ClientRules, Reason, topic_list};
 use portcullis_store::name_bucket;
 
 use super::client::{Source, StoreView};
@@ -13,6 +13,8 @@ use super::released;
 const RENEWABLE_WITH_TICKET: Duration = Duration::from_secs(3600);
 /// A login at another broker can change what the names mean, and the store does not report that.
 const RENEWABLE_BY_NAMES: Duration = Duration::from_secs(60);
+/// A list that lacks the rules of a failed source is fetched again soon.
+const RENEWABLE_AFTER_FAILURE: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Lease {
@@ -21,20 +23,30 @@ pub(crate) struct Lease {
     pub(crate) buckets: Vec<u16>,
     /// For this time, the absence of such a change proves that the list is right.
     pub(crate) renewable_for: Duration,
-    /// The time until the client's user or token expires. The list then ends, even if no node answers.
+    /// The time until the client's user, its token or the answer of a rule source expires. The list then ends, even if no node answers.
     pub(crate) expires_in: Option<Duration>,
+    /// A new list costs a lookup at a rule source, so the broker should fetch none for an idle client.
+    pub(crate) needs_lookup: bool,
 }
 
 impl ClientPermissions {
     /// `chain` and `view` are those of the question.
     pub(crate) fn lease(&self, chain: &Chain, view: StoreView<'_>) -> Lease {
+        let own_end = self
+            .next_expiry
+            .map(|end| Duration::from_millis(end.0.saturating_sub(view.now.0)));
+        let sources_end = self.rules.iter().filter_map(ClientRules::sources_valid_for).min();
+        let has_failure = self.rules.iter().any(|rules| rules.source_failure().is_some());
+        let mut renewable_for = self.renewable_for(view).min(sources_end.unwrap_or(Duration::MAX));
+        if has_failure {
+            renewable_for = renewable_for.min(RENEWABLE_AFTER_FAILURE);
+        }
         Lease {
             list: topic_list(&self.rules, view.sent.names()),
             buckets: self.buckets(chain, view),
-            renewable_for: self.renewable_for(view),
-            expires_in: self
-                .next_expiry
-                .map(|end| Duration::from_millis(end.0.saturating_sub(view.now.0))),
+            renewable_for,
+            expires_in: own_end.into_iter().chain(sources_end).min(),
+            needs_lookup: has_failure || sources_end.is_some(),
         }
     }
 

@@ -1,7 +1,11 @@
 //! Gives a client the least of the rights of all clients that it can be.
 
-use portcullis_model::auth::{Access, ClientNames, ClientRules, Permission, Reason, Timestamp};
+use portcullis_model::auth::{
+    Access, ClientNames, ClientRules, Link, NameKind, NameProof, Permission, Reason, SourceCall, SourcePurpose,
+    Timestamp,
+};
 
+use super::Asker;
 use super::client::{Client, LoginTime, Source};
 use super::cut_off::cut_off;
 use super::question::Question;
@@ -110,10 +114,20 @@ impl ClientPermissions {
             self.next_expiry = Some(self.next_expiry.map_or(end, |other| other.min(end)));
         }
         let blocked = cut_off(&client, user.as_ref(), question.view).or(candidate.refusal);
-        let rules = ClientRules {
+        let sent = question.view.sent;
+        let sources_for = |name| question.chains.source_steps(&client.chain, name, &sent.username);
+        let mut rules = ClientRules {
             blocked,
+            sources: sources_for(client.proven_name(sent)),
             ..rules_of(&client, user, question.view)
         };
+        // The caller can have checked the name itself, as a broker does with a certificate.
+        if self.basis == Basis::Names && client.source == Source::NoLogin && !rules.sources.is_empty() {
+            if question.asker != Asker::Service && question.chain.links.iter().any(admits_any_name) {
+                self.rules.push(rules.clone());
+            }
+            rules.sources = sources_for(&sent.username);
+        }
         if rules.is_superuser && candidate.is_unproven {
             self.rules.push(ClientRules {
                 is_superuser: false,
@@ -141,17 +155,61 @@ impl ClientPermissions {
             .all(|rules| rules.is_superuser && rules.blocked.is_none())
     }
 
+    pub(crate) fn has_sources(&self) -> bool {
+        self.rules.iter().any(|rules| !rules.sources.is_empty())
+    }
+
+    /// Decides each access, after asking the rule sources that it reaches.
+    pub(crate) async fn ask_and_decide(
+        &mut self,
+        accesses: &[Access],
+        filters_deliveries: bool,
+        call: SourceCall<'_>,
+    ) -> Vec<Permission> {
+        // A part of a subscription can be allowed after a rule that denies the whole.
+        if filters_deliveries {
+            self.list_sources(call).await;
+        }
+        let mut permissions = Vec::with_capacity(accesses.len());
+        for access in accesses {
+            for rules in &mut self.rules {
+                rules.ask_sources(access, call).await;
+            }
+            permissions.push(self.decide(access, call.sent.names(), filters_deliveries));
+        }
+        permissions
+    }
+
+    /// Gets the rules of the sources for a lease.
+    pub(crate) async fn list_sources(&mut self, call: SourceCall<'_>) {
+        for rules in &mut self.rules {
+            rules.list_sources(SourcePurpose::Lease, call).await;
+        }
+    }
+
     /// Allows an access if each of the clients may have it. With `filters_deliveries`, a part of a subscription is enough.
     pub fn decide(&self, access: &Access, names: ClientNames<'_>, filters_deliveries: bool) -> Permission {
         let decide = |rules: &ClientRules| {
             let mut permission = rules.decide(access, names);
-            if filters_deliveries && permission.denial.is_some() && rules.allows_part_of(access, names) {
+            if filters_deliveries
+                && permission.denial.is_some()
+                && permission.failure().is_none()
+                && rules.allows_part_of(access, names)
+            {
                 permission.denial = None;
             }
             permission
         };
         let least = self.rules.iter().map(decide).reduce(lesser);
         least.unwrap_or_else(|| ClientRules::default().decide(access, names))
+    }
+}
+
+/// Whether a client of this authenticator can send the user name of another.
+fn admits_any_name(link: &Link) -> bool {
+    match link.users {
+        Some(users) => users.id_type == NameKind::ClientId,
+        None => link.provider.name_proof() == NameProof::Subject,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use portcullis_model::auth::{Chain, Timestamp};
+use portcullis_model::auth::{Chain, LiveChains, Timestamp};
 
 use super::client::{LoginTime, StoreView};
 use super::ticket;
@@ -54,6 +54,8 @@ pub(crate) struct Question<'a> {
     pub(crate) view: StoreView<'a>,
     /// The chain that would decide a login with this listener now.
     pub(crate) chain: &'a Chain,
+    /// A client has the rule sources of the chain that has allowed it.
+    pub(crate) chains: &'a LiveChains,
     pub(crate) past: &'a PastLogin,
     pub(crate) asker: Asker,
     /// The id of the caller's API key.

@@ -1,7 +1,7 @@
 //! Collects the rules of a client: its own, then those of its names, its groups, its namespace and its chain.
 
 use portcullis_model::auth::{
-    ClientRules, NAMESPACE_ATTRIBUTE, Reason, RuleSetKey, RuleSetKind, UserRecord, groups_in,
+    ClientRules, LiveChains, NAMESPACE_ATTRIBUTE, Reason, RuleSetKey, RuleSetKind, UserRecord, groups_in,
 };
 
 use super::client::{AllowedLogin, Client, Source, StoreView};
@@ -38,11 +38,12 @@ pub(super) fn rules_of(client: &Client, user: Option<UserRecord>, view: StoreVie
 }
 
 /// The rules of a client that has just logged in.
-pub(crate) fn rules_at_login(login: AllowedLogin<'_>, view: StoreView<'_>) -> ClientRules {
+pub(crate) fn rules_at_login(login: AllowedLogin<'_>, chains: &LiveChains, view: StoreView<'_>) -> ClientRules {
     let client = Client::of_login(login, view.sent);
     let user = client.user(view.store);
     let is_deleted = login.identity.user.is_some() && user.is_none();
     let mut rules = rules_of(&client, user, view);
+    rules.sources = chains.source_steps(&client.chain, client.proven_name(view.sent), &view.sent.username);
     rules.blocked = is_deleted.then_some(Reason::UnknownUser);
     rules
 }

@@ -41,6 +41,11 @@ pub static MECHANISMS: &[MechanismWords] = &[
         title: "Client information",
         description: "No password needed.",
     },
+    MechanismWords {
+        name: "rules",
+        title: "Rule source",
+        description: "Decides about topics, not logins.",
+    },
 ];
 
 pub fn mechanism(name: &str) -> &str {

@@ -134,7 +134,7 @@ impl Definition for UpdateAuthenticator {
         record.precondition = precondition.unwrap_or(record.precondition);
         record.on_failure = on_failure.unwrap_or(record.on_failure);
         record.timeout = timeout.unwrap_or(record.timeout);
-        if tx.has_tickets() && record.enabled && enabled == Some(false) {
+        if tx.has_tickets() && record.enabled && enabled == Some(false) && !record.is_rule_source() {
             revocations::record(
                 tx,
                 RevocationCause::LoginsEnded,
@@ -184,7 +184,12 @@ impl Definition for DeleteAuthenticator {
         tx.check_revision("authenticator", id, record.revision)?;
         let mut users = tx.keys_with(&key::users_of(owner))?;
         users.extend(tx.keys_with(&key::namespaces_of(chain, id))?);
-        let deleted = super::users::remove_all(tx, owner, users, RevocationCause::AuthenticatorDeleted)?;
+        let deleted = if record.is_rule_source() {
+            // A rule source has admitted no client, so brokers get no revocation.
+            0
+        } else {
+            super::users::remove_all(tx, owner, users, RevocationCause::AuthenticatorDeleted)?
+        };
         tx.remove(key);
         tx.remove(key::bootstraps(&self.key));
         if tx.has_tickets() {

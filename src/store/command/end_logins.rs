@@ -1,12 +1,12 @@
 //! Ends the logins of connected clients whose users and credentials stay as they are.
 
-use portcullis_model::auth::{AuthenticatorKey, UserOwner};
+use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, UserOwner};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
 use crate::history::ChangeSummary;
 use crate::operators::Role;
-use crate::reply::{Refusal, Reply};
+use crate::reply::Reply;
 use crate::revocations::{RevocationCause, Revoked};
 use crate::transaction::Transaction;
 use crate::{key, revocations, validity};
@@ -28,10 +28,13 @@ impl Definition for EndLogins {
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
         let Self(authenticator) = self;
-        if !tx.exists(&key::authenticator(&authenticator.chain, &authenticator.id)) {
-            return Err(Refusal::not_found("authenticator", &authenticator.id).into());
-        }
+        let key = key::authenticator(&authenticator.chain, &authenticator.id);
+        let record: AuthenticatorRecord = tx.require("authenticator", &authenticator.id, &key)?;
         validity::end_logins(tx, authenticator)?;
+        // A rule source has admitted no client. The write above makes brokers fetch their topic lists again.
+        if record.is_rule_source() {
+            return Ok(Reply::Done);
+        }
         revocations::record(
             tx,
             RevocationCause::LoginsEnded,

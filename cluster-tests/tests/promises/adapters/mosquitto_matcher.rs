@@ -108,6 +108,7 @@ fn client(random: &mut Rng) -> ClientRules {
         ..ChainRules::default()
     };
     ClientRules {
+        sources: Vec::new(),
         blocked: (random.u8(..30) == 0).then_some(Reason::Banned),
         is_superuser: random.u8(..20) == 0,
         own: rules(random),

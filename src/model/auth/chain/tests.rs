@@ -103,7 +103,7 @@ async fn decide_as(
     let clock = TestClock::at(1000);
     let chain = Chain {
         links,
-        name: "global".into(),
+        ..Chain::default()
     };
     let decision = chain.decide(credentials, no_authenticator, &clock, pending()).await;
     (decision, metrics)
@@ -333,7 +333,7 @@ async fn a_login_in_progress_keeps_its_chain_when_the_chains_change() {
             "global".to_owned(),
             Arc::new(Chain {
                 links: vec![link],
-                name: "global".into(),
+                ..Chain::default()
             }),
         )])
     };
@@ -406,7 +406,7 @@ async fn the_callers_deadline_ends_the_login_and_shows_the_slow_authenticator() 
     };
     let chain = Chain {
         links: vec![ignores("a", Reason::UnknownUser), blocked, allows("c")],
-        name: "global".into(),
+        ..Chain::default()
     };
     let explained = Credentials {
         trace: LoginTrace::recording(clock.clone()),

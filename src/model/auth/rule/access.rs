@@ -52,7 +52,8 @@ impl Access {
         checked.map_err(|why| ("topic", why))
     }
 
-    pub(super) fn filter(&self) -> &str {
+    /// The topic without `$share/GROUP/`.
+    pub fn filter(&self) -> &str {
         match self.action {
             Action::Subscribe => topic::without_share(&self.topic),
             Action::Publish | Action::Receive => &self.topic,

@@ -1,5 +1,9 @@
 //! The leases in the responses to the plugin. `deploy/mosquitto/leases.c` and `renewals.c` read them.
 
+use std::time::{Duration, Instant};
+
+use futures_util::future::try_join_all;
+use portcullis_model::auth::{Patience, is_unset};
 use portcullis_store::ChangedRights;
 use serde::Serialize;
 
@@ -10,6 +14,10 @@ use crate::login::{IssuedLease, LoginRequest, LoginService};
 
 /// A response takes no further lease once its lists together exceed this size. The plugin asks for the others again.
 const MAX_BATCH_LIST_BYTES: usize = 512 << 10;
+/// A response takes no further lease after this time, and each lease waits as long for rule sources. A poll may take a second.
+const BATCH_TIME: Duration = Duration::from_millis(300);
+/// This many leases wait for rule sources at once.
+const CONCURRENT_LEASES: usize = 4;
 
 /// The times are durations, because the broker's clock can differ.
 #[derive(Serialize)]
@@ -21,6 +29,8 @@ pub(super) struct LeaseFields {
     renewable_ms: u128,
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_in_ms: Option<u128>,
+    #[serde(skip_serializing_if = "is_unset")]
+    needs_lookup: bool,
 }
 
 /// The leases that a poll does not renew.
@@ -37,11 +47,20 @@ impl From<IssuedLease> for LeaseFields {
         Self {
             list: lease.list,
             buckets: lease.buckets,
+            needs_lookup: lease.needs_lookup,
             revision: issued.revision,
             epoch: issued.epoch,
             renewable_ms: lease.renewable_for.as_millis(),
             expires_in_ms: lease.expires_in.map(|time| time.as_millis()),
         }
+    }
+}
+
+/// Mosquitto has one thread, so all its clients wait with a question.
+pub(super) fn patience(wait: Duration) -> Patience {
+    Patience {
+        deadline: Instant::now() + wait,
+        blocks_broker: true,
     }
 }
 
@@ -67,16 +86,27 @@ pub(super) async fn of_clients(
     }
     let mut leases = Vec::new();
     let mut bytes = 0;
-    for sent in clients {
-        let is_offline = sent.parsed("is_offline")?.unwrap_or_default();
-        let issued = call.login.lease(connected_client(call, sent)?, is_offline).await?;
-        bytes += issued.as_ref().map_or(0, |issued| issued.lease.list.len());
-        leases.push(issued.map(LeaseFields::from));
-        if bytes > MAX_BATCH_LIST_BYTES {
+    let started = Instant::now();
+    for group in clients.chunks(CONCURRENT_LEASES) {
+        for issued in try_join_all(group.iter().map(|sent| of_client(call, sent))).await? {
+            bytes += issued.as_ref().map_or(0, |issued| issued.lease.list.len());
+            leases.push(issued.map(LeaseFields::from));
+            if bytes > MAX_BATCH_LIST_BYTES {
+                return Ok(leases);
+            }
+        }
+        if started.elapsed() > BATCH_TIME {
             break;
         }
     }
     Ok(leases)
+}
+
+async fn of_client(call: &AdapterCall<'_>, sent: &RequestFields) -> CallResult<Option<IssuedLease>> {
+    let is_offline = sent.parsed("is_offline")?.unwrap_or_default();
+    let mut client = connected_client(call, sent)?;
+    client.patience = Some(patience(BATCH_TIME));
+    Ok(call.login.lease(client, is_offline).await?)
 }
 
 /// The changes after the revision that the plugin has seen. `revision` is the one that it will see next.

@@ -1,10 +1,9 @@
 //! Reads a denial both as a topic and as a subject of NATS, so that it holds in whichever notation it was meant.
 
-use portcullis_model::auth::{AclRule, ClientNames, ClientRules};
+use portcullis_model::auth::{AclRule, Placeholders};
 
 /// The topic filters that this rule denies. A dot in the value of a placeholder can be a part of a level, or separate two levels.
-pub(super) fn denied_filters(rule: &AclRule, rules: &ClientRules, names: ClientNames<'_>) -> Vec<String> {
-    let values = rules.placeholders(names);
+pub(super) fn denied_filters(rule: &AclRule, values: Placeholders<'_>) -> Vec<String> {
     let mut filters = Vec::from_iter(rule.filter(values).map(String::from));
     let as_subject = AclRule {
         // The dot in the name of a placeholder separates no levels.

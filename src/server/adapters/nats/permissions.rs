@@ -32,16 +32,16 @@ pub(super) fn permissions(
     }
     let mut lists = FilterLists::default();
     let access = Access::new(action, "");
-    for rule in rules.in_order().filter(|rule| rule.applies_to(&access)) {
+    for (rule, values) in rules.in_order(names).filter(|(rule, _)| rule.applies_to(&access)) {
         if !rule.allows() {
-            for filter in denied_filters(rule, rules, names) {
+            for filter in denied_filters(rule, values) {
                 lists.deny(filter);
             }
-        } else if let Some(filter) = rule.filter(rules.placeholders(names)) {
+        } else if let Some(filter) = rule.filter(values) {
             lists.allow(filter.into_owned());
         }
     }
-    if rules.chain.allows_no_match {
+    if rules.allows_rest() == Some(true) {
         lists.allow("#".to_owned());
     }
 

@@ -71,7 +71,7 @@ impl Admin {
         }
         let all = self.store.authenticators();
         let mut chains = chain_names(&all);
-        chains.retain(|chain| !has_enabled(&all, chain));
+        chains.retain(|chain| deciding_chain(&all, chain) == chain && !has_enabled(&all, chain));
         chains
     }
 
@@ -79,6 +79,17 @@ impl Admin {
     pub(crate) fn open_warning(&self, chain: &str) -> Option<String> {
         let is_open = self.effective_chain(chain) == EffectiveChain::Empty(NoAuthenticator::Allow);
         is_open.then(|| open_chain_warning(deciding_chain(&self.store.authenticators(), chain)))
+    }
+
+    /// A warning if no client reaches this rule source.
+    pub(crate) fn unused_source_warning(&self, record: &AuthenticatorRecord) -> Option<String> {
+        let chain = &record.key.chain;
+        if !record.is_rule_source() || deciding_chain(&self.store.authenticators(), chain) == chain {
+            return None;
+        }
+        Some(format!(
+            "The chain `{chain}` has no authenticator, so `global` decides for its clients, and this rule source is not asked."
+        ))
     }
 
     /// Returns and logs the warning about an open chain after a change, because the caller may be a program that ignores warnings.
@@ -116,14 +127,17 @@ pub fn effective_chain(all: &[AuthenticatorRecord], chain: &str, no_authenticato
     }
 }
 
-/// The chain itself, or `global` if it does not exist.
+/// The chain itself, or `global` if it has no authenticator.
 fn deciding_chain<'a>(all: &[AuthenticatorRecord], chain: &'a str) -> &'a str {
-    let exists = all.iter().any(|record| record.key.chain == chain);
+    let exists = all
+        .iter()
+        .any(|record| record.key.chain == chain && !record.is_rule_source());
     if exists { chain } else { GLOBAL_CHAIN }
 }
 
 fn has_enabled(all: &[AuthenticatorRecord], chain: &str) -> bool {
-    all.iter().any(|record| record.key.chain == chain && record.enabled)
+    all.iter()
+        .any(|record| record.key.chain == chain && record.enabled && !record.is_rule_source())
 }
 
 fn open_chain_warning(chain: &str) -> String {

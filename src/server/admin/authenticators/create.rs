@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use portcullis_backends::ParsedSettings;
-use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure, default_id};
+use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure, RULES_MECHANISM, default_id};
 use portcullis_model::fields::Violation;
 use portcullis_model::text::non_empty;
 use portcullis_store::{Role, command};
@@ -262,6 +262,12 @@ pub(crate) fn check_draft(
     let settings = check_settings(&mechanism, &backend, settings, before.as_ref(), &mut violations).parsed;
     AdminError::unless_empty(violations)?;
 
+    // A rule source that fails is never skipped.
+    let on_failure = if mechanism == RULES_MECHANISM {
+        OnFailure::Deny
+    } else {
+        draft.on_failure
+    };
     let record = AuthenticatorRecord {
         key,
         mechanism,
@@ -269,7 +275,7 @@ pub(crate) fn check_draft(
         enabled: enabled.unwrap_or(true),
         settings: settings.text().to_owned(),
         precondition,
-        on_failure: draft.on_failure,
+        on_failure,
         timeout,
         ..AuthenticatorRecord::default()
     };

@@ -95,6 +95,7 @@ impl Admin {
         if !record.enabled {
             warnings.extend(self.open_warning(&record.key.chain));
         }
+        warnings.extend(self.unused_source_warning(&record));
         let schema = schema_of(&record.mechanism, &record.backend);
         let settings = hide(&record.settings, schema, role);
         AuthenticatorView {

@@ -222,6 +222,9 @@ fn check_patch(
         }
     }
 
+    if before.is_rule_source() {
+        change.on_failure = change.on_failure.and(Some(OnFailure::Deny));
+    }
     let mut parsed = None;
     let mut has_stored_secrets = false;
     if let Some(mut settings) = patch.settings {

@@ -26,6 +26,7 @@ struct BackendCheck<'a> {
     enabled: bool,
     /// Whether the authenticator connects to a server.
     is_external: bool,
+    is_rule_source: bool,
     answering: Vec<&'a NodeAuthenticatorStatus>,
     /// The nodes that cannot use the backend.
     failing: Vec<u64>,
@@ -46,6 +47,7 @@ impl<'a> BackendCheck<'a> {
             name: view.name(),
             enabled: view.record.enabled,
             is_external: view.is_external,
+            is_rule_source: view.record.is_rule_source(),
             failing: nodes_with(|status| status == Some(ProviderStatus::Disconnected)),
             failing_logins: nodes_with(|status| status == Some(ProviderStatus::Failing)),
             // A node that reports it as disabled has not applied yet that it is enabled.
@@ -93,7 +95,8 @@ impl<'a> BackendCheck<'a> {
         if self.failing_logins.contains(&node.node) {
             let found = format!("failing: {error}");
             let nodes = node_list(&self.failing_logins);
-            let advice = format!("Logins with {name} are failing on {nodes}. Check its settings and its backend.");
+            let work = if self.is_rule_source { "Lookups" } else { "Logins" };
+            let advice = format!("{work} with {name} are failing on {nodes}. Check its settings and its backend.");
             return Some(Finding::new(Severity::Failure, "backend", &about, found, advice));
         }
         if error.is_empty() {

@@ -25,7 +25,10 @@ impl Admin {
             Some(Finding::new(Severity::Warning, "rules", &about, found, advice))
         };
         let all = self.store.authenticators();
-        all.iter().filter(|record| record.enabled).filter_map(finding).collect()
+        all.iter()
+            .filter(|record| record.enabled && !record.is_rule_source())
+            .filter_map(finding)
+            .collect()
     }
 
     /// Finds rules that give the same topics to equal names in different namespaces.
@@ -88,7 +91,7 @@ impl Admin {
     /// Tokens and backends can give a client rules that deny it something, and only its login shows these.
     pub(super) fn check_forgotten_clients(&self) -> Vec<Finding> {
         let can_return_rules = |record: &AuthenticatorRecord| {
-            record.enabled && record.mechanism != "cinfo" && user_source(record).is_none()
+            record.enabled && record.mechanism != "cinfo" && !record.is_rule_source() && user_source(record).is_none()
         };
         let records = self.store.authenticators().into_iter().filter(can_return_rules);
         let mut chains: BTreeSet<_> = records.map(|record| record.key.chain).collect();

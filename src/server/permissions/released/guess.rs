@@ -86,7 +86,7 @@ fn client_with(rights: GrantedRights, question: Question<'_>) -> Client {
         acl: rights.acl,
         attributes: rights.attributes,
         expires_at: rights.expires_at,
-        is_anonymous: false,
+        ..BackendRights::default()
     });
     client
 }

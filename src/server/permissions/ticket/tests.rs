@@ -54,7 +54,7 @@ fn with_rules(count: usize) -> Client {
             acl: (0..count).map(rule).collect(),
             attributes: [("site".to_owned(), "north".to_owned())].into(),
             expires_at: Some(Timestamp(5)),
-            is_anonymous: false,
+            ..BackendRights::default()
         }),
         ..Client::without_login("tcp:default", "acme")
     }

@@ -1,0 +1,105 @@
+//! The port to rule sources: databases and services that a chain asks about topics.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::{AclRule, Credentials, LoginMetrics, Provider};
+
+/// The mechanism of a rule source. A source is stored and managed like an authenticator, and logins skip it.
+pub const RULES_MECHANISM: &str = "rules";
+
+/// An enabled rule source of a chain.
+pub struct SourceLink {
+    pub id: String,
+    /// The source gets the user name that the client has sent, also if its login has not proved that name.
+    pub uses_sent_username: bool,
+    pub provider: Arc<dyn Provider>,
+    pub metrics: Arc<LoginMetrics>,
+}
+
+impl fmt::Debug for SourceLink {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.id)
+    }
+}
+
+/// A question to one source.
+pub struct SourceRequest {
+    /// The values of the placeholders. They have no password, and an access only for [`SourcePurpose::Decision`].
+    pub client: Credentials,
+    pub purpose: SourcePurpose,
+    pub patience: Patience,
+}
+
+/// What the answer of a source is needed for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SourcePurpose {
+    /// The node decides about one access.
+    Decision,
+    /// A broker keeps the rules, and can ask about each topic if it gets none.
+    Lease,
+    /// A broker keeps the rules, and cannot ask later.
+    Connection,
+}
+
+/// How long a caller waits for sources. A lookup that takes longer goes on, so that the next question finds its answer.
+#[derive(Clone, Copy, Debug)]
+pub struct Patience {
+    pub deadline: Instant,
+    /// All clients of the caller wait with it. So it does not wait again for a source that is already late.
+    pub blocks_broker: bool,
+}
+
+/// What a source says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SourceAnswer {
+    /// The first rule that matches decides.
+    Rules(Arc<[SourceRule]>),
+    Allow,
+    Deny,
+    /// The later rules decide.
+    Ignore,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SourceRule {
+    /// The number of the row, document or field in the answer, counted from 1.
+    pub row: u32,
+    pub rule: AclRule,
+}
+
+/// An answer, and what it holds for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SourceReply {
+    /// The answer holds for all topics of the client.
+    ForClient {
+        answer: SourceAnswer,
+        /// `None` if the answer changes only with the stored settings.
+        valid_for: Option<Duration>,
+    },
+    /// The answer holds for the access of the request.
+    ForTopic(SourceAnswer),
+    /// The source must be asked about each access.
+    NeedsTopic,
+}
+
+impl SourceReply {
+    /// The reply of a source that does not apply to a client.
+    pub const SKIPPED: Self = Self::ForClient {
+        answer: SourceAnswer::Ignore,
+        valid_for: None,
+    };
+}
+
+impl SourceAnswer {
+    /// The answer without anything that allows.
+    #[must_use]
+    pub fn only_denials(&self) -> Self {
+        match self {
+            Self::Rules(rules) => Self::Rules(rules.iter().filter(|one| !one.rule.allows()).cloned().collect()),
+            Self::Deny => Self::Deny,
+            Self::Allow | Self::Ignore => Self::Ignore,
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! Asks the rule sources of a client in their order, and only as far as a decision needs them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{
+    Access, ClientRules, Clock, Credentials, LoginResult, Patience, Permission, PermissionSource, Placeholders,
+    ProviderError, Reason, RequestedNamespace, SourceAnswer, SourceLink, SourcePurpose, SourceReply, SourceRequest,
+    SourceRule,
+};
+
+/// One source among the rules of a client.
+#[derive(Clone, Debug)]
+pub struct SourceStep {
+    pub link: Arc<SourceLink>,
+    /// The value of `${username}` in the lookup and in the rules that it returns.
+    pub username: String,
+    /// Until the source is asked, this is [`SourceReply::NeedsTopic`].
+    pub reply: Result<SourceReply, ProviderError>,
+}
+
+/// What all questions of one request have in common.
+#[derive(Clone, Copy)]
+pub struct SourceCall<'a> {
+    /// What the broker has sent about the client.
+    pub sent: &'a Credentials,
+    pub patience: Patience,
+    pub clock: &'a dyn Clock,
+}
+
+impl SourceStep {
+    pub fn new(link: &Arc<SourceLink>, username: &str) -> Self {
+        Self {
+            link: Arc::clone(link),
+            username: username.to_owned(),
+            reply: Ok(SourceReply::NeedsTopic),
+        }
+    }
+
+    /// `None` if the source has failed, or was not asked.
+    pub(super) const fn answer(&self) -> Option<&SourceAnswer> {
+        match &self.reply {
+            Ok(SourceReply::ForClient { answer, .. } | SourceReply::ForTopic(answer)) => Some(answer),
+            Ok(SourceReply::NeedsTopic) | Err(_) => None,
+        }
+    }
+
+    /// The rules of the answer. `None` if no later rule can decide.
+    pub(super) fn rules(&self) -> Option<&[SourceRule]> {
+        match self.answer()? {
+            SourceAnswer::Rules(rules) => Some(rules),
+            SourceAnswer::Ignore => Some(&[]),
+            SourceAnswer::Allow | SourceAnswer::Deny => None,
+        }
+    }
+
+    pub(super) fn placeholders<'a>(&'a self, mut values: Placeholders<'a>) -> Placeholders<'a> {
+        values.names.username = &self.username;
+        values
+    }
+
+    /// Returns `None` if the later rules decide.
+    pub(super) fn decide(&self, access: &Access, values: Placeholders<'_>) -> Option<Permission> {
+        let mut permission = match self.answer() {
+            Some(SourceAnswer::Ignore) => return None,
+            Some(SourceAnswer::Allow) => Permission::new(true, PermissionSource::RuleSource),
+            Some(SourceAnswer::Deny) => Permission::new(false, PermissionSource::RuleSource),
+            Some(SourceAnswer::Rules(rules)) => {
+                let values = self.placeholders(values);
+                let found = rules.iter().find(|one| one.rule.matches(access, values))?;
+                Permission {
+                    source_row: found.row,
+                    ..Permission::by_rule(&found.rule, PermissionSource::RuleSource)
+                }
+            }
+            None => self.undecided(),
+        };
+        permission.source_name.clone_from(&self.link.id);
+        Some(permission)
+    }
+
+    /// The source could have denied, so no later rule may allow.
+    fn undecided(&self) -> Permission {
+        let mut permission = Permission::new(false, PermissionSource::RuleSource);
+        permission.denial = Some(Reason::BackendUnavailable);
+        if let Err(error) = &self.reply {
+            permission.denial = Some(error.reason);
+            permission.detail.clone_from(&error.detail);
+        }
+        permission
+    }
+
+    async fn ask(&mut self, mut request: SourceRequest) {
+        request.client.username.clone_from(&self.username);
+        self.reply = self.link.provider.ask_for_rules(request).await;
+    }
+}
+
+impl ClientRules {
+    /// Gets the answers that [`Self::decide`] needs for this access.
+    pub async fn ask_sources(&mut self, access: &Access, call: SourceCall<'_>) {
+        let mut steps = std::mem::take(&mut self.sources);
+        for step in &mut steps {
+            if matches!(step.reply, Ok(SourceReply::ForTopic(_))) {
+                step.reply = Ok(SourceReply::NeedsTopic);
+            }
+        }
+        if self.decide_before_sources(access, call.sent.names()).is_none() {
+            self.ask_until_decided(&mut steps, access, call).await;
+        }
+        self.sources = steps;
+    }
+
+    async fn ask_until_decided(&self, steps: &mut [SourceStep], access: &Access, call: SourceCall<'_>) {
+        for step in steps {
+            let started = call.clock.instant();
+            if step.reply == Ok(SourceReply::NeedsTopic) {
+                let mut request = self.request(SourcePurpose::Decision, call);
+                request.client.access = Some(Box::new(access.clone()));
+                step.ask(request).await;
+            }
+            let permission = step.decide(access, self.placeholders(call.sent.names()));
+            if !call.sent.trace.is_recording() {
+                let now = call.clock.instant();
+                step.link
+                    .metrics
+                    .record(counted_as(permission.as_ref()), now.since(started), now);
+            }
+            if permission.is_some() {
+                return;
+            }
+        }
+    }
+
+    /// Gets the answers that hold for all topics, for a broker that decides by itself.
+    pub async fn list_sources(&mut self, purpose: SourcePurpose, call: SourceCall<'_>) {
+        if self.blocked.is_some() || self.is_superuser {
+            return;
+        }
+        let mut steps = std::mem::take(&mut self.sources);
+        for step in &mut steps {
+            step.ask(self.request(purpose, call)).await;
+            if step.rules().is_none() {
+                break;
+            }
+        }
+        self.sources = steps;
+    }
+
+    /// The time until the first answer of a source is outdated.
+    pub fn sources_valid_for(&self) -> Option<Duration> {
+        let times = self.sources.iter().filter_map(|step| match step.reply {
+            Ok(SourceReply::ForClient { valid_for, .. }) => valid_for,
+            _ => None,
+        });
+        times.min()
+    }
+
+    pub fn source_failure(&self) -> Option<&ProviderError> {
+        self.sources.iter().find_map(|step| step.reply.as_ref().err())
+    }
+
+    /// The namespace and the attributes come from the login, because a client can choose those of its broker.
+    fn request(&self, purpose: SourcePurpose, call: SourceCall<'_>) -> SourceRequest {
+        let sent = call.sent;
+        let client = Credentials {
+            listener: sent.listener.clone(),
+            client_id: sent.client_id.clone(),
+            peer_host: sent.peer_host.clone(),
+            peer_port: sent.peer_port,
+            cert_common_name: sent.cert_common_name.clone(),
+            cert_subject: sent.cert_subject.clone(),
+            cert_pem: sent.cert_pem.clone(),
+            zone: sent.zone.clone(),
+            client_attrs: self.attributes.clone(),
+            namespace: RequestedNamespace {
+                name: self.namespace.clone(),
+                is_from_key: false,
+            },
+            ..Credentials::default()
+        };
+        SourceRequest {
+            client,
+            purpose,
+            patience: call.patience,
+        }
+    }
+}
+
+fn counted_as(permission: Option<&Permission>) -> LoginResult {
+    let Some(permission) = permission else {
+        return LoginResult::NotFound;
+    };
+    match permission.denial {
+        None => LoginResult::Allowed,
+        Some(reason) if reason.is_failure() => LoginResult::Failed(reason),
+        Some(reason) => LoginResult::Denied(reason),
+    }
+}
