@@ -206,6 +206,7 @@ void read_lease(struct plugin *plugin, struct lease *lease, const cJSON *fields,
     strcpy(lease->epoch, epoch);
     lease->revision = revision->valuedouble;
     lease->confirmed_at = asked_at;
+    lease->needs_lookup = cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(fields, "needs_lookup"));
     lease->expires_at = asked_at + millis_in(fields, "expires_in_ms", (int64_t)MAX_MILLIS);
     int64_t renewable_ms = read_buckets(lease, fields) ? millis_in(fields, "renewable_ms", 0) : 0;
     lease->renewable_until = asked_at + renewable_ms;

@@ -35,6 +35,8 @@ struct lease {
     int64_t confirmed_at;
     int64_t expires_at;
     int64_t used_at;
+    /* A new list costs the node a lookup at a rule source. */
+    bool needs_lookup;
     /* From this time on, the lease is fetched again in the background. */
     int64_t refresh_at;
     /* From this time on, the next denial goes to a node. */

@@ -6,6 +6,7 @@
 #define SWEEP_INTERVAL_MS 1000
 /* A lease that was not used for this time is fetched only when it is needed. */
 #define IDLE_MS (24 * 3600 * 1000)
+#define IDLE_WITH_LOOKUP_MS (60 * 1000)
 /* A node reads at most 1 MiB, and the request can also list suspects. */
 #define MAX_LEASE_BATCH_BYTES 200000
 
@@ -60,7 +61,8 @@ static void sweep(struct plugin *plugin, struct lease_queue *queue, int64_t now)
             lease->is_renewed = false;
             lease->refresh_at = 0;
         }
-        if (now >= lease->refresh_at && now - lease->used_at < IDLE_MS) want_lease(leases, lease);
+        int64_t idle_ms = lease->needs_lookup ? IDLE_WITH_LOOKUP_MS : IDLE_MS;
+        if (now >= lease->refresh_at && now - lease->used_at < idle_ms) want_lease(leases, lease);
     }
 }
 

@@ -8,6 +8,8 @@
 /* Some denials of a list go to a node: one of each client in this interval, and so many publications and deliveries of all clients. */
 #define REPORT_INTERVAL_MS 1000
 #define MAX_REPORTS 20
+/* A rule source has failed. The node works, so the plugin refuses this one access and does not remember that. */
+#define UNDECIDED_BY_SOURCE (-100)
 
 struct question {
     const struct mosquitto_evt_acl_check *event;
@@ -84,12 +86,13 @@ static char *print_question(struct plugin *plugin, const struct question *questi
     if (is_subscription && plugin->filter_subscriptions) cJSON_AddTrueToObject(request, "filters_deliveries");
     if (question->is_offline) cJSON_AddTrueToObject(request, "is_offline");
     if (wants_lease) cJSON_AddTrueToObject(request, "wants_lease");
+    cJSON_AddNumberToObject(request, "timeout_ms", (double)(plugin->timeout_ms * 3 / 4));
     char *body = cJSON_PrintUnformatted(request);
     cJSON_Delete(request);
     return body;
 }
 
-/* Returns MOSQ_ERR_UNKNOWN if no node has decided. */
+/* Returns MOSQ_ERR_UNKNOWN if no node has decided, or UNDECIDED_BY_SOURCE. */
 static int ask_node(struct plugin *plugin, const struct question *question, bool wants_lease, enum patience patience)
 {
     /* The lease of a connection must not lose its expiry. */
@@ -103,6 +106,7 @@ static int ask_node(struct plugin *plugin, const struct question *question, bool
     if (question->client && cJSON_IsTrue(cJSON_GetObjectItem(response, "is_cut_off"))) suspect_client(plugin, question->client);
     int result = result_of(response, MOSQ_ERR_ACL_DENIED);
     if (is_older_lease(question->lease, lease) && match_list(question) == DENY) result = MOSQ_ERR_ACL_DENIED;
+    if (cJSON_IsTrue(cJSON_GetObjectItem(response, "is_undecided"))) result = UNDECIDED_BY_SOURCE;
     cJSON_Delete(response);
     return result;
 }
@@ -124,6 +128,7 @@ static int decide_without_list(struct plugin *plugin, const struct question *que
     /* A rule that has just allowed a subscription must also allow the retained messages that follow it. */
     bool wants_lease = question->event->access == MOSQ_ACL_SUBSCRIBE || !has_list(plugin, question->lease, now, plugin->cache_ms);
     decision.result = ask_node(plugin, question, wants_lease, WITH_PAUSE);
+    if (decision.result == UNDECIDED_BY_SOURCE) return MOSQ_ERR_ACL_DENIED;
     if (decision.result != MOSQ_ERR_UNKNOWN) {
         decision.revision = revision_of(question->lease);
         /* A cached decision must not outlive the list that has come with it. */
