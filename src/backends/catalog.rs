@@ -11,7 +11,7 @@ use super::expression::Precondition;
 use super::parsed::ParsedSettings;
 use super::{builtin, certificate, cinfo, http, jwt, ldap, mongodb, mysql, postgresql, redis, scram, sources};
 
-static BACKENDS: [BackendType; 13] = [
+static BACKENDS: [BackendType; 15] = [
     BackendType::new::<builtin::BuiltinSettings>("password_based", "built_in_database").with_password(),
     BackendType::new::<postgresql::PostgreSqlSettings>("password_based", "postgresql").with_password(),
     BackendType::new::<mysql::MySqlSettings>("password_based", "mysql").with_password(),
@@ -25,6 +25,8 @@ static BACKENDS: [BackendType; 13] = [
     BackendType::new::<scram::ScramHttpSettings>("scram", "http"),
     BackendType::new::<certificate::CertificateSettings>("certificate", ""),
     BackendType::new::<cinfo::ClientInfoSettings>("cinfo", ""),
+    BackendType::source::<postgresql::PostgreSqlRuleSettings>("postgresql"),
+    BackendType::source::<mysql::MySqlRuleSettings>("mysql"),
     BackendType::new::<sources::RuleListSettings>(RULES_MECHANISM, "list"),
 ];
 

@@ -19,7 +19,7 @@ use crate::backend::{BackendSettings, Context, Opened, unavailable};
 use crate::pool::QueryError;
 use crate::sql;
 use crate::sql::{
-    PreparedStatement, QueryPurpose, SqlColumn, SqlDriver, SqlRows, SqlSettings, read_row, server_message, time_literal,
+    PreparedStatement, QueryPurpose, RowKind, SqlColumn, SqlDriver, SqlRows, SqlSettings, server_message, time_literal,
 };
 use crate::ssl::TlsClient;
 
@@ -169,9 +169,10 @@ impl SqlDriver for MySqlDriver {
         purpose: QueryPurpose,
     ) -> Result<Option<SqlRows>, QueryError> {
         let connection = connection.get()?;
+        let kind = self.settings.row_kind;
         let rows = match statement {
-            None => read_rows(connection.query_iter(self.query_with(values)).await, purpose).await,
-            Some(statement) => read_rows(connection.exec_iter(statement, values.to_vec()).await, purpose).await,
+            None => read_rows(connection.query_iter(self.query_with(values)).await, kind, purpose).await,
+            Some(statement) => read_rows(connection.exec_iter(statement, values.to_vec()).await, kind, purpose).await,
         };
         match rows {
             Ok(rows) => Ok(Some(rows)),
@@ -235,6 +236,7 @@ impl MySqlDriver {
 
 async fn read_rows<P: Protocol>(
     result: Result<QueryResult<'_, '_, P>, Error>,
+    kind: RowKind,
     purpose: QueryPurpose,
 ) -> Result<SqlRows, Error> {
     let mut result = result?;
@@ -243,7 +245,7 @@ async fn read_rows<P: Protocol>(
         rows.columns = describe(result.columns_ref());
     }
     while let Some(row) = result.next().await? {
-        if !rows.add(|| read(row)) {
+        if !rows.add(kind, || read(kind, row)) {
             break;
         }
     }
@@ -252,9 +254,9 @@ async fn read_rows<P: Protocol>(
     Ok(rows)
 }
 
-fn read(row: Row) -> Result<Map<String, Value>, ProviderError> {
+fn read(kind: RowKind, row: Row) -> Result<Map<String, Value>, ProviderError> {
     let columns = row.columns();
-    read_row(columns.iter().zip(row.unwrap()).map(|(column, value)| {
+    kind.read(columns.iter().zip(row.unwrap()).map(|(column, value)| {
         let name = std::str::from_utf8(column.name_ref()).unwrap_or_default();
         (name, move || to_json(column.column_type(), value))
     }))

@@ -21,7 +21,7 @@ use crate::backend::{BackendSettings, Context, Opened, unavailable};
 use crate::pool::QueryError;
 use crate::sql;
 use crate::sql::{
-    PreparedStatement, QueryPurpose, SqlDriver, SqlRows, SqlSettings, is_name_column, read_row, server_message,
+    PreparedStatement, QueryPurpose, RowKind, SqlDriver, SqlRows, SqlSettings, is_name_column, server_message,
     time_literal,
 };
 
@@ -129,13 +129,15 @@ impl PostgreSqlDriver {
                 let nulls = values.iter().map(|_| TextParameter(None)).collect();
                 self.start(connection, statement, nulls).await?
             }
-            Err(error) if fits_no_user(&error) => return Ok(SqlRows::default()),
+            // Among rules, a row for another value of the client could deny.
+            Err(error) if fits_no_user(&error) && purpose == QueryPurpose::Login => return Ok(SqlRows::default()),
             started => started?,
         };
         let mut stream = pin!(stream);
+        let kind = self.settings.row_kind;
         let mut rows = SqlRows::default();
         while let Some(row) = stream.next().await.transpose()? {
-            if !rows.add(|| read(&row)) {
+            if !rows.add(kind, || read(kind, &row)) {
                 break;
             }
         }
@@ -157,8 +159,8 @@ impl PostgreSqlDriver {
     }
 }
 
-fn read(row: &Row) -> Result<Map<String, Value>, ProviderError> {
-    read_row(row.columns().iter().enumerate().map(|(number, column)| {
+fn read(kind: RowKind, row: &Row) -> Result<Map<String, Value>, ProviderError> {
+    kind.read(row.columns().iter().enumerate().map(|(number, column)| {
         let convert = move || match *column.type_() {
             // A time has no stored spelling.
             Type::DATE | Type::TIMESTAMP | Type::TIMESTAMPTZ if is_name_column(column.name()) => Ok(Value::Null),

@@ -1,8 +1,10 @@
-//! Users in PostgreSQL.
+//! Users and rules in PostgreSQL.
 
 mod connection;
 mod driver;
+mod rules;
 mod settings;
 mod value;
 
+pub(super) use self::rules::PostgreSqlRuleSettings;
 pub(super) use self::settings::PostgreSqlSettings;

@@ -5,13 +5,15 @@ use std::future::Future;
 use jiff::civil::DateTime;
 use portcullis_model::auth::{AuthenticatorKey, Credentials, ProviderError};
 
-use super::row::{SqlColumn, SqlRows, check_columns, check_password_column, local_time};
+use super::row::{RowKind, SqlColumn, SqlRows, check_password_column, local_time};
+use super::rules::SqlRules;
 use super::settings::SqlSettings;
 use crate::account::unix_time;
 use crate::backend::{Context, Opened};
 use crate::pool::{ConnectionPool, Connector, QueryError};
 use crate::remote::{LookupResult, RemoteProvider};
 use crate::resilience::Lookup;
+use crate::sources::RuleProvider;
 use crate::template::{Placeholder, distinct};
 
 /// The driver of one database, with the settings of one authenticator.
@@ -58,6 +60,7 @@ pub(crate) trait SqlDriver: Send + Sync + 'static {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum QueryPurpose {
     Login,
+    Rules,
     /// All values are empty.
     Probe,
 }
@@ -89,25 +92,37 @@ pub(crate) fn open<D: SqlDriver>(key: &AuthenticatorKey, driver: D, context: &Co
         remote,
         hashes,
         query_timeout,
+        statement,
+        row_kind,
         ..
     } = driver.settings().clone();
     let pool = ConnectionPool::new(SqlConnector { driver }, &remote, query_timeout);
+    if let RowKind::Rule(format) = row_kind {
+        let rules = SqlRules {
+            pool,
+            format,
+            parameters: statement.placeholders().to_vec(),
+        };
+        return RuleProvider::open(key, rules, &remote, query_timeout, context);
+    }
     RemoteProvider::open(key, pool, &remote, query_timeout, Some(hashes), context)
 }
 
-struct SqlConnector<D> {
+pub(super) struct SqlConnector<D> {
     driver: D,
 }
 
-struct SqlConnection<D: SqlDriver> {
+pub(super) struct SqlConnection<D: SqlDriver> {
     connection: D::Connection,
     prepared: Option<PreparedStatement<D::Statement>>,
     has_unread_rows: bool,
 }
 
-enum SqlRequest {
+pub(super) enum SqlRequest {
     /// Selects the user with these values.
     User(Vec<String>),
+    /// Selects the rules of the client with these values.
+    Rules(Vec<String>),
     /// Checks that the query can run, and returns a password. The result is empty.
     Probe,
 }
@@ -185,12 +200,12 @@ impl<D: SqlDriver> SqlConnector<D> {
         if !statement.is_call()
             && let Some(prepared) = &connection.prepared
         {
-            check_columns(&prepared.columns)?;
+            self.driver.settings().row_kind.check_columns(&prepared.columns)?;
         }
         let values = vec![String::new(); statement.placeholders().len()];
         let rows = self.select(connection, &values, QueryPurpose::Probe).await?;
         if !rows.columns.is_empty() {
-            return check_columns(&rows.columns);
+            return self.driver.settings().row_kind.check_columns(&rows.columns);
         }
         match rows.first {
             Some(row) => check_password_column(&row.map_err(QueryError::Failed)?),
@@ -215,6 +230,7 @@ impl<D: SqlDriver> Connector for SqlConnector<D> {
     async fn run(&self, connection: &mut SqlConnection<D>, request: &SqlRequest) -> Result<SqlRows, QueryError> {
         match request {
             SqlRequest::User(values) => self.select_user(connection, values).await,
+            SqlRequest::Rules(values) => self.select(connection, values, QueryPurpose::Rules).await,
             SqlRequest::Probe => self.probe(connection).await.map(|()| SqlRows::default()),
         }
     }

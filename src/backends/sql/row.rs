@@ -5,17 +5,48 @@ use portcullis_model::auth::ProviderError;
 use serde_json::{Map, Value};
 
 use super::names::is_name_column;
+use super::rules::{check_rule_columns, read_rule_row};
 use crate::account::{FIELDS, PASSWORD_FIELDS, bad_response};
 use crate::pool::QueryError;
+use crate::sources::{self, RuleFormat};
 
 /// Further rows are read and discarded up to this number, so that the connection can be used again.
 const MAX_ROWS: usize = 16;
 
+/// What the rows of a query are.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum RowKind {
+    #[default]
+    Account,
+    Rule(RuleFormat),
+}
+
+impl RowKind {
+    pub(crate) fn read<'r>(
+        self,
+        columns: impl Iterator<Item = (&'r str, impl FnOnce() -> Result<Value, String>)>,
+    ) -> Result<Map<String, Value>, ProviderError> {
+        match self {
+            Self::Account => read_row(columns),
+            Self::Rule(format) => read_rule_row(format, columns),
+        }
+    }
+
+    pub(super) fn check_columns(self, columns: &[SqlColumn]) -> Result<(), QueryError> {
+        match self {
+            Self::Account => check_columns(columns),
+            Self::Rule(format) => check_rule_columns(format, columns),
+        }
+    }
+}
+
 /// Result of a query.
 #[derive(Default)]
 pub(crate) struct SqlRows {
-    /// The first row, or why it cannot be read.
+    /// The first row of an account, or why it cannot be read.
     pub(super) first: Option<Result<Map<String, Value>, ProviderError>>,
+    /// Each row of a rule, or why it cannot be read.
+    pub(super) all: Vec<Result<Map<String, Value>, ProviderError>>,
     pub(super) count: usize,
     /// Whether the connection has unread rows.
     pub(crate) has_more: bool,
@@ -33,16 +64,28 @@ pub(crate) struct SqlColumn {
 
 impl SqlRows {
     /// Adds a row. Returns whether the next one should be read.
-    pub(crate) fn add(&mut self, read: impl FnOnce() -> Result<Map<String, Value>, ProviderError>) -> bool {
-        self.first.get_or_insert_with(read);
+    pub(crate) fn add(
+        &mut self,
+        kind: RowKind,
+        read: impl FnOnce() -> Result<Map<String, Value>, ProviderError>,
+    ) -> bool {
         self.count += 1;
-        self.has_more = self.count == MAX_ROWS;
+        match kind {
+            RowKind::Account => {
+                self.first.get_or_insert_with(read);
+                self.has_more = self.count == MAX_ROWS;
+            }
+            RowKind::Rule(_) => {
+                self.all.push(read());
+                self.has_more = self.count > sources::MAX_ROWS;
+            }
+        }
         !self.has_more
     }
 }
 
 /// Reads the columns of an account and its names. A driver converts a value only if it is needed, or says why it cannot.
-pub(crate) fn read_row<'r>(
+fn read_row<'r>(
     columns: impl Iterator<Item = (&'r str, impl FnOnce() -> Result<Value, String>)>,
 ) -> Result<Map<String, Value>, ProviderError> {
     let mut row = Map::new();
@@ -60,7 +103,7 @@ pub(crate) fn read_row<'r>(
 }
 
 /// Fails if no row with these columns can be an account.
-pub(super) fn check_columns(columns: &[SqlColumn]) -> Result<(), QueryError> {
+fn check_columns(columns: &[SqlColumn]) -> Result<(), QueryError> {
     let row = read_row(columns.iter().map(|column| {
         let check = || match &column.unreadable_type {
             Some(kind) => Err(format!(
@@ -163,7 +206,7 @@ mod tests {
     #[test]
     fn a_connection_with_many_rows_is_not_read_to_the_end() {
         let mut rows = SqlRows::default();
-        while rows.add(|| Ok(Map::new())) {
+        while rows.add(super::RowKind::Account, || Ok(Map::new())) {
             assert!(!rows.has_more);
         }
         assert_eq!((rows.count, rows.has_more), (16, true));

@@ -4,13 +4,16 @@ use portcullis_model::fields::{KEEPS_SECRETS, Violation, marked, nested, require
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::RowKind;
 use super::names::NameColumns;
+use super::rules::ACC;
 use super::statement::SqlStatement;
 use super::tokens::SqlDialect;
 use crate::passwords::HashSettings;
 use crate::placeholders::{constant_warning, foreign_warning};
 use crate::resilience::{LookupTimeout, RemoteSettings};
 use crate::secrets::SecretSource;
+use crate::sources::{RuleFormat, check_inputs};
 use crate::spelling::{NAMES, NameMatching};
 use crate::ssl::Ssl;
 
@@ -35,6 +38,8 @@ pub(crate) struct SqlSettings {
     /// The query, once it is checked.
     #[serde(skip)]
     pub(crate) statement: SqlStatement,
+    #[serde(skip)]
+    pub(crate) row_kind: RowKind,
     /// The columns that `statement` has in addition to `query`.
     #[serde(skip)]
     pub(super) name_columns: NameColumns,
@@ -65,6 +70,7 @@ impl SqlSettings {
                 return;
             }
         }
+        violations.extend(self.misplaced_placeholder());
         if self.name_matching != Some(NameMatching::Any)
             && let Some((query, columns)) = NameColumns::add_to(&self.query, dialect)
             && let Ok(statement) = SqlStatement::parse(&query, dialect)
@@ -72,6 +78,38 @@ impl SqlSettings {
             self.statement = statement;
             self.name_columns = columns;
         }
+    }
+
+    /// Makes these the settings of a rule source.
+    pub(crate) fn check_rule_query(
+        &mut self,
+        format: RuleFormat,
+        dialect: SqlDialect,
+        violations: &mut Vec<Violation>,
+    ) {
+        self.row_kind = RowKind::Rule(format);
+        // The query gets no further column with the stored name.
+        self.name_matching = Some(NameMatching::Any);
+        self.check_query(dialect, violations);
+        check_inputs("query", self.statement.placeholders(), violations);
+    }
+
+    fn misplaced_placeholder(&self) -> Option<Violation> {
+        let takes_acc = self.row_kind == RowKind::Rule(RuleFormat::GoAuth);
+        let mut placeholders = self.statement.placeholders().iter();
+        let name = placeholders
+            .find(|one| one.is_of_access() && !(takes_acc && **one == ACC))?
+            .name();
+        Some(Violation::new(
+            "query",
+            format!("must not have `${{{name}}}`: a database is asked once for a client, and not for each topic"),
+        ))
+    }
+
+    pub(crate) fn rule_warnings(&self) -> Vec<String> {
+        let mut warnings = self.ssl.warnings("ssl", self.ssl.enable);
+        warnings.extend(foreign_warning("query", &self.statement.code));
+        warnings
     }
 
     pub(super) fn name_matching(&self) -> NameMatching {

@@ -1,6 +1,6 @@
 //! Splits a query template into words, quotes, comments and placeholders.
 
-use crate::template::{Placeholder, Template, TemplatePart};
+use crate::template::{Placeholder, Template, TemplatePart, TemplateUse};
 
 /// SQL dialect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +47,7 @@ impl SqlToken<'_> {
                 .find_map(|quote| self.text.strip_prefix(quote)?.strip_suffix(quote))?,
             _ => return None,
         };
-        match Template::parse_strictly(text).ok()?.parts() {
+        match Template::parse_for(text, TemplateUse::Access).ok()?.parts() {
             [TemplatePart::Value(placeholder)] => Some(placeholder.clone()),
             _ => None,
         }

@@ -18,5 +18,6 @@ mod port;
 mod proxies;
 mod queue_owners;
 mod refusals;
+mod rule_sources;
 mod setup;
 mod tickets;

@@ -1,0 +1,59 @@
+//! Rules in PostgreSQL.
+
+use portcullis_model::auth::AuthenticatorKey;
+use portcullis_model::fields::{Fields, KEEPS_SECRETS, Violation, marked};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::PostgreSqlSettings;
+use crate::backend::{BackendSettings, Context, Opened, VersionedSetting};
+use crate::expected;
+use crate::sources::{RuleFormat, SOURCES_SINCE, SourceSettings, for_rules};
+use crate::sql::{RULE_HELP, SqlDialect};
+
+/// # PostgreSQL rules
+/// Rules in a table. They are read once for a client, and cached.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(transform = for_rules(RULE_HELP), transform = marked(KEEPS_SECRETS, &["format"]))]
+#[schemars(extend(
+    "x-summary" = "Finds rules with a query",
+    "x-basic" = ["server", "database", "username", "password", "ssl.enable", "query"],
+    "x-expects" = expected::rules("Columns"),
+    "x-initial" = {"query": "SELECT permission, action, topic\nFROM mqtt_acl\nWHERE username = ${username}\nORDER BY id"},
+    "examples" = [{
+        "server": "pg.internal:5432", "database": "mqtt", "username": "portcullis", "password": "file:postgresql-password",
+        "query": "SELECT permission, action, topic FROM mqtt_acl WHERE username = ${username} ORDER BY id",
+    }],
+))]
+pub(crate) struct PostgreSqlRuleSettings {
+    #[serde(flatten)]
+    backend: PostgreSqlSettings,
+    /// # Format
+    /// The layout of the data. The manual describes that of go-auth.
+    format: RuleFormat,
+    #[serde(flatten)]
+    source: SourceSettings,
+}
+
+impl Fields for PostgreSqlRuleSettings {
+    fn check(&mut self, violations: &mut Vec<Violation>) {
+        self.backend
+            .sql
+            .check_rule_query(self.format, SqlDialect::PostgreSql, violations);
+    }
+}
+
+impl BackendSettings for PostgreSqlRuleSettings {
+    fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
+        Box::new(self.backend).open(key, context)
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        self.backend.sql.rule_warnings()
+    }
+
+    fn since(&self) -> Option<VersionedSetting> {
+        Some(SOURCES_SINCE)
+    }
+}
