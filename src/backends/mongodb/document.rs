@@ -11,7 +11,7 @@ use crate::account::{bad_response, binary, unix_time};
 use crate::json;
 
 /// How deep values may be nested.
-const MAX_DEPTH: usize = 16;
+pub(super) const MAX_DEPTH: usize = 16;
 /// Times from this number on count milliseconds. It means a year after 9999 as seconds, and 1979 as milliseconds.
 const MIN_MILLISECONDS: f64 = 3e11;
 const ALL: &[&str] = &[
@@ -207,7 +207,7 @@ fn find<'d>(document: &'d Document, path: &str) -> Option<&'d Bson> {
 }
 
 /// Dates become seconds since 1970; object ids and decimals become text. `None` for other types, and for values that are nested too deep.
-fn to_json(value: &Bson, levels: usize) -> Option<Value> {
+pub(super) fn to_json(value: &Bson, levels: usize) -> Option<Value> {
     let levels = levels.checked_sub(1)?;
     Some(match value {
         Bson::Null | Bson::Undefined => Value::Null,

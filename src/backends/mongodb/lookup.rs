@@ -51,8 +51,8 @@ const UNAVAILABLE: [i32; 21] = [
     13435, // NotPrimaryNoSecondaryOk
 ];
 
-struct MongoUsers {
-    settings: MongoSettings,
+pub(super) struct MongoCollection {
+    pub(super) settings: MongoSettings,
     password: Secret,
     tls: Option<TlsFiles>,
     name_fields: Vec<NameField>,
@@ -72,7 +72,7 @@ impl BackendSettings for MongoSettings {
         let remote = self.remote.clone();
         let hashes = self.hashes.clone();
         let timeout = self.query_timeout;
-        let users = MongoUsers::new(*self, context).map_err(unavailable)?;
+        let users = MongoCollection::new(*self, context).map_err(unavailable)?;
         RemoteProvider::open(key, users, &remote, timeout, Some(hashes), context)
     }
 
@@ -84,7 +84,7 @@ impl BackendSettings for MongoSettings {
     }
 }
 
-impl Lookup for MongoUsers {
+impl Lookup for MongoCollection {
     type Output = LookupResult;
 
     fn inputs(&self) -> Vec<Placeholder> {
@@ -127,9 +127,9 @@ impl Lookup for MongoUsers {
     }
 }
 
-impl MongoUsers {
+impl MongoCollection {
     /// Reads files, so it must not run on an async thread. Does not connect.
-    fn new(settings: MongoSettings, context: &Context) -> Result<Self, String> {
+    pub(super) fn new(settings: MongoSettings, context: &Context) -> Result<Self, String> {
         let ssl = &settings.ssl;
         let tls = if ssl.enable {
             Some(TlsFiles::new(ssl, context)?)
@@ -188,7 +188,7 @@ impl MongoUsers {
         }
     }
 
-    async fn collection(&self) -> Result<Collection<Document>, Error> {
+    pub(super) async fn collection(&self) -> Result<Collection<Document>, Error> {
         let open = async || self.new_client().await.map(ArcSwap::from_pointee);
         Ok(self.client.get_or_try_init(open).await?.load().collection.clone())
     }
@@ -304,7 +304,7 @@ impl MongoUsers {
     }
 }
 
-fn provider_error(error: &Error) -> ProviderError {
+pub(super) fn provider_error(error: &Error) -> ProviderError {
     let (reason, why) = match &*error.kind {
         ErrorKind::Command(CommandError {
             code,

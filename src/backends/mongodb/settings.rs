@@ -146,6 +146,14 @@ impl Fields for Topology {}
 
 impl Fields for MongoSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {
+        self.check_connection(violations);
+        filter::check(&self.filter, violations);
+        self.document.check(violations);
+    }
+}
+
+impl MongoSettings {
+    pub(super) fn check_connection(&self, violations: &mut Vec<Violation>) {
         let is_single = self.mongo_type == MongoType::Single;
         let is_set = self.mongo_type == MongoType::Rs;
         let fields = [
@@ -177,8 +185,6 @@ impl Fields for MongoSettings {
                 ));
             }
         }
-        filter::check(&self.filter, violations);
-        self.document.check(violations);
     }
 }
 

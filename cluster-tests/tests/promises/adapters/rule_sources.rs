@@ -1,5 +1,6 @@
 //! Rule sources with their real servers, asked directly and through Mosquitto.
 
+mod mongodb;
 mod sql;
 
 use anyhow::{Context as _, Result};
