@@ -22,7 +22,7 @@ use crate::backend::{BackendSettings, Context, Opened, unavailable};
 use crate::placeholders::{constant_warning, foreign_warning};
 use crate::pool::ConnectionPool;
 use crate::remote::{LookupResult, RemoteProvider};
-use crate::resilience::Lookup;
+use crate::resilience::{Lookup, RemoteSettings};
 use crate::template::Placeholder;
 
 /// Maximum number of servers that a command is sent to.
@@ -37,7 +37,7 @@ const TAKEOVER_INTERVAL: Duration = Duration::from_millis(500);
 const ROLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The servers of an authenticator. A single server and the master of a Sentinel group own all slots.
-struct RedisServers {
+pub(super) struct RedisServers {
     settings: RedisSettings,
     connector: RedisConnector,
     /// Connects to sentinels.
@@ -62,11 +62,9 @@ struct SlotOwner {
     version: u64,
 }
 
-impl BackendSettings for RedisSettings {
-    fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
+impl RedisSettings {
+    pub(super) fn lookup_limits(&self) -> RemoteSettings {
         let mut remote = self.remote.clone();
-        let hashes = self.hashes.clone();
-        let timeout = self.query_timeout;
         if self.redis_type == RedisType::Cluster {
             // Each server has `pool_size` places of its own.
             remote.pool_size *= MAX_ASKED;
@@ -76,6 +74,15 @@ impl BackendSettings for RedisSettings {
             remote.pool_size += gathered;
             remote.max_waiting -= gathered;
         }
+        remote
+    }
+}
+
+impl BackendSettings for RedisSettings {
+    fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
+        let remote = self.lookup_limits();
+        let hashes = self.hashes.clone();
+        let timeout = self.query_timeout;
         let servers = RedisServers::new(*self, context).map_err(unavailable)?;
         RemoteProvider::open(key, servers, &remote, timeout, Some(hashes), context)
     }
@@ -123,7 +130,7 @@ impl Lookup for RedisServers {
 
 impl RedisServers {
     /// Reads files, so it must not run on an async thread. Does not connect.
-    fn new(settings: RedisSettings, context: &Context) -> Result<Self, String> {
+    pub(super) fn new(settings: RedisSettings, context: &Context) -> Result<Self, String> {
         let connector = RedisConnector::new(&settings, context)?;
         let sentinel_password = settings.sentinel_password.resolve(&context.secrets_dir)?;
         Ok(Self {
@@ -159,10 +166,19 @@ impl RedisServers {
     }
 
     /// Sends the command for a client to the server of its key.
-    async fn send(&self, credentials: &Credentials) -> Result<Reply, ProviderError> {
+    pub(super) async fn send(&self, credentials: &Credentials) -> Result<Reply, ProviderError> {
         let key = self.settings.command.key(credentials);
         let command = self.settings.command.with_key(&key);
-        let slot = slot_of(&key);
+        self.send_to_key(&key, command, credentials).await
+    }
+
+    pub(super) async fn send_to_key(
+        &self,
+        key: &[u8],
+        command: Cmd,
+        credentials: &Credentials,
+    ) -> Result<Reply, ProviderError> {
+        let slot = slot_of(key);
         let SlotOwner {
             mut server,
             mut version,

@@ -97,6 +97,16 @@ pub(super) enum RedisType {
 
 impl Fields for RedisSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {
+        self.check_connection(violations);
+        match RedisCommand::parse(&self.cmd) {
+            Ok(command) => self.command = command,
+            Err(why) => violations.push(Violation::new("cmd", why)),
+        }
+    }
+}
+
+impl RedisSettings {
+    pub(super) fn check_connection(&self, violations: &mut Vec<Violation>) {
         let is_single = self.redis_type == RedisType::Single;
         let is_sentinel = self.redis_type == RedisType::Sentinel;
         let has_user = !self.sentinel_username.is_empty();
@@ -111,10 +121,6 @@ impl Fields for RedisSettings {
         check_dependent("redis_type", &fields, violations);
         if self.redis_type == RedisType::Cluster && self.database != 0 {
             violations.push(Violation::new("database", "must be 0: a cluster has no other"));
-        }
-        match RedisCommand::parse(&self.cmd) {
-            Ok(command) => self.command = command,
-            Err(why) => violations.push(Violation::new("cmd", why)),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Rule sources with their real servers, asked directly and through Mosquitto.
 
 mod mongodb;
+mod redis;
 mod sql;
 
 use anyhow::{Context as _, Result};
