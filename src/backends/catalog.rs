@@ -11,7 +11,7 @@ use super::expression::Precondition;
 use super::parsed::ParsedSettings;
 use super::{builtin, certificate, cinfo, http, jwt, ldap, mongodb, mysql, postgresql, redis, scram, sources};
 
-static BACKENDS: [BackendType; 17] = [
+static BACKENDS: [BackendType; 18] = [
     BackendType::new::<builtin::BuiltinSettings>("password_based", "built_in_database").with_password(),
     BackendType::new::<postgresql::PostgreSqlSettings>("password_based", "postgresql").with_password(),
     BackendType::new::<mysql::MySqlSettings>("password_based", "mysql").with_password(),
@@ -29,6 +29,7 @@ static BACKENDS: [BackendType; 17] = [
     BackendType::source::<mysql::MySqlRuleSettings>("mysql"),
     BackendType::source::<mongodb::MongoRuleSettings>("mongodb"),
     BackendType::source::<redis::RedisRuleSettings>("redis"),
+    BackendType::source::<http::HttpRuleSettings>("http"),
     BackendType::new::<sources::RuleListSettings>(RULES_MECHANISM, "list"),
 ];
 

@@ -20,6 +20,7 @@ const OWN_SETTINGS: &[&str] = &[
     "allow_legacy_hashes",
     "audience",
     "bind_username",
+    "blocks",
     "cacertfile",
     "cache",
     "client_attrs_field",
@@ -27,6 +28,7 @@ const OWN_SETTINGS: &[&str] = &[
     "crl_grace_period",
     "crlfile",
     "expire_at_field",
+    "format",
     "health_check",
     "issuer",
     "leeway",
@@ -44,7 +46,9 @@ const OWN_SETTINGS: &[&str] = &[
     "proxy_username",
     "require_user",
     "required_claims",
+    "response_mode",
     "secrets",
+    "use_sent_username",
     "starttls",
 ];
 

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::OWN_SETTINGS;
 use crate::{BackendInfo, check, kind, kinds};
 
-/// The schemas of the authenticators of EMQX 6.3 have these names.
+/// The schemas of the authenticators and sources of EMQX 6.3 have these names.
 const EMQX_SETTINGS: &str = "
     acl_claim_name acl_rule_attribute acl_ttl_attribute algorithm all_attribute auth_source base_dn body bootstrap_file
     bootstrap_type checks clientid_override_field cmd collection connect_timeout database disable_prepared_statements
@@ -13,7 +13,7 @@ const EMQX_SETTINGS: &str = "
     mongo_type oauth2 on_missing_jwt password password_hash_algorithm password_hash_field pool_size public_key
     publish_attribute query query_timeout r_mode redis_type refresh_interval replica_set_name request_timeout salt_field
     secret secret_base64_encoded sentinel sentinel_password sentinel_username server servers srv_record ssl
-    subscribe_attribute topology url use_jwks user_id_type username verify_claims";
+    subscribe_attribute topology url use_jwks user_id_type username verify_claims limit skip";
 
 fn example(kind: &BackendInfo, changes: &Value) -> Value {
     let mut settings = kind.schema["examples"][0].clone();

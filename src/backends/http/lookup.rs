@@ -1,16 +1,18 @@
 //! Asks an HTTP server about clients.
 
 use portcullis_model::auth::{
-    AuthenticatorKey, Credentials, ProviderError, Reason, Rejection, RequestedNamespace, Secret, Verdict,
+    Access, Action, AuthenticatorKey, Credentials, ProviderError, Reason, Rejection, RequestedNamespace, Secret,
+    Verdict,
 };
 use serde_json::{Map, Value};
 
+use super::go_auth::ResponseMode;
 use super::requests::{HttpRequests, RequestOutcome};
 use super::response::read_fields;
 use super::settings::HttpBackendSettings;
 use super::template::UnsendableValue;
 use crate::account::{bad_response, identity};
-use crate::backend::{BackendSettings, Context, Opened};
+use crate::backend::{BackendSettings, Context, Opened, VersionedSetting};
 use crate::remote::{LookupResult, RemoteProvider};
 use crate::resilience::Lookup;
 use crate::template::Placeholder;
@@ -23,9 +25,17 @@ impl BackendSettings for HttpBackendSettings {
         let remote = self.remote.clone();
         let timeout = self.request_timeout;
         let lookup = HttpLookup {
+            response_mode: self.response_mode,
             requests: HttpRequests::new(*self, context)?,
         };
         RemoteProvider::open(key, lookup, &remote, timeout, None, context)
+    }
+
+    fn since(&self) -> Option<VersionedSetting> {
+        self.response_mode.map(|_| VersionedSetting {
+            name: "response_mode",
+            version: 3,
+        })
     }
 
     fn warnings(&self) -> Vec<String> {
@@ -42,6 +52,7 @@ impl BackendSettings for HttpBackendSettings {
 /// Logins that the server decides.
 struct HttpLookup {
     requests: HttpRequests,
+    response_mode: Option<ResponseMode>,
 }
 
 impl Lookup for HttpLookup {
@@ -54,12 +65,19 @@ impl Lookup for HttpLookup {
     async fn look_up(&self, credentials: &Credentials) -> Result<LookupResult, ProviderError> {
         let response = match self.requests.send(credentials).await? {
             RequestOutcome::Answered(response) => response,
-            RequestOutcome::UnknownClient => return Ok(LookupResult::Unknown),
+            RequestOutcome::UnknownClient(_) => return Ok(LookupResult::Unknown),
             RequestOutcome::NotSent(UnsendableValue(why)) => {
                 let denied = Rejection::new(Reason::NotAuthorized, why);
                 return Ok(LookupResult::Decided(Verdict::Deny(denied)));
             }
         };
+
+        if let Some(mode) = self.response_mode {
+            if mode.allows(response).await? {
+                return Ok(LookupResult::Decided(Verdict::Allow(Box::default())));
+            }
+            return Ok(LookupResult::Unknown);
+        }
 
         // A response means the same as in EMQX, except that an unknown result is an error.
         let Some(fields) = read_fields(response, &credentials.trace).await? else {
@@ -125,6 +143,11 @@ pub(crate) async fn look_up_test_client(lookup: &impl Lookup) -> Result<(), Prov
             is_from_key: false,
         },
         client_attrs: attributes.collect(),
+        access: Some(Box::new(Access {
+            qos: Some(0),
+            retain: Some(false),
+            ..Access::new(Action::Publish, TEST_CLIENT)
+        })),
         ..Credentials::default()
     };
     if let Err(error) = lookup.look_up(&credentials).await {

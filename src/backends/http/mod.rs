@@ -1,6 +1,7 @@
-//! HTTP servers that decide logins or supply SCRAM keys.
+//! HTTP servers that decide logins and topics, or supply SCRAM keys.
 
 pub(super) mod client;
+mod go_auth;
 mod headers;
 mod health_check;
 mod lookup;
@@ -9,6 +10,7 @@ mod proxy;
 mod requests;
 mod response;
 mod route;
+mod rules;
 mod settings;
 mod template;
 mod tokens;
@@ -18,4 +20,5 @@ pub(super) use self::lookup::look_up_test_client;
 pub(super) use self::proxy::ProxySettings;
 pub(super) use self::requests::{HttpRequests, RequestOutcome};
 pub(super) use self::response::read_fields;
+pub(super) use self::rules::HttpRuleSettings;
 pub(super) use self::settings::HttpBackendSettings;

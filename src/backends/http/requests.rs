@@ -26,7 +26,7 @@ const RETRIES: usize = 2;
 pub(crate) enum RequestOutcome {
     Answered(Response),
     /// The server has returned status 401, 403 or 404.
-    UnknownClient,
+    UnknownClient(StatusCode),
     NotSent(UnsendableValue),
 }
 
@@ -117,14 +117,15 @@ impl HttpRequests {
             Some(tokens) => self.send_with_token(&request, tokens).await?,
             None => self.send_with(&request, None).await?,
         };
-        let status = response.status().as_u16();
+        let code = response.status();
+        let status = code.as_u16();
         if matches!(status, 401 | 403 | 404) {
             credentials
                 .trace
                 .note(|| format!("the server returned status {status}"));
             // A connection with an unread body would be closed.
             let _unused = read_body(response, MAX_RESPONSE).await;
-            return Ok(RequestOutcome::UnknownClient);
+            return Ok(RequestOutcome::UnknownClient(code));
         }
         Ok(RequestOutcome::Answered(response))
     }

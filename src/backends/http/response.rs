@@ -30,10 +30,7 @@ pub(crate) async fn read_fields(
     if !is_form && !is_json(response.headers()) {
         return Err(bad_response("the response is neither JSON nor a form (`content-type`)"));
     }
-    let body = read_body(response, MAX_RESPONSE).await.map_err(|error| match error {
-        BodyError::TooLong(_) => bad_response(error.to_string()),
-        BodyError::Broken(error) => provider_error(error),
-    })?;
+    let body = read_response(response).await?;
     let fields = if is_form { read_form(&body) } else { json::object(&body) };
     let fields = fields.map_err(|error| {
         bad_response(match error {
@@ -43,6 +40,13 @@ pub(crate) async fn read_fields(
         })
     })?;
     Ok(Some(fields))
+}
+
+pub(super) async fn read_response(response: Response) -> Result<Vec<u8>, ProviderError> {
+    read_body(response, MAX_RESPONSE).await.map_err(|error| match error {
+        BodyError::TooLong(_) => bad_response(error.to_string()),
+        BodyError::Broken(error) => provider_error(error),
+    })
 }
 
 fn read_form(body: &[u8]) -> Result<Map<String, Value>, JsonError> {

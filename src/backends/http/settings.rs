@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::client::JSON;
+use super::go_auth::ResponseMode;
 use super::headers::{HeaderSources, check_headers, headers_schema};
 use super::oauth2::OAuth2Settings;
 use super::proxy::ProxySettings;
@@ -23,7 +24,7 @@ use crate::placeholders::{constant_warning, foreign_warning};
 use crate::resilience::{LookupTimeout, RemoteSettings};
 use crate::secrets::SecretSource;
 use crate::ssl::Ssl;
-use crate::template::{Placeholder, Template, distinct};
+use crate::template::{Placeholder, Template, TemplateUse, distinct};
 
 const NOT_TEXT: &str = "must be text in quotes: numbers, lists and nested objects cannot be sent";
 
@@ -35,7 +36,7 @@ pub(super) const FORM: &str = "application/x-www-form-urlencoded";
 #[serde(default)]
 #[schemars(
     transform = required(&["method", "url"]),
-    transform = marked(KEEPS_SECRETS, &["headers", "body", "secrets"]),
+    transform = marked(KEEPS_SECRETS, &["headers", "body", "secrets", "response_mode"]),
     transform = section("Connections", &["max_inactive", "request_timeout"]),
     transform = ignored(&["allowed_hosts", "enable_pipelining", "hostname_resolution"]),
 )]
@@ -78,6 +79,12 @@ pub(crate) struct HttpBackendSettings {
     pub(super) body_templates: Vec<(String, Template)>,
     #[serde(skip)]
     pub(super) body_format: BodyFormat,
+    #[serde(skip)]
+    pub(super) usage: TemplateUse,
+    /// # Response mode
+    /// For a service that was written for mosquitto-go-auth. Without a choice, responses are read as in EMQX.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) response_mode: Option<ResponseMode>,
     /// # Secrets
     /// Write-only values for `${secret.NAME}` in URL, headers and body.
     secrets: BTreeMap<String, SecretSource>,
@@ -174,11 +181,15 @@ impl HttpBackendSettings {
     }
 
     pub(super) fn url_template(&self) -> Result<UrlTemplate, String> {
-        UrlTemplate::parse(&self.with_secrets(&self.url, |value| percent_encode(value, ENCODED).to_string()))
+        UrlTemplate::parse(
+            &self.with_secrets(&self.url, |value| percent_encode(value, ENCODED).to_string()),
+            self.usage,
+        )
     }
 
     fn template(&self, text: &str) -> Result<Template, String> {
-        Template::parse_strictly(&self.with_secrets(text, |value| String::from_utf8_lossy(value).replace('$', "${$}")))
+        let text = self.with_secrets(text, |value| String::from_utf8_lossy(value).replace('$', "${$}"));
+        Template::parse_for(&text, self.usage)
     }
 
     /// Until a secret is read, another placeholder stands for it. So it is allowed in the same places.

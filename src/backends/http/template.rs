@@ -8,7 +8,8 @@ use reqwest::header::{HeaderName, HeaderValue};
 use serde_json::{Map, Value};
 
 use super::client::parse_url;
-use crate::template::Template;
+use crate::access_value::AccessValue;
+use crate::template::{Placeholder, Template, TemplatePart, TemplateUse};
 
 /// The characters that are percent-encoded: all except the unreserved ones (RFC 3986).
 pub(super) const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -27,7 +28,7 @@ pub(super) struct UrlTemplate {
 }
 
 impl UrlTemplate {
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str, usage: TemplateUse) -> Result<Self, String> {
         let (scheme, rest) = text.split_once("://").ok_or("must begin with https:// or http://")?;
         let (authority, rest) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
         if authority.contains("${") {
@@ -39,8 +40,8 @@ impl UrlTemplate {
         let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
         let url = Self {
             origin: parse_url(&format!("{scheme}://{authority}"))?,
-            path: Template::parse_strictly(path)?,
-            query: Template::parse_strictly(query)?,
+            path: Template::parse_for(path, usage)?,
+            query: Template::parse_for(query, usage)?,
         };
         let example = url
             .path
@@ -112,12 +113,18 @@ pub(super) fn render_form(fields: &[(String, Template)], credentials: &Credentia
     form
 }
 
-/// Renders a JSON object with text values.
+/// Renders a JSON object with text values. Only `${acc}` is a number, as go-auth sends it.
 pub(super) fn render_json(fields: &[(String, Template)], credentials: &Credentials) -> Result<String, UnsendableValue> {
-    let fields = fields
-        .iter()
-        .map(|(name, template)| Ok((name.clone(), Value::String(render_text(template, credentials)?))));
-    Ok(Value::Object(fields.collect::<Result<Map<_, _>, _>>()?).to_string())
+    let mut object = Map::new();
+    for (name, template) in fields {
+        let text = render_text(template, credentials)?;
+        let value = match template.parts() {
+            [TemplatePart::Value(Placeholder::Access(AccessValue::GoAuthNumber))] => text.parse().unwrap_or_default(),
+            _ => Value::String(text),
+        };
+        object.insert(name.clone(), value);
+    }
+    Ok(Value::Object(object).to_string())
 }
 
 pub(super) fn render_header(
@@ -137,6 +144,7 @@ fn render_text(template: &Template, credentials: &Credentials) -> Result<String,
 
 #[cfg(test)]
 mod tests {
+    use crate::template::TemplateUse;
     use portcullis_model::auth::{Credentials, Secret};
     use reqwest::header::HeaderName;
     use serde_json::json;
@@ -162,7 +170,9 @@ mod tests {
     }
 
     fn url(text: &str, username: &str) -> Option<String> {
-        let url = UrlTemplate::parse(text).unwrap().render(&[], &client(username));
+        let url = UrlTemplate::parse(text, TemplateUse::Client)
+            .unwrap()
+            .render(&[], &client(username));
         url.ok().map(String::from)
     }
 

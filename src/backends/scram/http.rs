@@ -36,7 +36,7 @@ impl Lookup for KeyLookup {
         let response = match self.requests.send(credentials).await? {
             RequestOutcome::Answered(response) => response,
             // After an encoding error, no user can have this name.
-            RequestOutcome::UnknownClient | RequestOutcome::NotSent(_) => return Ok(None),
+            RequestOutcome::UnknownClient(_) | RequestOutcome::NotSent(_) => return Ok(None),
         };
         match read_fields(response, &credentials.trace).await? {
             Some(fields) => {

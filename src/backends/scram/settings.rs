@@ -2,8 +2,9 @@
 
 use portcullis_hash::Scram;
 use portcullis_model::fields::{Fields, KEEPS_SECRETS, Violation, marked};
-use schemars::JsonSchema;
+use schemars::{JsonSchema, Schema};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::expected;
 use crate::http::HttpBackendSettings;
@@ -43,6 +44,7 @@ pub(crate) struct ScramSettings {
 /// Returns `stored_key`, `server_key` and `salt` of a user in hexadecimal, or status 404.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
+#[schemars(transform = without_response_mode)]
 #[schemars(extend(
     "x-summary" = "Asks your own service",
     "x-basic" = ["url", "method", "headers", "body", "algorithm", "iteration_count"],
@@ -78,5 +80,12 @@ impl Fields for ScramDatabaseSettings {
 impl Fields for ScramHttpSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {
         self.http.check(violations);
+    }
+}
+
+/// go-auth has no SCRAM.
+fn without_response_mode(schema: &mut Schema) {
+    if let Some(Value::Object(properties)) = schema.get_mut("properties") {
+        properties.shift_remove("response_mode");
     }
 }

@@ -6,6 +6,8 @@ mod list;
 mod provider;
 mod rows;
 mod settings;
+#[cfg(test)]
+mod tests;
 
 pub(super) use self::go_auth::{GoAuthAccess, GoAuthTopics, TopicKind};
 pub use self::list::MAX_RULE_BLOCKS;

@@ -1,5 +1,6 @@
 //! Rule sources with their real servers, asked directly and through Mosquitto.
 
+mod http;
 mod mongodb;
 mod redis;
 mod sql;

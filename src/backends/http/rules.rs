@@ -1,0 +1,141 @@
+//! Asks an HTTP server about topics.
+
+use portcullis_model::auth::{AuthenticatorKey, Credentials, ProviderError, SourceAnswer};
+use portcullis_model::fields::{Fields, Violation};
+use reqwest::{Response, StatusCode};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::go_auth::ResponseMode;
+use super::template::UnsendableValue;
+use super::{HttpBackendSettings, HttpRequests, RequestOutcome, look_up_test_client, read_fields};
+use crate::account::bad_response;
+use crate::backend::{BackendSettings, Context, Opened, VersionedSetting};
+use crate::expected;
+use crate::resilience::Lookup;
+use crate::sources::{RuleProvider, SOURCES_SINCE, SourceSettings, check_inputs, for_rules, unusable_value};
+use crate::template::{Placeholder, TemplateUse};
+
+const HELP: &[(&str, &str)] = &[(
+    "body",
+    "Values are texts, and may have placeholders such as `${username}`, `${action}` and `${topic}`.",
+)];
+
+/// # HTTP rules
+/// A service decides about each topic. Its answers are cached.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(transform = for_rules(HELP))]
+#[schemars(extend(
+    "x-summary" = "Asks your service about topics",
+    "x-basic" = ["url", "method", "headers", "body"],
+    "x-expects" = expected::http_decision(),
+    "x-initial" = {"method": "post", "body": {"username": "${username}", "action": "${action}", "topic": "${topic}"}},
+    "examples" = [{
+        "method": "post", "url": "https://auth.internal/acl", "headers": {"authorization": "file:http-authorization"},
+        "body": {"username": "${username}", "action": "${action}", "topic": "${topic}"},
+    }],
+))]
+pub(crate) struct HttpRuleSettings {
+    #[serde(flatten)]
+    backend: HttpBackendSettings,
+    #[serde(flatten)]
+    source: SourceSettings,
+}
+
+impl HttpRuleSettings {
+    fn inputs(&self) -> Vec<Placeholder> {
+        self.backend
+            .url_template()
+            .map(|url| self.backend.inputs(&url))
+            .unwrap_or_default()
+    }
+}
+
+impl Fields for HttpRuleSettings {
+    fn check(&mut self, violations: &mut Vec<Violation>) {
+        self.backend.usage = TemplateUse::Access;
+        self.backend.check(violations);
+        check_inputs("body", &self.inputs(), violations);
+    }
+}
+
+impl BackendSettings for HttpRuleSettings {
+    fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
+        let remote = self.backend.remote.clone();
+        let timeout = self.backend.request_timeout;
+        let rules = HttpRules {
+            response_mode: self.backend.response_mode,
+            requests: HttpRequests::new(self.backend, context)?,
+        };
+        RuleProvider::open(key, rules, &remote, timeout, context)
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let mut warnings = self.backend.warnings();
+        // go-auth asks about superusers in this way.
+        if self.backend.response_mode.is_none() && !self.inputs().iter().any(Placeholder::is_of_access) {
+            warnings.push("`body` has no `${topic}`, so one answer holds for all topics of a client".to_owned());
+        }
+        warnings
+    }
+
+    fn since(&self) -> Option<VersionedSetting> {
+        Some(SOURCES_SINCE)
+    }
+}
+
+struct HttpRules {
+    requests: HttpRequests,
+    response_mode: Option<ResponseMode>,
+}
+
+impl Lookup for HttpRules {
+    type Output = SourceAnswer;
+
+    fn inputs(&self) -> Vec<Placeholder> {
+        self.requests.inputs()
+    }
+
+    async fn look_up(&self, client: &Credentials) -> Result<SourceAnswer, ProviderError> {
+        let response = match self.requests.send(client).await? {
+            RequestOutcome::Answered(response) => response,
+            RequestOutcome::UnknownClient(_) if self.response_mode.is_some() => return Ok(SourceAnswer::Ignore),
+            RequestOutcome::UnknownClient(StatusCode::FORBIDDEN) => return Ok(SourceAnswer::Deny),
+            // A wrong path or a wrong key must not let the later rules allow.
+            RequestOutcome::UnknownClient(status) => {
+                return Err(bad_response(format!("the server returned status {}", status.as_u16())));
+            }
+            RequestOutcome::NotSent(UnsendableValue(why)) => return Err(unusable_value(&why)),
+        };
+        let Some(mode) = self.response_mode else {
+            return read_result(response, client).await;
+        };
+        if mode.allows(response).await? {
+            Ok(SourceAnswer::Allow)
+        } else {
+            Ok(SourceAnswer::Ignore)
+        }
+    }
+
+    async fn probe(&self) -> Result<(), ProviderError> {
+        self.requests.probe().await
+    }
+
+    async fn test(&self) -> Result<(), ProviderError> {
+        look_up_test_client(self).await
+    }
+}
+
+async fn read_result(response: Response, client: &Credentials) -> Result<SourceAnswer, ProviderError> {
+    let Some(fields) = read_fields(response, &client.trace).await? else {
+        return Ok(SourceAnswer::Allow);
+    };
+    match fields.get("result").and_then(Value::as_str) {
+        Some("allow") => Ok(SourceAnswer::Allow),
+        Some("deny") => Ok(SourceAnswer::Deny),
+        Some("ignore") => Ok(SourceAnswer::Ignore),
+        _ => Err(bad_response("`result` is not `allow`, `deny` or `ignore`")),
+    }
+}
