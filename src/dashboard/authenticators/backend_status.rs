@@ -107,6 +107,10 @@ impl AuthenticatorDetails {
         words::authenticator(&self.key().id)
     }
 
+    pub(crate) fn is_rule_source(&self) -> bool {
+        self.view.record.is_rule_source()
+    }
+
     pub(crate) fn icon(&self) -> Markup {
         backend_icon(&self.view.record.mechanism, &self.view.record.backend)
     }
@@ -204,6 +208,13 @@ impl AuthenticatorDetails {
 
     pub(crate) fn status_popover(&self, now: Timestamp) -> Markup {
         let denies = self.view.record.on_failure == OnFailure::Deny;
+        let effect = if self.is_rule_source() {
+            "Topics that reach this source are refused."
+        } else if denies {
+            "Logins that reach this step are denied."
+        } else {
+            "Logins that reach this step continue with the next one."
+        };
         html! {
             details.menu.nodes id=(self.part_id("status")) data-say={ (self.name()) ": " (self.status_word().text) } {
                 summary { (self.pill()) }
@@ -215,11 +226,11 @@ impl AuthenticatorDetails {
                         }
                     }
                     @if self.failures().next().is_some() {
-                        p.small.muted { "Logins that reach this step " @if denies { "are denied." } @else { "continue with the next one." } }
+                        p.small.muted { (effect) }
                         div.actions.editors {
                             form method="post" action=(urls::authenticator(self.key(), "/check")) { (Button::new("Check again").value("action", "test")) }
                             (link(&urls::authenticator(self.key(), "/settings"), "Open settings"))
-                            @if denies { (link(&urls::authenticator(self.key(), "/skip"), "Skip while down")) }
+                            @if denies && !self.is_rule_source() { (link(&urls::authenticator(self.key(), "/skip"), "Skip while down")) }
                         }
                     }
                 }

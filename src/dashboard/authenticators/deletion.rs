@@ -63,6 +63,9 @@ fn confirmation_page(session: &Session, authenticator: &AuthenticatorDetails, er
 fn effect_on_logins(session: &Session, authenticator: &AuthenticatorDetails) -> Option<String> {
     let admin = session.admin();
     let key = authenticator.key();
+    if authenticator.is_rule_source() {
+        return Some("The later rules can then allow what this source denies.".to_owned());
+    }
     let after = admin.effective_chain_if_deleted(key);
     if after == admin.effective_chain(&key.chain) {
         return None;

@@ -156,6 +156,9 @@ impl AuthenticatorDetails {
         let why_disabled = session.why_disabled(op::UpdateAuthenticator);
         let body = html! {
             (self.tabs(tab))
+            @if self.is_rule_source() {
+                @if let Some(warning) = self.node_warning() { (banner(Tone::Warn, &with_code(&words::capitalized(warning)), None)) }
+            }
             @if tab != Tab::Changes && !self.view.authorities.is_empty() {
                 @if let Some(warning) = self.node_warning() { (banner(Tone::Warn, &with_code(&words::capitalized(warning)), None)) }
                 (authority_table(&self.view.authorities))

@@ -396,7 +396,7 @@ impl Editor {
         };
         let test = html! {
             section.test aria-label="Test" tabindex="-1" data-focus[!state.tests.is_empty() && state.warnings.is_empty()] {
-                div.actions { (button(Button::new("Test on all nodes"), "test")) (button(Button::new("Try a login"), "try")) }
+                div.actions { (button(Button::new("Test on all nodes"), "test")) @if !self.kind.is_rule_source() { (button(Button::new("Try a login"), "try")) } }
                 ul.node-list role="list" { @for test in &state.tests {
                     @match &test.result {
                         Ok((health, took)) => (node_line(test.node, on_node(Some(health)), &format::latency(*took))),
@@ -411,7 +411,7 @@ impl Editor {
                 (hidden("draft", sealed)) (hidden("request_id", state.request_id.as_deref().unwrap_or_default())) (hidden("revision", &state.draft.base.unwrap_or(0).to_string()))
                 (form.render(&test))
                 div.actions {
-                    (button(Button::primary(if record.is_some() { "Save settings" } else { "Create authenticator" }), "save"))
+                    (button(Button::primary(if record.is_some() { "Save settings" } else if self.kind.is_rule_source() { "Create source" } else { "Create authenticator" }), "save"))
                     (link(&urls::chain(&self.chain), "Cancel"))
                     @if let Some(why) = why_disabled { span.muted { (why) } }
                 }

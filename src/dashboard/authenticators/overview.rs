@@ -31,15 +31,16 @@ pub(crate) async fn page(
     let app = &session.context.app;
     let step = session.authenticator(&key)?;
     let rows = html! { @for row in node_rows(app, &step) { (row) } };
+    let noun = if step.is_rule_source() { "Topics" } else { "Logins" };
     let body = html! {
         section.logins { (figures(app, &step)) (query.controls(&urls::authenticator(&key, ""))) (query.render(app, &key)) }
         div.columns.wide {
             div.stack id="by-node" {
                 (table("By node", &["Nodes", ">Allowed", ">Denied", ">Not found", ">Errors", ">p99"], &rows))
-                p.small.muted { "Logins since the node started or the counters were reset, and their present rate." }
+                p.small.muted { (noun) " since the node started or the counters were reset, and their present rate." }
             }
             section {
-                div.section-head { h2 { "Why logins were denied" } span.small.muted { "Last " (query.range().label) } }
+                div.section-head { h2 { "Why " (noun.to_lowercase()) " were denied" } span.small.muted { "Last " (query.range().label) } }
                 (reasons(app, &key, &query))
             }
         }

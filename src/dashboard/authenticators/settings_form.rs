@@ -110,6 +110,7 @@ impl AuthenticatorForm<'_> {
         let position = if self.stored.is_none() { "Last step · " } else { "" };
         let timeout = format::duration(self.draft.timeout.unwrap_or(DEFAULT_TIMEOUT));
         let on_failure = match self.draft.on_failure {
+            _ if self.kind.is_rule_source() => "Refuses topics",
             OnFailure::Deny => "Denies logins",
             OnFailure::Next => "Skipped",
         };
@@ -126,6 +127,11 @@ impl AuthenticatorForm<'_> {
     fn common_fields(&self, errors: &FormErrors) -> Markup {
         let draft = self.draft;
         let field = |name, label| Field::new(name, label).errors(errors).disabled(self.is_read_only);
+        let timeout_label = if self.kind.is_rule_source() {
+            "Timeout"
+        } else {
+            "Login timeout"
+        };
         let on_failure = if draft.on_failure == OnFailure::Deny {
             "deny"
         } else {
@@ -137,8 +143,12 @@ impl AuthenticatorForm<'_> {
                 @if !self.needs_name { (text(self.name_field(errors).placeholder(self.kind.title).help("Optional. No spaces or slashes."))) }
                 (checkbox(field("off", "Switched off"), draft.enabled == Some(false)))
             }
-            (select(field("on_failure", "While down").value(on_failure), &[("next", "Skip this step"), ("deny", "Deny the client")]))
-            (text(field("timeout", "Login timeout").value(errors.invalid_input("timeout").unwrap_or(&timeout))))
+            @if self.kind.is_rule_source() {
+                input type="hidden" name="on_failure" value="deny";
+            } @else {
+                (select(field("on_failure", "While down").value(on_failure), &[("next", "Skip this step"), ("deny", "Deny the client")]))
+            }
+            (text(field("timeout", timeout_label).value(errors.invalid_input("timeout").unwrap_or(&timeout))))
             (textarea(field("precondition", "Precondition").value(&draft.precondition)
                 .help("Optional. Which clients to check, such as `str_eq(listener, 'tcp:default')`.")))
         }

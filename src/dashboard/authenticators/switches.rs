@@ -123,9 +123,15 @@ pub(crate) async fn confirm_clearing_cache(
     AuthenticatorInUrl(key): AuthenticatorInUrl,
 ) -> Result<Response, PageError> {
     session.require(op::PurgeCache)?;
-    let title = format!("Clear the cache of {}?", session.authenticator(&key)?.name());
+    let step = session.authenticator(&key)?;
+    let title = format!("Clear the cache of {}?", step.name());
+    let effect = if step.is_rule_source() {
+        "The rules of all active clients are looked up again. The clients stay connected."
+    } else {
+        "The clients that its tokens or its backend have admitted are cut off until they log in again."
+    };
     let body = html! {
-        (banner(Tone::Warn, &html! { "The clients that its tokens or its backend have admitted are cut off until they log in again." }, None))
+        (banner(Tone::Warn, &html! { (effect) }, None))
         form.actions method="post" action=(urls::authenticator(&key, "/purge")) {
             (Button::primary("Clear cache").disabled(session.why_disabled(op::PurgeCache))) (link(&urls::authenticator(&key, ""), "Cancel"))
         }

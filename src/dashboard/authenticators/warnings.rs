@@ -1,6 +1,6 @@
 //! The warnings that an operator must confirm before a draft is saved.
 
-use portcullis_model::auth::{AuthenticatorKey, OnFailure};
+use portcullis_model::auth::{AuthenticatorKey, OnFailure, RULES_MECHANISM};
 use portcullis_server::admin::{AuthenticatorDraft, ClusterView, EffectiveChain, NodeTest};
 
 use super::backend_status::AuthenticatorDetails;
@@ -24,7 +24,9 @@ pub(super) fn of_tests(
     }
 
     let is_only_step = admin.effective_chain_if_disabled(key) != EffectiveChain::Own;
-    let effect = if is_only_step {
+    let effect = if wanted.mechanism == RULES_MECHANISM {
+        "topics that reach it are refused"
+    } else if is_only_step {
         "no client can log in"
     } else if wanted.on_failure == OnFailure::Deny {
         "clients that reach it are denied"

@@ -17,14 +17,46 @@ use crate::web::request::Session;
 /// Separates the ids in a field. Ids contain no spaces.
 const SEPARATOR: &str = " ";
 
-/// The form for the buttons of all rows. `was` is the order that the page shows.
-pub(crate) fn order_form<'a>(chain: &str, ids: impl Iterator<Item = &'a str>) -> Markup {
+/// The form for the buttons of the authenticators, or of the rule sources. `was` is the order that the page shows.
+pub(crate) fn order_form<'a>(form_id: &str, chain: &str, ids: impl Iterator<Item = &'a str>) -> Markup {
     let shown = ids.collect::<Vec<_>>().join(SEPARATOR);
     html! {
-        form id="order" method="post" action="/authenticators/order" { (hidden("chain", chain)) (hidden("was", &shown)) }
-        p.unseen id="order-help" {
-            "Press space to lift, arrow keys to move, space to drop, escape to cancel."
+        form id=(form_id) method="post" action="/authenticators/order" { (hidden("chain", chain)) (hidden("was", &shown)) }
+    }
+}
+
+/// A chain has one order, but the page sorts its authenticators and its rule sources apart.
+struct StoredOrder {
+    all: Vec<String>,
+    /// The entries of the kind that is being sorted.
+    part: Vec<String>,
+}
+
+impl StoredOrder {
+    fn read(session: &Session, chain: &str, shown: &[String]) -> Self {
+        let views = session.admin().authenticators_and_sources(chain);
+        let records = || views.iter().map(|view| &view.record);
+        let sorts_sources = records().any(|record| record.is_rule_source() && shown.contains(&record.key.id));
+        let part = records().filter(|record| record.is_rule_source() == sorts_sources);
+        Self {
+            all: records().map(|record| record.key.id.clone()).collect(),
+            part: part.map(|record| record.key.id.clone()).collect(),
         }
+    }
+
+    /// The whole order, with these ids in the places of the part.
+    fn with_part(&self, ids: &[String]) -> Vec<String> {
+        let mut ids = ids.iter().cloned();
+        let mut whole = Vec::new();
+        for id in &self.all {
+            if self.part.contains(id) {
+                whole.extend(ids.next());
+            } else {
+                whole.push(id.clone());
+            }
+        }
+        whole.extend(ids);
+        whole
     }
 }
 
@@ -42,9 +74,11 @@ pub(crate) async fn reorder(session: Session, input: FormData) -> Result<Respons
     let order =
         order.ok_or_else(|| PageError::invalid_request("This is not an order of the chain's authenticators."))?;
 
-    let reordered = session
-        .admin()
-        .reorder_authenticators(&call, Some(shown), order.clone());
+    let stored = StoredOrder::read(&session, input.text("chain"), &shown);
+    let reordered =
+        session
+            .admin()
+            .reorder_authenticators(&call, Some(stored.with_part(&shown)), stored.with_part(&order));
     match reordered.await {
         Ok(_) => Ok(redirect_with_undo(&input, &order)),
         Err(AdminError::Invalid(_)) => Ok(conflict_page(&session, &input, &order)),
@@ -72,8 +106,7 @@ fn redirect_with_undo(input: &FormData, order: &[String]) -> Response {
 /// Another editor has changed the chain: shows the current order, and offers to apply the requested one.
 fn conflict_page(session: &Session, input: &FormData, order: &[String]) -> Response {
     let chain = input.text("chain");
-    let rows = session.admin().chain_status(chain).into_iter();
-    let current: Vec<_> = rows.map(|(view, _)| view.record.key.id).collect();
+    let current = StoredOrder::read(session, chain, order).part;
     // A move applies to the current order. A complete order only fits if the authenticators are the same.
     let mut requested = apply_move(input.text("move"), &current);
     if requested.is_none() && is_permutation(order, &current) {

@@ -47,7 +47,7 @@ pub(crate) fn shares(steps: &[StepCounts], chain: LoginCounts, is_open: bool) ->
 }
 
 /// Turns counts into parts of [`WHOLE`]. No count is rounded to zero, and the largest takes what rounding leaves.
-fn round(counts: &mut [u64]) {
+pub(super) fn round(counts: &mut [u64]) {
     let total: u64 = counts.iter().sum();
     if total == 0 {
         return;

@@ -10,6 +10,7 @@ use portcullis_server::admin::{ClusterView, EffectiveChain, op};
 
 use super::order::order_form;
 use super::shares::{Share, StepCounts, WHOLE, shares};
+use super::sources;
 use crate::app_state::AppState;
 use crate::authenticators::backend_status::{AuthenticatorDetails, BackendState};
 use crate::authenticators::switches::switch;
@@ -24,7 +25,24 @@ use crate::web::live::{Gone, LiveParts};
 use crate::web::request::Session;
 
 /// The shares count the logins of this time.
-const SHARE_MS: u64 = 5 * 60_000;
+pub(super) const SHARE_MS: u64 = 5 * 60_000;
+
+struct ChainEntries {
+    steps: Vec<AuthenticatorDetails>,
+    sources: Vec<AuthenticatorDetails>,
+    state_hash: u64,
+}
+
+impl ChainEntries {
+    fn read(admin: &ClusterView, chain: &str) -> Self {
+        let mut steps = AuthenticatorDetails::of_chain(admin, chain);
+        Self {
+            state_hash: state_hash(admin, &steps),
+            sources: steps.extract_if(.., |step| step.is_rule_source()).collect(),
+            steps,
+        }
+    }
+}
 
 /// The parts of the page that change.
 struct ChainParts {
@@ -35,10 +53,10 @@ struct ChainParts {
 }
 
 /// The parts of a row that change.
-struct StepParts {
-    note: Markup,
-    status: Markup,
-    share: Markup,
+pub(super) struct StepParts {
+    pub(super) note: Markup,
+    pub(super) status: Markup,
+    pub(super) share: Markup,
 }
 
 impl ChainParts {
@@ -96,7 +114,7 @@ impl ChainParts {
 }
 
 /// A bar that begins at `start`, and its numbers: allowed, denied, errors.
-fn share(id: &str, start: u64, counts: Share) -> Markup {
+pub(super) fn share(id: &str, start: u64, counts: Share) -> Markup {
     let [allowed, denied, _] = counts;
     let has_logins = counts.iter().any(|count| *count > 0);
     let percent = |part: u64| format::percent(part as f64, WHOLE as f64);
@@ -118,7 +136,11 @@ fn share(id: &str, start: u64, counts: Share) -> Markup {
 }
 
 pub(crate) fn live(app: &AppState, chain: &str) -> Result<LiveParts, Gone> {
-    let steps = AuthenticatorDetails::of_chain(&app.admin, chain);
+    let ChainEntries {
+        steps,
+        sources,
+        state_hash,
+    } = ChainEntries::read(&app.admin, chain);
     let parts = ChainParts::new(app, chain, &steps);
 
     let mut fragments = Vec::new();
@@ -126,10 +148,8 @@ pub(crate) fn live(app: &AppState, chain: &str) -> Result<LiveParts, Gone> {
         fragments.extend([step.note, step.status, step.share]);
     }
     fragments.extend([parts.rate, parts.rest]);
-    Ok(LiveParts {
-        fragments,
-        state_hash: state_hash(&app.admin, &steps),
-    })
+    fragments.extend(sources::live_parts(app, &sources));
+    Ok(LiveParts { fragments, state_hash })
 }
 
 /// Hash of the data that the controls depend on. It is equal on all nodes and after a restart.
@@ -168,7 +188,11 @@ pub(crate) async fn list(session: Session, Query(query): Query<ChainQuery>) -> R
 pub(crate) fn list_page(session: &Session, chain: &str, notice: Markup) -> Response {
     let admin = session.admin();
     let why_disabled = session.why_disabled(op::UpdateAuthenticator);
-    let steps = AuthenticatorDetails::of_chain(admin, chain);
+    let ChainEntries {
+        steps,
+        sources,
+        state_hash,
+    } = ChainEntries::read(admin, chain);
     let parts = ChainParts::new(&session.context.app, chain, &steps);
     let (end, until_then) = match admin.effective_chain(chain) {
         EffectiveChain::Own | EffectiveChain::Global => ("No match → denied", "the chain global decides"),
@@ -181,7 +205,8 @@ pub(crate) fn list_page(session: &Session, chain: &str, notice: Markup) -> Respo
             (empty_state("No authenticator yet", &format!("Until you add one, {until_then}."), &add))
         } @else {
             div.chain {
-                (order_form(chain, steps.iter().map(|step| &*step.key().id)))
+                (order_form("order", chain, steps.iter().map(|step| &*step.key().id)))
+                p.unseen id="order-help" { "Press space to lift, arrow keys to move, space to drop, escape to cancel." }
                 div.step.heads.small {
                     (parts.rate) span.health { "Status" }
                     div.share { span { "Share of logins, last 5 min" } span.key.allowed { "Allowed" } span.key.denied { "Denied" } span.key.errors { "Errors" } }
@@ -193,6 +218,7 @@ pub(crate) fn list_page(session: &Session, chain: &str, notice: Markup) -> Respo
                 div.step.end { span.place aria-hidden="true" { "✕" } strong.about { (end) } (parts.rest) }
             }
         }
+        (sources::section(session, chain, &sources))
     };
     let actions = html! {
         @if admin.chain_rules(chain).is_ok() { (link(&urls::permissions(chain), "Permissions")) }
@@ -205,11 +231,11 @@ pub(crate) fn list_page(session: &Session, chain: &str, notice: Markup) -> Respo
             .lead(html! { "Each login goes down the list until a step allows or denies it." })
             .actions(actions)
             .notice(notice)
-            .live(format!("chain:{chain}"), state_hash(admin, &steps)),
+            .live(format!("chain:{chain}"), state_hash),
     )
 }
 
-fn row(
+pub(super) fn row(
     step: &AuthenticatorDetails,
     parts: &StepParts,
     index: usize,
@@ -219,20 +245,27 @@ fn row(
     let id = &step.key().id;
     let name = step.name();
     let url = |page| urls::authenticator(step.key(), page);
+    let form_id = if step.is_rule_source() {
+        sources::ORDER_FORM
+    } else {
+        "order"
+    };
     let not_up = why_disabled.or((index == 0).then_some("It is already the first."));
     let not_down = why_disabled.or((index + 1 == count).then_some("It is already the last."));
     let items = html! {
         a href=(url("/settings")) { "Settings" }
         @if step.view.keeps_users { a href=(url("/users")) { "Users" } }
         @for (label, to, why) in [("up", "up", not_up), ("down", "down", not_down), ("to top", "top", not_up), ("to bottom", "bottom", not_down)] {
-            button form="order" name="move" value={ (to) " " (id) } disabled[why.is_some()] title=[why] { "Move " (label) }
+            button form=(form_id) name="move" value={ (to) " " (id) } disabled[why.is_some()] title=[why] { "Move " (label) }
         }
         (link_unless(&url("/delete"), "Delete…", why_disabled))
     };
     html! {
         li.step.idle[!step.view.record.enabled] data-id=(id) {
-            button.plain.grip.reserved type="button" hidden aria-pressed="false" aria-describedby="order-help" aria-label={ "Move " (name) }
-                disabled[why_disabled.is_some()] title=[why_disabled] { (icon("grip")) }
+            @if !step.is_rule_source() {
+                button.plain.grip.reserved type="button" hidden aria-pressed="false" aria-describedby="order-help" aria-label={ "Move " (name) }
+                    disabled[why_disabled.is_some()] title=[why_disabled] { (icon("grip")) }
+            }
             span.place { (index + 1) }
             (step.icon())
             div.about { a.name.cut href=(url("")) { (name) } (parts.note) }

@@ -50,6 +50,7 @@ pub(crate) fn icon(name: &str) -> Markup {
         "certificate" => {
             "M7 11.5H1.5V3h13v4M4 6h5M4 8.5h3M9.5 9.5a2 2 0 1 0 4 0 2 2 0 1 0-4 0m.8 1.7v3.3l1.2-.9 1.2.9v-3.3"
         }
+        "list" => "M2 4h1m3 0h8M2 8h1m3 0h8M2 12h1m3 0h8",
         "ban" => "M5.5 2h5L14 5.5v5L10.5 14h-5L2 10.5v-5zM5 8h6",
         "cinfo" => "M1.5 3h13v10h-13zM10 6.5h2m-2 3h2m-8 1q1.7-2 3.4 0M5.7 6.3v.4",
         _ => "M3 4c0-2.7 10-2.7 10 0S3 6.7 3 4v8c0 2.7 10 2.7 10 0V4M3 8c0 2.7 10 2.7 10 0",
@@ -58,7 +59,7 @@ pub(crate) fn icon(name: &str) -> Markup {
 }
 
 pub(crate) fn backend_icon(mechanism: &str, backend: &str) -> Markup {
-    icon(if mechanism == "password_based" {
+    icon(if matches!(mechanism, "password_based" | "rules") {
         backend
     } else {
         mechanism
