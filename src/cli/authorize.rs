@@ -7,9 +7,8 @@ use portcullis_client::pb::v1::{Access, Action, AssumedClient, AuthorizeRequest,
 use portcullis_model::text::printable;
 use portcullis_server::words;
 
-use super::login::{all_allowed, permission_table};
+use super::login::{permission_table, permissions_exit_code};
 use super::options::{GlobalOptions, NamespaceOption, one_of};
-use super::output::exit_code;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -76,7 +75,7 @@ pub(super) async fn run(options: AuthorizeOptions, global: &GlobalOptions) -> an
         }
         permission_table(&accesses, &response.permissions) + &notes.concat()
     })?;
-    Ok(exit_code(all_allowed(&response.permissions)))
+    Ok(permissions_exit_code(&response.permissions))
 }
 
 /// A line that says whom the node has taken the client for.

@@ -11,11 +11,12 @@ use portcullis_client::pb::v1::{
     Access, Action, AuthenticateRequest, AuthenticateResponse, Consistency, Decision, Permission, Reason,
 };
 use portcullis_hash::{ScramClient, ScramHash};
+use portcullis_model::text::printable;
 use zeroize::Zeroizing;
 
 use super::input;
 use super::layout::screen;
-use super::login_result::{explanation, is_decided, reason_name, result};
+use super::login_result::{explanation, is_decided, is_failure, reason_name, result};
 use super::options::{GlobalOptions, NamespaceOption};
 use super::output::{join, table};
 
@@ -149,7 +150,7 @@ async fn explain(client: &Client, request: AuthenticateRequest, global: &GlobalO
         ),
     })?;
     if !all_allowed(&explained.permissions) {
-        return Ok(ExitCode::from(DENIED));
+        return Ok(permissions_exit_code(&explained.permissions));
     }
     Ok(exit_code(&explained.decision.unwrap_or_default()))
 }
@@ -195,7 +196,17 @@ fn exit_code(response: &AuthenticateResponse) -> ExitCode {
     }
 }
 
-pub(super) fn all_allowed(permissions: &[Permission]) -> bool {
+pub(super) fn permissions_exit_code(permissions: &[Permission]) -> ExitCode {
+    if permissions.iter().any(|permission| is_failure(permission.reason())) {
+        ExitCode::from(UNDECIDED)
+    } else if all_allowed(permissions) {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::from(DENIED)
+    }
+}
+
+fn all_allowed(permissions: &[Permission]) -> bool {
     permissions
         .iter()
         .all(|permission| permission.decision() == Decision::Allow)
@@ -213,11 +224,25 @@ pub(super) fn permission_table(accesses: &[Access], permissions: &[Permission]) 
         ]
     });
     table(["ACTION", "TOPIC", "DECISION", "REASON", "DECIDED BY", "RULE"], rows)
+        + &source_failure(permissions).unwrap_or_default()
+}
+
+/// A line about the first rule source that has failed.
+fn source_failure(permissions: &[Permission]) -> Option<String> {
+    let failed = permissions.iter().find(|permission| is_failure(permission.reason()))?;
+    let name = &failed.source_name;
+    let line = match failed.detail.as_str() {
+        "" => format!("Not decided: see `portcullis authenticator status {name}`."),
+        detail => format!("Not decided, because `{name}` has failed: {detail}."),
+    };
+    Some(format!("\n{}", printable(&line)))
 }
 
 /// A terminal shows only the reasons that say more than the next column.
 fn shown_reason(permission: &Permission) -> String {
-    let says_more = permission.source() == Source::UserStatus || permission.reason() == Reason::ClientUncertain;
+    let says_more = permission.source() == Source::UserStatus
+        || permission.reason() == Reason::ClientUncertain
+        || is_failure(permission.reason());
     if says_more || screen().stdout.is_none() {
         reason_name(permission.reason())
     } else {
@@ -226,6 +251,12 @@ fn shown_reason(permission: &Permission) -> String {
 }
 
 fn decided_by(permission: &Permission) -> String {
+    if permission.source() == Source::RuleSource {
+        return match permission.source_row {
+            0 => permission.source_name.clone(),
+            row => format!("row {row} of {}", permission.source_name),
+        };
+    }
     let source = permission.source().as_str_name().to_ascii_lowercase().replace('_', " ");
     join(" of ", &[&source, &permission.source_name])
 }

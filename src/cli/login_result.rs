@@ -13,9 +13,13 @@ use super::output::{count, fields, join, list, pairs, span, table, time, yes_no}
 pub(super) fn is_decided(response: &AuthenticateResponse) -> bool {
     match response.decision() {
         Decision::Allow => true,
-        Decision::Deny => !domain_reason(response.reason()).is_some_and(auth::Reason::is_failure),
+        Decision::Deny => !is_failure(response.reason()),
         Decision::Continue | Decision::Unspecified => false,
     }
+}
+
+pub(super) fn is_failure(reason: Reason) -> bool {
+    domain_reason(reason).is_some_and(auth::Reason::is_failure)
 }
 
 fn domain_reason(reason: Reason) -> Option<auth::Reason> {

@@ -39,7 +39,9 @@ impl NamedObject {
             .iter()
             .find(|kind| default_id(kind.mechanism, kind.backend) == id)
         {
-            let names = [kind.backend, kind.title, kind.mechanism].into_iter();
+            // The name of a backend alone means its authenticator.
+            let backend = if kind.is_rule_source() { "" } else { kind.backend };
+            let names = [backend, kind.title, kind.mechanism].into_iter();
             named
                 .names
                 .extend(names.filter(|name| !name.is_empty()).map(str::to_owned));

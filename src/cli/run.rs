@@ -101,7 +101,7 @@ Exit codes: 0 stopped by a signal, 1 cannot start, 70 failed while running, 78 i
     /// Show and change the settings of the cluster
     #[command(subcommand)]
     Settings(SettingsCommand),
-    /// Manage the authenticators that decide logins
+    /// Manage authenticators and rule sources
     #[command(subcommand)]
     Authenticator(AuthenticatorCommand),
     /// Manage the users of a built-in database

@@ -160,6 +160,7 @@ fn example(kind: &BackendInfo) -> Value {
             "base_dn": "ou=people,dc=example,dc=com",
             "method": {"type": "bind"},
         }),
+        ("rules", "http") => json!({"url": "http://localhost:8080/acl"}),
         (_, "http") => json!({"url": "http://localhost:8080/auth"}),
         // With a fixed secret, anyone could sign tokens for an example that was created unchanged.
         ("jwt", _) => json!({"secret": format!("{}{}", uuid::Uuid::new_v4().simple(), uuid::Uuid::new_v4().simple())}),
@@ -171,7 +172,7 @@ fn example(kind: &BackendInfo) -> Value {
             settings.entry(name).or_insert_with(|| value.clone());
         }
     }
-    if ["postgresql", "mysql", "mongodb", "redis"].contains(&kind.backend) {
+    if ["postgresql", "mysql", "mongodb", "redis"].contains(&kind.backend) && !kind.is_rule_source() {
         let hash = json!({"name": "sha256", "salt_position": "prefix"});
         settings.insert("password_hash_algorithm".to_owned(), hash);
     }
