@@ -252,7 +252,7 @@ pub(super) fn client_attrs(fields: &Map<String, Value>) -> BTreeMap<String, Stri
     attributes
 }
 
-fn is_attribute_name(name: &str) -> bool {
+pub(super) fn is_attribute_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'-';
     (1..=MAX_ATTRIBUTE_NAME).contains(&name.len()) && name.bytes().all(is_allowed)
 }

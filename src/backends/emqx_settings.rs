@@ -18,6 +18,7 @@ const TIMEOUTS: [&str; 5] = [
 const OWN_SETTINGS: &[&str] = &[
     "acl_field",
     "allow_legacy_hashes",
+    "attribute_claims",
     "audience",
     "bind_username",
     "blocks",
@@ -29,6 +30,7 @@ const OWN_SETTINGS: &[&str] = &[
     "crlfile",
     "expire_at_field",
     "format",
+    "groups_claim",
     "health_check",
     "issuer",
     "leeway",
@@ -48,8 +50,9 @@ const OWN_SETTINGS: &[&str] = &[
     "required_claims",
     "response_mode",
     "secrets",
-    "use_sent_username",
     "starttls",
+    "use_sent_username",
+    "username_claim",
 ];
 
 const PROXY_SETTINGS: [&str; 3] = ["proxy", "proxy_username", "proxy_password"];

@@ -7,6 +7,7 @@ mod fetcher;
 #[cfg(fuzzing)]
 #[path = "jwt/tests/fuzzing.rs"]
 mod fuzzing;
+mod identity_claims;
 mod keys;
 mod misses;
 mod remote;
@@ -30,7 +31,7 @@ use self::remote::RemoteKeys;
 pub(super) use self::settings::JwtSettings;
 use self::settings::{Fallback, TokenField};
 use self::token::{SignedToken, TokenError};
-use super::backend::{BackendSettings, Context, Opened, unavailable};
+use super::backend::{BackendSettings, Context, Opened, VersionedSetting, unavailable};
 use super::timeouts::WaitBudget;
 
 impl BackendSettings for JwtSettings {
@@ -55,6 +56,10 @@ impl BackendSettings for JwtSettings {
 
     fn warnings(&self) -> Vec<String> {
         self.warnings_with(None)
+    }
+
+    fn since(&self) -> Option<VersionedSetting> {
+        self.claims.identity.since()
     }
 
     fn is_remote(&self) -> bool {

@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Number, Value};
 
+use super::identity_claims::IdentityClaims;
 use crate::account::{client_attrs, is_true};
 use crate::placeholders::foreign_warning;
 use crate::template::{Placeholder, Template};
@@ -18,7 +19,7 @@ const MAX_SECONDS: f64 = 253_402_300_799.0;
 /// Claims that are always checked against the clock.
 const TIME_CLAIMS: [&str; 3] = ["exp", "iat", "nbf"];
 /// Claims whose text is a list of words (RFC 8693 §4.2). In all others a space is part of the value.
-const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
+pub(super) const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
 /// Claims that name the application in tokens without `aud`.
 const APPLICATION_CLAIMS: [&str; 4] = ["azp", "client_id", "appid", "cid"];
 /// Larger floats have lost digits (2⁵³).
@@ -62,6 +63,8 @@ pub(super) struct ClaimSettings {
     /// # Disconnect after expire
     /// Ends the connection when the token expires.
     disconnect_after_expire: bool,
+    #[serde(flatten)]
+    pub(super) identity: IdentityClaims,
 }
 
 impl Default for ClaimSettings {
@@ -76,6 +79,7 @@ impl Default for ClaimSettings {
             max_age: None,
             acl_claim_name: "acl".to_owned(),
             disconnect_after_expire: true,
+            identity: IdentityClaims::default(),
         }
     }
 }
@@ -163,6 +167,9 @@ impl ClaimSettings {
     }
 
     pub(super) fn name_proof(&self) -> NameProof {
+        if self.identity.gives_name() {
+            return NameProof::Claim;
+        }
         if self
             .expected
             .iter()
@@ -217,6 +224,7 @@ impl ClaimSettings {
             subject: Some(claims.get("sub").and_then(as_text).unwrap_or_default().into_owned()),
             ..ClientIdentity::default()
         };
+        self.identity.apply(claims, &mut identity)?;
         if self.disconnect_after_expire {
             identity.expire_at = expires_at;
         } else {
@@ -256,7 +264,7 @@ fn parse_time(value: &Value) -> Option<Timestamp> {
 }
 
 /// Finds a claim by name or by dotted path. The exact name comes first, because claims named by URLs contain dots.
-fn find<'a>(claims: &'a Claims, path: &str) -> Option<&'a Value> {
+pub(super) fn find<'a>(claims: &'a Claims, path: &str) -> Option<&'a Value> {
     if let Some(found) = claims.get(path) {
         return Some(found);
     }
@@ -266,12 +274,12 @@ fn find<'a>(claims: &'a Claims, path: &str) -> Option<&'a Value> {
     })
 }
 
-fn mismatch(name: &str, why: &str) -> Rejection {
+pub(super) fn mismatch(name: &str, why: &str) -> Rejection {
     Rejection::new(Reason::TokenClaimMismatch, format!("claim `{name}` {why}"))
 }
 
 /// Text, or the one way to write a number or a Boolean as text.
-fn as_text(value: &Value) -> Option<Cow<'_, str>> {
+pub(super) fn as_text(value: &Value) -> Option<Cow<'_, str>> {
     match value {
         Value::String(text) => Some(text.into()),
         Value::Number(number) if number.is_f64() => {

@@ -152,6 +152,7 @@ pub(super) struct KeySetSettings {
 impl Fields for JwtSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {
         self.claims.read_expected(violations);
+        self.claims.identity.check(violations);
         let key_set = &self.key_set;
         let fields = [
             DependentField::required("algorithm", self.algorithm.is_some(), !self.use_jwks),

@@ -3,6 +3,7 @@
 mod claims;
 mod forged;
 mod hostile;
+mod identity_claims;
 #[expect(unreachable_pub, reason = "the tests with real nodes use the same issuer")]
 #[path = "../../../cluster-tests/src/jwks_server.rs"]
 mod jwks_server;

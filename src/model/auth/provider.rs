@@ -154,6 +154,8 @@ pub enum NameProof {
     SentName,
     /// The login proves only its subject, if it has one.
     Subject,
+    /// The subject is a claim that takes the place of the user name.
+    Claim,
 }
 
 /// Why a provider could not decide.
@@ -335,7 +337,7 @@ impl ClientIdentity {
         self.client_attrs.get(NAMESPACE_ATTRIBUTE).unwrap_or(&requested.name)
     }
 
-    /// The user name for rules, if a certificate without a user gives it.
+    /// The user name for rules, if a claim or a certificate without a user gives it.
     pub fn rule_name(&self) -> Option<&str> {
         if !self.is_named_by_subject {
             return None;
@@ -348,7 +350,7 @@ impl ClientIdentity {
         self.acl_expire_at.or(self.expire_at)
     }
 
-    /// The name that an exchange or a certificate has proved. A broker can take it as the user name.
+    /// The name that an exchange, a claim or a certificate has proved. A broker can take it as the user name.
     pub fn proven_username(&self) -> Option<&str> {
         let is_exchange = !self.auth_data.is_empty();
         if self.is_named_by_subject || is_exchange {

@@ -196,6 +196,7 @@ impl ClusterView {
             .map_or(NameProof::Subject, |link| link.provider.name_proof());
         let store = &self.admin.store;
         let mut identity = identity.clone();
+        identity.is_named_by_subject |= name_proof == NameProof::Claim;
         let users = store.authenticator(key).and_then(|record| user_source(&record));
         if let Some(source) = users {
             let sent = identity

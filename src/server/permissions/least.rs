@@ -209,7 +209,7 @@ impl ClientPermissions {
 fn admits_any_name(link: &Link) -> bool {
     match link.users {
         Some(users) => users.id_type == NameKind::ClientId,
-        None => link.provider.name_proof() == NameProof::Subject,
+        None => matches!(link.provider.name_proof(), NameProof::Subject | NameProof::Claim),
     }
 }
 

@@ -6,6 +6,7 @@ mod disconnects;
 mod dynamic_security;
 mod fleets;
 mod follow_emqx;
+mod identities;
 mod migrate;
 mod more_programs;
 mod mosquitto;

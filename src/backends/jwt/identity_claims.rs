@@ -1,0 +1,125 @@
+//! Takes the user name, the groups and further attributes of a client from the claims of its token.
+
+use std::collections::BTreeMap;
+
+use portcullis_model::auth::{ClientIdentity, GROUPS_ATTRIBUTE, NAMESPACE_ATTRIBUTE, Rejection, group_error};
+use portcullis_model::fields::{KEEPS_SECRETS, Violation, marked, section};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::claims::{Claims, SCOPE_CLAIMS, as_text, find, mismatch};
+use crate::account::is_attribute_name;
+use crate::backend::VersionedSetting;
+use crate::json;
+
+const ALL: &[&str] = &["username_claim", "groups_claim", "attribute_claims"];
+const MAX_CLAIMED_NAME_BYTES: usize = 1024;
+
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(transform = marked(KEEPS_SECRETS, ALL), transform = section("Name, groups and attributes", ALL))]
+pub(super) struct IdentityClaims {
+    /// # Username claim
+    /// Rules use this claim in place of the user name that the client sends. A name or a path, such as `sub`.
+    username_claim: String,
+    /// # Groups claim
+    /// Lists the groups of the client, such as `realm_access.roles`.
+    groups_claim: String,
+    /// # Attribute claims
+    /// The claim for each attribute, such as `{"site": "location.id"}`.
+    #[schemars(extend("additionalProperties" = {"title": "Claim", "type": "string"}))]
+    attribute_claims: BTreeMap<String, String>,
+}
+
+impl IdentityClaims {
+    pub(super) fn check(&self, violations: &mut Vec<Violation>) {
+        for (attribute, claim) in &self.attribute_claims {
+            let why = if !is_attribute_name(attribute) {
+                "must be named with letters, digits, `_` and `-`"
+            } else if attribute == GROUPS_ATTRIBUTE {
+                "is set by `groups_claim`"
+            } else if claim.is_empty() {
+                "must name a claim"
+            } else {
+                continue;
+            };
+            violations.push(Violation::new(format!("attribute_claims.{attribute}"), why));
+        }
+    }
+
+    pub(super) fn since(&self) -> Option<VersionedSetting> {
+        let name = if self.gives_name() {
+            "username_claim"
+        } else if !self.groups_claim.is_empty() {
+            "groups_claim"
+        } else if !self.attribute_claims.is_empty() {
+            "attribute_claims"
+        } else {
+            return None;
+        };
+        Some(VersionedSetting { name, version: 3 })
+    }
+
+    pub(super) const fn gives_name(&self) -> bool {
+        !self.username_claim.is_empty()
+    }
+
+    /// The named claims replace what the token has in `sub` and in `client_attrs`, also if they are absent.
+    pub(super) fn apply(&self, claims: &Claims, identity: &mut ClientIdentity) -> Result<(), Rejection> {
+        if self.gives_name() {
+            identity.subject = Some(name_in(claims, &self.username_claim)?);
+            identity.is_named_by_subject = true;
+        }
+        let attributes = &mut identity.client_attrs;
+        for (attribute, claim) in &self.attribute_claims {
+            attributes.remove(attribute);
+            if attribute == NAMESPACE_ATTRIBUTE {
+                // Without this claim, the client of a tenant would get the rules of those that have no namespace.
+                attributes.insert(attribute.clone(), name_in(claims, claim)?);
+            } else if let Some(text) = find(claims, claim).and_then(as_text) {
+                attributes.insert(attribute.clone(), text.into_owned());
+            }
+        }
+        if !self.groups_claim.is_empty() {
+            attributes.remove(GROUPS_ATTRIBUTE);
+            let groups = groups_in(claims, &self.groups_claim)?;
+            if !groups.is_empty() {
+                attributes.insert(GROUPS_ATTRIBUTE.to_owned(), groups.join(","));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn name_in(claims: &Claims, path: &str) -> Result<String, Rejection> {
+    let claim = find(claims, path).ok_or_else(|| mismatch(path, "is missing"))?;
+    let name = as_text(claim).unwrap_or_default();
+    if name.is_empty() || name.len() > MAX_CLAIMED_NAME_BYTES || name.contains(char::is_control) {
+        return Err(mismatch(
+            path,
+            &format!("must be a name of 1 to {MAX_CLAIMED_NAME_BYTES} bytes without control characters"),
+        ));
+    }
+    Ok(name.into_owned())
+}
+
+/// A claim that cannot be read refuses the token, because one of its groups could deny.
+fn groups_in(claims: &Claims, path: &str) -> Result<Vec<String>, Rejection> {
+    let mut groups = Vec::new();
+    match find(claims, path) {
+        None | Some(Value::Null) => {}
+        Some(Value::String(scopes)) if SCOPE_CLAIMS.contains(&path) => {
+            groups.extend(scopes.split(' ').map(str::to_owned))
+        }
+        Some(list) => {
+            for item in json::as_list(list) {
+                let group = as_text(item).ok_or_else(|| mismatch(path, "is no list of names"))?;
+                groups.push(group.into_owned());
+            }
+        }
+    }
+    // Such a name can have no rules, and one with a comma would become two groups.
+    groups.retain(|group| group_error(group).is_none());
+    Ok(groups)
+}
