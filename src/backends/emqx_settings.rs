@@ -30,6 +30,8 @@ const OWN_SETTINGS: &[&str] = &[
     "crlfile",
     "expire_at_field",
     "format",
+    "groups_attribute",
+    "groups_base_dn",
     "groups_claim",
     "health_check",
     "issuer",

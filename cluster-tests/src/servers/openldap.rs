@@ -175,7 +175,7 @@ fn config(root: &Path, database: &str, certificate: Option<&CertifiedKey>) -> Re
         .to_vec();
     lines.push(format!("include {}/mqtt.schema", root.display()));
     lines.push("modulepath /usr/lib/ldap".into());
-    lines.extend(["back_mdb", "ppolicy", "pw-sha2"].map(|module| format!("moduleload {module}")));
+    lines.extend(["back_mdb", "memberof", "ppolicy", "pw-sha2"].map(|module| format!("moduleload {module}")));
     if let Some(certificate) = certificate {
         let (certificate, key) = certificate.write(root, "server")?;
         lines.push(format!("TLSCertificateFile {}", certificate.display()));

@@ -15,7 +15,7 @@ use super::query::{LdapQuery, name_parts};
 use super::settings::{LdapMethodType, LdapSettings};
 use crate::account::bad_response;
 use crate::address::Address;
-use crate::backend::{BackendSettings, Context, Opened, unavailable};
+use crate::backend::{BackendSettings, Context, Opened, VersionedSetting, unavailable};
 use crate::passwords::HashSettings;
 use crate::placeholders::{constant_warning, foreign_warning};
 use crate::pool::{ConnectionPool, Connector, QueryError};
@@ -49,6 +49,13 @@ impl BackendSettings for LdapSettings {
         let timeout = self.query_timeout;
         let lookup = LdapLookup::new(*self, context)?;
         RemoteProvider::open(key, lookup, &remote, timeout, hashes, context)
+    }
+
+    fn since(&self) -> Option<VersionedSetting> {
+        (!self.groups_base_dn.is_empty()).then_some(VersionedSetting {
+            name: "groups_base_dn",
+            version: 3,
+        })
     }
 
     fn warnings(&self) -> Vec<String> {
@@ -251,6 +258,7 @@ fn attributes(settings: &LdapSettings) -> Vec<String> {
         &settings.all_attribute,
         &settings.acl_rule_attribute,
         &settings.acl_ttl_attribute,
+        settings.groups_attribute(),
     ];
     let names = names.into_iter().filter(|name| !name.is_empty());
     let mut names: Vec<_> = names.map(str::to_owned).collect();

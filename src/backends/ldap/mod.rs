@@ -3,6 +3,7 @@
 mod ber;
 mod connection;
 mod entry;
+mod groups;
 mod locks;
 mod lookup;
 mod names;

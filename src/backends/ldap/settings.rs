@@ -28,9 +28,11 @@ const MAX_ATTRIBUTE_NAME: usize = 256;
     transform = marked(KEEPS_SECRETS, &[
         "filter", "name_matching", "method", "allow_legacy_hashes", "publish_attribute", "subscribe_attribute",
         "all_attribute", "acl_rule_attribute", "acl_ttl_attribute",
+        "groups_base_dn", "groups_attribute",
     ]),
     transform = section("Permission attributes", &[
         "publish_attribute", "subscribe_attribute", "all_attribute", "acl_rule_attribute", "acl_ttl_attribute",
+        "groups_base_dn", "groups_attribute",
     ]),
     transform = section("Connections", &["query_timeout"]),
     transform = ignored(&["request_timeout"]),
@@ -103,6 +105,12 @@ pub(crate) struct LdapSettings {
     /// # Rule lifetime
     /// Names the attribute with a duration, after which clients with access rules must log in again.
     pub(super) acl_ttl_attribute: String,
+    /// # Base DN of groups
+    /// The groups below this DN become groups of the client. Empty: none do.
+    pub(super) groups_base_dn: String,
+    /// # Groups attribute
+    /// Lists the DNs of the client's groups. Default: `memberOf`.
+    pub(super) groups_attribute: String,
     /// # Query timeout
     /// How long the directory may take for one search.
     pub(super) query_timeout: LookupTimeout,
@@ -228,9 +236,33 @@ impl Fields for LdapSettings {
             ("all_attribute", &self.all_attribute),
             ("acl_rule_attribute", &self.acl_rule_attribute),
             ("acl_ttl_attribute", &self.acl_ttl_attribute),
+            ("groups_attribute", &self.groups_attribute),
         ] {
             check_attribute(field, name, violations);
         }
+        violations.extend(self.check_groups());
+    }
+}
+
+impl LdapSettings {
+    /// The attribute with the groups of a client; empty if groups are not read.
+    pub(super) fn groups_attribute(&self) -> &str {
+        if self.groups_attribute.is_empty() && !self.groups_base_dn.is_empty() {
+            return "memberOf";
+        }
+        &self.groups_attribute
+    }
+
+    fn check_groups(&self) -> Option<Violation> {
+        let base = &self.groups_base_dn;
+        let is_valid = !base.is_empty() && !base.contains("${") && parse_base(base).is_ok();
+        if is_valid || self.groups_attribute().is_empty() {
+            return None;
+        }
+        Some(Violation::new(
+            "groups_base_dn",
+            "must be a distinguished name without placeholders, such as `ou=groups,dc=example,dc=com`",
+        ))
     }
 }
 

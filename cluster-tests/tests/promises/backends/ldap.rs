@@ -451,3 +451,21 @@ async fn logins_recover_after_an_ldap_outage() -> Result<()> {
     );
     cluster.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ldap_groups_become_groups_of_the_client() -> Result<()> {
+    let entry = "dn: uid=member,ou=people,dc=test\nobjectClass: account\nobjectClass: simpleSecurityObject\nuid: member\n\
+        userPassword: lovelace\nmemberOf: cn=meters,ou=groups,dc=test\nmemberOf: cn=admins,ou=clubs,dc=test\n";
+    let directory = OpenLdap::start(&format!("{}\n\n{entry}", PEOPLE.trim_end()), None).await?;
+    let cluster = Cluster::start(node_binary!(), 1).await?;
+    let client = cluster.client(1).await?;
+    let more =
+        json!({"method": {"type": "bind"}, "filter": "(uid=${username})", "groups_base_dn": "ou=groups,dc=test"});
+    create_ldap(&client, "groups", settings(directory.address(), more)).await?;
+    let decision = explained(&client, "groups", "member", RIGHT)
+        .await?
+        .decision
+        .context("no decision")?;
+    assert_eq!(json!(decision.client_attrs), json!({"groups": "meters"}));
+    cluster.passed()
+}
