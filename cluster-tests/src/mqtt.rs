@@ -46,6 +46,15 @@ impl<'a> Connect<'a> {
         }
     }
 
+    /// A client without a user name and a password.
+    pub fn anonymous(client_id: &'a str) -> Self {
+        Self {
+            client_id,
+            omits_username: true,
+            ..Self::new("", "")
+        }
+    }
+
     /// Does not wait for the response.
     pub async fn send(self, broker: SocketAddr) -> Result<MqttClient> {
         let properties = |bytes: Vec<u8>| {
@@ -61,10 +70,12 @@ impl<'a> Connect<'a> {
             .map(|topic| [properties(Vec::new()), text(topic), text("")].concat());
         let (version, will_flag) = (4 + u8::from(self.is_mqtt_5), u8::from(will.is_some()) << 2);
         let username_flag = u8::from(!self.omits_username) << 7;
+        let is_anonymous = self.omits_username && self.password.is_empty();
+        let password_flag = if is_anonymous { 0 } else { PASSWORD_FLAG };
         let clean_flag = u8::from(!self.keeps_session) << 1;
         let parts = [
             text("MQTT"),
-            vec![version, username_flag | PASSWORD_FLAG | will_flag | clean_flag, 0, 120],
+            vec![version, username_flag | password_flag | will_flag | clean_flag, 0, 120],
             properties(method.unwrap_or_default()),
             text(self.client_id),
             will.unwrap_or_default(),
@@ -73,7 +84,7 @@ impl<'a> Connect<'a> {
             } else {
                 text(self.username)
             },
-            text(self.password),
+            if is_anonymous { Vec::new() } else { text(self.password) },
         ];
         let mut client = MqttClient(BufReader::with_capacity(256, TcpStream::connect(broker).await?));
         client.send(CONNECT, &parts.concat()).await?;

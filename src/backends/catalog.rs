@@ -2,16 +2,18 @@
 
 use std::sync::LazyLock;
 
-use portcullis_model::auth::{AuthenticatorRecord, RULES_MECHANISM, UserSource};
+use portcullis_model::auth::{ANONYMOUS, AuthenticatorRecord, RULES_MECHANISM, UserSource};
 use portcullis_model::fields::{Violation, unknown};
 use serde_json::Value;
 
 use super::backend::{BackendSettings, BackendType};
 use super::expression::Precondition;
 use super::parsed::ParsedSettings;
-use super::{builtin, certificate, cinfo, http, jwt, ldap, mongodb, mysql, postgresql, redis, scram, sources};
+use super::{
+    anonymous, builtin, certificate, cinfo, http, jwt, ldap, mongodb, mysql, postgresql, redis, scram, sources,
+};
 
-static BACKENDS: [BackendType; 18] = [
+static BACKENDS: [BackendType; 19] = [
     BackendType::new::<builtin::BuiltinSettings>("password_based", "built_in_database").with_password(),
     BackendType::new::<postgresql::PostgreSqlSettings>("password_based", "postgresql").with_password(),
     BackendType::new::<mysql::MySqlSettings>("password_based", "mysql").with_password(),
@@ -25,6 +27,7 @@ static BACKENDS: [BackendType; 18] = [
     BackendType::new::<scram::ScramHttpSettings>("scram", "http"),
     BackendType::new::<certificate::CertificateSettings>("certificate", ""),
     BackendType::new::<cinfo::ClientInfoSettings>("cinfo", ""),
+    BackendType::new::<anonymous::AnonymousSettings>(ANONYMOUS, ""),
     BackendType::source::<postgresql::PostgreSqlRuleSettings>("postgresql"),
     BackendType::source::<mysql::MySqlRuleSettings>("mysql"),
     BackendType::source::<mongodb::MongoRuleSettings>("mongodb"),

@@ -53,6 +53,7 @@ const OWN_SETTINGS: &[&str] = &[
     "response_mode",
     "secrets",
     "starttls",
+    "use_chain_rules",
     "use_sent_username",
     "username_claim",
 ];

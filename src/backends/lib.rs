@@ -4,6 +4,7 @@ mod access_value;
 mod account;
 mod acl;
 mod address;
+mod anonymous;
 mod backend;
 mod builtin;
 mod catalog;
@@ -54,6 +55,7 @@ mod unfilled;
 pub use portcullis_model::fields::Violation;
 
 pub use self::acl::{rules as read_rules, rules_to_json};
+pub use self::anonymous::anonymous_rights;
 pub use self::backend::Context;
 pub use self::builtin::{Bootstrap, bootstrap_of};
 pub use self::catalog::{BackendInfo, check, check_precondition, kind, kinds, user_source};

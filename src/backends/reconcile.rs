@@ -19,6 +19,7 @@ use super::backend::{Context, unavailable};
 use super::instance::{Instance, OpenAuthenticator};
 use super::secrets::{doubtful_passwords, unfilled_source};
 use super::{catalog, jwt};
+use crate::anonymous_rights;
 use crate::sources::uses_sent_username;
 
 const HEALTH_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -401,6 +402,7 @@ pub(super) fn link(record: &AuthenticatorRecord, provider: Arc<dyn Provider>, me
         enabled: record.enabled,
         needs_password: catalog::needs_password(record),
         users: catalog::user_source(record),
+        anonymous: anonymous_rights(record),
         on_failure: record.on_failure,
         provider,
         metrics,

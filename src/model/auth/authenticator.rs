@@ -11,6 +11,17 @@ use super::clock::Timestamp;
 /// The chain of every listener without its own chain.
 pub const GLOBAL_CHAIN: &str = "global";
 
+/// The mechanism that admits clients without credentials, and the group that has their rules.
+pub const ANONYMOUS: &str = "anonymous";
+
+/// The rules that anonymous clients get.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AnonymousRights {
+    /// Only the rules of their group apply.
+    OwnRules,
+    AllRules,
+}
+
 /// The id of an authenticator that is created without one: `mechanism:backend`, or only the mechanism.
 pub fn default_id(mechanism: &str, backend: &str) -> String {
     if backend.is_empty() {

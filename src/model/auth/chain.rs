@@ -20,7 +20,7 @@ use super::reason::Reason;
 use super::settings::NoAuthenticator;
 use super::standing::{GuessRefusal, PassOnly};
 use super::trace::StepTimes;
-use super::{SourceLink, SourceStep};
+use super::{AnonymousRights, NameProof, SourceLink, SourceStep};
 
 /// One authenticator of a chain.
 #[derive(Clone)]
@@ -33,6 +33,8 @@ pub struct Link {
     pub needs_password: bool,
     /// How the authenticator finds its users, if the cluster stores them.
     pub users: Option<UserSource>,
+    /// Set if the authenticator admits anonymous clients.
+    pub anonymous: Option<AnonymousRights>,
     pub on_failure: OnFailure,
     pub provider: Arc<dyn Provider>,
     pub metrics: Arc<LoginMetrics>,
@@ -280,6 +282,13 @@ impl LiveChains {
 }
 
 impl Link {
+    pub fn name_proof(&self) -> NameProof {
+        if self.anonymous.is_some() {
+            return NameProof::Anonymous;
+        }
+        self.provider.name_proof()
+    }
+
     /// Why the authenticator is not asked about these credentials; `None` if it is.
     fn skip_reason(&self, credentials: &Credentials) -> Option<Reason> {
         let method = &credentials.auth_method;

@@ -41,7 +41,8 @@ mod user_history;
 
 pub use self::activity::{Denial, DeniedLogin, FirstLogin, LoginActivity, LoginCounts, LoginDetails};
 pub use self::authenticator::{
-    AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, OnFailure, default_id,
+    ANONYMOUS, AnonymousRights, AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, OnFailure,
+    default_id,
 };
 pub use self::ban::{Ban, ClientSelector, network_name, parse_address, parse_network};
 pub use self::ban_doubt::BanDoubt;

@@ -42,6 +42,8 @@ pub struct Credentials {
     pub peer_host: String,
     /// `peer_host` is the address of a gateway for many clients, so their guesses do not count for it.
     pub is_behind_gateway: bool,
+    /// The caller is a proxy, which checks no rules after the login.
+    pub is_beyond_rules: bool,
     /// The port is 0 if it is unknown.
     pub peer_port: u16,
     pub cert_common_name: String,
@@ -156,6 +158,8 @@ pub enum NameProof {
     Subject,
     /// The subject is a claim that takes the place of the user name.
     Claim,
+    /// The client has sent no credential.
+    Anonymous,
 }
 
 /// Why a provider could not decide.

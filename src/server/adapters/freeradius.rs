@@ -60,6 +60,7 @@ async fn credentials(call: &AdapterCall<'_>, request: Request) -> CallResult<Cre
         password: password(fields.text(&["User-Password"])?),
         client_id: fields.text(&["Calling-Station-Id"])?.into(),
         peer_host: fields.text(&["NAS-IP-Address", "NAS-IPv6-Address"])?.into(),
+        is_beyond_rules: true,
         is_behind_gateway: true,
         ..Credentials::default()
     })

@@ -7,8 +7,8 @@ use std::time::Instant;
 use portcullis_backends::user_source;
 use portcullis_client::pb::v1::{Finding, ImportTemplate, ObjectVersion};
 use portcullis_model::auth::{
-    Access, AuthenticatorKey, ChainRules, ClientIdentity, Credentials, NameProof, Patience, Permission, SourceCall,
-    Timestamp, UserDirectory as _, UserKey, UserOwner,
+    Access, AuthenticatorKey, ChainRules, ClientIdentity, Credentials, Link, NameProof, Patience, Permission,
+    SourceCall, Timestamp, UserDirectory as _, UserKey, UserOwner,
 };
 use portcullis_store::{AccountRecord, OperatorRecord, Role, SessionRecord, VersionedObject};
 
@@ -191,9 +191,7 @@ impl ClusterView {
     ) -> Option<Permission> {
         let reconciler = self.admin.reconciler.upgrade()?;
         let chain = reconciler.chain(&key.chain);
-        let name_proof = chain
-            .link(&key.id)
-            .map_or(NameProof::Subject, |link| link.provider.name_proof());
+        let name_proof = chain.link(&key.id).map_or(NameProof::Subject, Link::name_proof);
         let store = &self.admin.store;
         let mut identity = identity.clone();
         identity.is_named_by_subject |= name_proof == NameProof::Claim;

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use portcullis_model::auth::{
-    AclRule, Chain, ClientIdentity, Credentials, Moment, NameKind, NameProof, Timestamp, UserKind, UserName,
+    AclRule, Chain, ClientIdentity, Credentials, Link, Moment, NameKind, NameProof, Timestamp, UserKind, UserName,
     UserRecord, UserSource,
 };
 use portcullis_store::Store;
@@ -94,7 +94,7 @@ impl<'a> AllowedLogin<'a> {
             chain: &chain.name,
             authenticator,
             users: link.and_then(|link| link.users),
-            name_proof: link.map_or(NameProof::Subject, |link| link.provider.name_proof()),
+            name_proof: link.map_or(NameProof::Subject, Link::name_proof),
             identity,
             revision,
         }
@@ -176,6 +176,11 @@ impl Client {
             rule_name: None,
             source: Source::NoLogin,
         }
+    }
+
+    /// Whether the client has logged in without any credential.
+    pub(super) fn is_anonymous(&self) -> bool {
+        matches!(&self.source, Source::Backend(rights) if rights.name_proof == NameProof::Anonymous)
     }
 
     /// The user name that the login has proved; empty if it has proved none.

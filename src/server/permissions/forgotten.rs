@@ -26,10 +26,11 @@ pub(super) fn possible_clients(memory: &LoginMemory, question: Question<'_>) -> 
     }
     let needs_user = |link: &Link| link.users.is_some_and(|users| !users.is_optional);
     if known_authenticator.is_empty() {
+        candidates.extend(anonymous_links(question).map(|link| client_of_backend(&link.id, question)));
         if !has_users && memory.removals.has_lost_authenticator(question) {
             candidates.push(Candidate::refused(question, Reason::CredentialExpired));
         } else if !has_users
-            || !links().all(needs_user)
+            || !links().all(|link| needs_user(link) || link.anonymous.is_some())
             || memory
                 .removals
                 .has_lately_deleted_authenticator(question.chain, question.view)
@@ -59,7 +60,10 @@ pub(super) fn vouched_client(memory: &LoginMemory, question: Question<'_>) -> Ca
             Candidate::refused(question, Reason::UnknownUser)
         }
         Some(user) => user.into(),
-        None if removed.is_empty() => Candidate::without_login(question),
+        None if removed.is_empty() => match anonymous_links(question).find(|link| link.enabled) {
+            Some(link) => client_of_backend(&link.id, question),
+            None => Candidate::without_login(question),
+        },
         None => Candidate::refused(question, Reason::UnknownUser),
     }
 }
@@ -139,6 +143,16 @@ pub(super) fn spare_if_older_than_its_user(client: &mut Client, memory: &LoginMe
     }
 }
 
+/// The authenticators that can have admitted the client as an anonymous one.
+fn anonymous_links(question: Question<'_>) -> impl Iterator<Item = &Link> {
+    let has_no_name = question.view.sent.username.is_empty();
+    question
+        .chain
+        .links
+        .iter()
+        .filter(move |link| has_no_name && link.anonymous.is_some())
+}
+
 fn unproven(client: Client) -> Candidate {
     Candidate {
         is_unproven: true,
@@ -151,7 +165,7 @@ fn client_of_backend(authenticator: &str, question: Question<'_>) -> Candidate {
     authenticator.clone_into(&mut candidate.client.authenticator);
     let link = question.chain.link(authenticator);
     candidate.client.source = Source::Backend(BackendRights {
-        name_proof: link.map_or(NameProof::Subject, |link| link.provider.name_proof()),
+        name_proof: link.map_or(NameProof::Subject, Link::name_proof),
         ..BackendRights::default()
     });
     candidate

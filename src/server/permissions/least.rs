@@ -114,19 +114,17 @@ impl ClientPermissions {
             self.next_expiry = Some(self.next_expiry.map_or(end, |other| other.min(end)));
         }
         let blocked = cut_off(&client, user.as_ref(), question.view).or(candidate.refusal);
-        let sent = question.view.sent;
-        let sources_for = |name| question.chains.source_steps(&client.chain, name, &sent.username);
         let mut rules = ClientRules {
             blocked,
-            sources: sources_for(client.proven_name(sent)),
-            ..rules_of(&client, user, question.view)
+            ..rules_of(&client, user, question.chains, question.view)
         };
         // The caller can have checked the name itself, as a broker does with a certificate.
         if self.basis == Basis::Names && client.source == Source::NoLogin && !rules.sources.is_empty() {
             if question.asker != Asker::Service && question.chain.links.iter().any(admits_any_name) {
                 self.rules.push(rules.clone());
             }
-            rules.sources = sources_for(&sent.username);
+            let name = &question.view.sent.username;
+            rules.sources = question.chains.source_steps(&client.chain, name, name);
         }
         if rules.is_superuser && candidate.is_unproven {
             self.rules.push(ClientRules {
@@ -209,7 +207,7 @@ impl ClientPermissions {
 fn admits_any_name(link: &Link) -> bool {
     match link.users {
         Some(users) => users.id_type == NameKind::ClientId,
-        None => matches!(link.provider.name_proof(), NameProof::Subject | NameProof::Claim),
+        None => matches!(link.name_proof(), NameProof::Subject | NameProof::Claim),
     }
 }
 

@@ -1,17 +1,26 @@
 //! Collects the rules of a client: its own, then those of its names, its groups, its namespace and its chain.
 
+use std::sync::Arc;
+
 use portcullis_model::auth::{
-    ClientRules, LiveChains, NAMESPACE_ATTRIBUTE, Reason, RuleSetKey, RuleSetKind, UserRecord, groups_in,
+    ANONYMOUS, AnonymousRights, ClientRules, LiveChains, NAMESPACE_ATTRIBUTE, Reason, RuleSetKey, RuleSetKind,
+    UserRecord, groups_in,
 };
 
 use super::client::{AllowedLogin, Client, Source, StoreView};
 
 /// `user` is the result of [`Client::user`]. The result does not say whether the client is cut off.
-pub(super) fn rules_of(client: &Client, user: Option<UserRecord>, view: StoreView<'_>) -> ClientRules {
+pub(super) fn rules_of(
+    client: &Client,
+    user: Option<UserRecord>,
+    chains: &LiveChains,
+    view: StoreView<'_>,
+) -> ClientRules {
     let mut rules = ClientRules {
         chain: view.store.chain_rules(&client.chain),
         namespace: client.namespace.clone(),
         username: client.rule_name.clone(),
+        sources: chains.source_steps(&client.chain, client.proven_name(view.sent), &view.sent.username),
         ..ClientRules::default()
     };
     let mut groups = Vec::new();
@@ -25,6 +34,8 @@ pub(super) fn rules_of(client: &Client, user: Option<UserRecord>, view: StoreVie
                 .attributes
                 .insert(NAMESPACE_ATTRIBUTE.to_owned(), client.namespace.clone());
         }
+    } else if client.is_anonymous() {
+        groups.push(ANONYMOUS.to_owned());
     } else if let Source::Backend(rights) = &client.source {
         rules.is_superuser = rights.is_superuser && !rights.has_expired(view.now);
         rules.own.clone_from(&rights.acl);
@@ -34,6 +45,11 @@ pub(super) fn rules_of(client: &Client, user: Option<UserRecord>, view: StoreVie
     if view.store.has_rule_sets() {
         add_shared(client, &groups, view, &mut rules);
     }
+    if client.is_anonymous() && anonymous_rights(client, chains) != Some(AnonymousRights::AllRules) {
+        rules.shared.retain(|(key, _)| key.kind == RuleSetKind::Group);
+        rules.sources.clear();
+        rules.chain = Arc::default();
+    }
     rules
 }
 
@@ -42,10 +58,13 @@ pub(crate) fn rules_at_login(login: AllowedLogin<'_>, chains: &LiveChains, view:
     let client = Client::of_login(login, view.sent);
     let user = client.user(view.store);
     let is_deleted = login.identity.user.is_some() && user.is_none();
-    let mut rules = rules_of(&client, user, view);
-    rules.sources = chains.source_steps(&client.chain, client.proven_name(view.sent), &view.sent.username);
+    let mut rules = rules_of(&client, user, chains, view);
     rules.blocked = is_deleted.then_some(Reason::UnknownUser);
     rules
+}
+
+fn anonymous_rights(client: &Client, chains: &LiveChains) -> Option<AnonymousRights> {
+    chains.named(&client.chain)?.link(&client.authenticator)?.anonymous
 }
 
 fn add_shared(client: &Client, groups: &[String], view: StoreView<'_>, rules: &mut ClientRules) {

@@ -42,6 +42,11 @@ pub static MECHANISMS: &[MechanismWords] = &[
         description: "No password needed.",
     },
     MechanismWords {
+        name: "anonymous",
+        title: "No credentials",
+        description: "For public topics.",
+    },
+    MechanismWords {
         name: "rules",
         title: "Rule source",
         description: "Decides about topics, not logins.",

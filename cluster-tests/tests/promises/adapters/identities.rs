@@ -44,3 +44,51 @@ async fn claims_give_a_client_its_name_and_groups_and_a_ban_finds_it() -> Result
     client.closed().await?;
     test.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn anonymous_clients_get_only_their_own_rules_and_no_proxy_admits_them() -> Result<()> {
+    let test = AdapterTest::start().await?;
+    let shell = Shell::new(&test.cluster, 1)?;
+    let broker = Mosquitto::start(&plugin_lines(&test)?).await?;
+    assert!(Connect::anonymous("kiosk").attempt(broker.address()).await?.is_none());
+    shell
+        .script(
+            r#"authenticator create -f - <<< {"mechanism": "anonymous"}
+            rules set --group anonymous 'allow publish board'
+            rules set --client-id kiosk 'allow publish till'
+            rules set 'allow publish inside'"#,
+        )
+        .await?;
+    let topics = ["board", "till", "inside"];
+    assert_eq!(
+        published(&broker, Connect::anonymous("kiosk"), &topics).await?.1,
+        ["board"]
+    );
+    assert_eq!(shell.permission("publish inside").await?, "DENY NO_MATCH");
+    assert!(Connect::new("stranger", "").attempt(broker.address()).await?.is_none());
+    assert!(
+        shell
+            .json("doctor")
+            .await?
+            .to_string()
+            .contains("anonymous clients are admitted")
+    );
+
+    let http = reqwest::Client::builder().no_proxy().tls_certs_only([]).build()?;
+    let visit = http
+        .get(test.url("/forward-auth"))
+        .header("x-portcullis-key", &test.key)
+        .send()
+        .await?;
+    assert_eq!(visit.status(), 401);
+    assert!(visit.headers()["www-authenticate"].to_str()?.contains("charset"));
+
+    shell
+        .script("authenticator update anonymous --set use_chain_rules=true")
+        .await?;
+    let (client, allowed) = published(&broker, Connect::anonymous("kiosk"), &topics).await?;
+    assert_eq!(allowed, topics);
+    shell.script("authenticator disable anonymous --yes").await?;
+    client.closed().await?;
+    test.passed()
+}

@@ -53,6 +53,7 @@ fn returns(id: &str, result: ProviderResult) -> Link {
         provider: provider(result),
         metrics: Arc::default(),
         users: None,
+        anonymous: None,
     }
 }
 

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use portcullis_backends::{ParsedSettings, user_source};
 use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
-use portcullis_model::auth::{AclRule, AuthenticatorFeed as _, AuthenticatorRecord, UserDirectory as _, UserRecord};
+use portcullis_model::auth::{
+    ANONYMOUS, AclRule, AuthenticatorFeed as _, AuthenticatorRecord, UserDirectory as _, UserRecord,
+};
 use portcullis_store::Role;
 
 use crate::admin::handle::Admin;
@@ -91,7 +93,10 @@ impl Admin {
     /// Tokens and backends can give a client rules that deny it something, and only its login shows these.
     pub(super) fn check_forgotten_clients(&self) -> Vec<Finding> {
         let can_return_rules = |record: &AuthenticatorRecord| {
-            record.enabled && record.mechanism != "cinfo" && !record.is_rule_source() && user_source(record).is_none()
+            record.enabled
+                && !["cinfo", ANONYMOUS].contains(&&*record.mechanism)
+                && !record.is_rule_source()
+                && user_source(record).is_none()
         };
         let records = self.store.authenticators().into_iter().filter(can_return_rules);
         let mut chains: BTreeSet<_> = records.map(|record| record.key.chain).collect();

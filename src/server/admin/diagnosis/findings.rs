@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use portcullis_backends::anonymous_rights;
 use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_cluster::{NodeReport, NodeStatus};
-use portcullis_model::auth::{ClusterSettings, NoAuthenticator};
+use portcullis_model::auth::{AnonymousRights, ClusterSettings, NoAuthenticator};
 
 use crate::admin::diagnosis::backends::check_backends;
 use crate::admin::diagnosis::nodes::{CLUSTER, check_cluster, check_members, check_node};
@@ -100,6 +101,11 @@ impl Admin {
         let mut findings = check_backends(&rows);
         for (view, _) in &rows {
             let about = view.name();
+            if view.record.enabled
+                && let Some(rights) = anonymous_rights(&view.record)
+            {
+                findings.push(anonymous_finding(&view.record.key.chain, rights));
+            }
             for warning in view.warnings.iter().filter(|warning| !reported.contains(warning)) {
                 let advice = format!("Change it: `portcullis authenticator update {}`.", view.record.key.id);
                 findings.push(Finding::new(Severity::Warning, "settings", &about, warning, advice));
@@ -107,6 +113,15 @@ impl Admin {
         }
         findings
     }
+}
+
+fn anonymous_finding(chain: &str, rights: AnonymousRights) -> Finding {
+    let found = match rights {
+        AnonymousRights::OwnRules => "anonymous clients are admitted, with the rules of the group `anonymous`",
+        AnonymousRights::AllRules => "anonymous clients are admitted, and also get the rules of the chain",
+    };
+    let advice = format!("Check their rights: `portcullis authorize --listener {chain} publish TOPIC`.");
+    Finding::new(Severity::Ok, "security", chain, found, advice)
 }
 
 fn check_open_chains(open_warnings: &[String], settings: &ClusterSettings) -> Vec<Finding> {

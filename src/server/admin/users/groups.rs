@@ -1,6 +1,6 @@
 //! Finds groups that have rules but no members, which often means that a name is misspelt.
 
-use portcullis_model::auth::{AuthenticatorFeed as _, RuleSetKind, UserOwner};
+use portcullis_model::auth::{ANONYMOUS, AuthenticatorFeed as _, RuleSetKind, UserOwner};
 use portcullis_store::command::NewRuleSet;
 use portcullis_store::{Store, UserQuery};
 use tokio::task::spawn_blocking;
@@ -22,7 +22,7 @@ impl Admin {
         let [set] = sets else {
             return None;
         };
-        if set.kind != RuleSetKind::Group || set.acl.is_empty() {
+        if set.kind != RuleSetKind::Group || set.acl.is_empty() || set.name == ANONYMOUS {
             return None;
         }
         let namespace = call.namespace(namespace).ok()?;
