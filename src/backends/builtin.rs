@@ -145,7 +145,8 @@ impl Builtin {
         let name = self.locate(credentials);
         let sent_name = self.source.id_type.pick(credentials.names());
         let password = match &credentials.password {
-            Some(password) if !sent_name.is_empty() => password.expose(),
+            // Most brokers cannot tell an empty password from none, and all callers must get one answer.
+            Some(password) if !sent_name.is_empty() && !password.expose().is_empty() => password.expose(),
             _ => return Ok(Verdict::ignore(Reason::MissingCredential)),
         };
 

@@ -1,13 +1,15 @@
 //! Clients of Mosquitto whose identity is not the user name that they send.
 
 use anyhow::{Context as _, Result};
+use cluster_tests::calls::is_allowed;
 use cluster_tests::mqtt::{Connect, MqttClient};
-use cluster_tests::servers::Mosquitto;
+use cluster_tests::servers::{Mosquitto, find};
 use cluster_tests::token_fixtures::hs256_token;
 use serde_json::json;
+use tokio::process::Command;
 
 use super::fleets::plugin_lines;
-use super::setup::{AdapterTest, SUPERUSER};
+use super::setup::{AdapterTest, SUPERUSER, output_of};
 use crate::shell::Shell;
 
 /// Connects, and returns the client with those of the topics that it may publish to.
@@ -90,5 +92,24 @@ async fn anonymous_clients_get_only_their_own_rules_and_no_proxy_admits_them() -
     assert_eq!(allowed, topics);
     shell.script("authenticator disable anonymous --yes").await?;
     client.closed().await?;
+    test.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_hash_of_an_empty_password_admits_no_client() -> Result<()> {
+    let test = AdapterTest::start().await?;
+    let shell = Shell::new(&test.cluster, 1)?;
+    let file = test.folder.path().join("passwd");
+    output_of(
+        Command::new(find("mosquitto_passwd", "mosquitto")?)
+            .args(["-c", "-b"])
+            .arg(&file)
+            .args(["tracker", ""]),
+    )
+    .await?;
+    shell
+        .script(&format!("user import {}\nuser get tracker", file.display()))
+        .await?;
+    assert!(!is_allowed(&test.cluster.client(1).await?, "tracker", "").await?);
     test.passed()
 }
