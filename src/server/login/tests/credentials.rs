@@ -26,6 +26,9 @@ pub(super) enum Mechanism {
     Scram,
     Certificate,
     Token,
+    Anonymous,
+    /// A rule source that allows `ada` the topic `c` and denies it `a`, and denies all clients `zeta/x`.
+    Source,
 }
 
 impl Mechanism {
@@ -48,6 +51,15 @@ impl Mechanism {
                 json!({"namespace_separator": ":", "cacertfile": AUTHORITY.certificate, "require_user": false}),
             ),
             Self::Token => ("jwt", "", json!({"algorithm": "hmac-based", "secret": TOKEN_SECRET})),
+            Self::Anonymous => ("anonymous", "", json!({})),
+            Self::Source => {
+                let of_ada = json!({"when": "username == 'ada'", "rules": ["allow all c", "deny all a"]});
+                (
+                    "rules",
+                    "list",
+                    json!({"blocks": [of_ada, {"rules": "deny all zeta/x"}]}),
+                )
+            }
         };
         AuthenticatorRecord {
             key,
@@ -66,7 +78,9 @@ impl Mechanism {
     pub(super) async fn password_record(self) -> PasswordRecord {
         static SCRAM_KEYS: OnceCell<String> = OnceCell::const_new();
         match self {
-            Self::Password | Self::Token => PasswordRecord::new(hash_generated(PASSWORD.as_bytes())),
+            Self::Password | Self::Token | Self::Anonymous | Self::Source => {
+                PasswordRecord::new(hash_generated(PASSWORD.as_bytes()))
+            }
             Self::Scram => PasswordRecord::new(SCRAM_KEYS.get_or_init(scram_keys).await.clone()),
             Self::Certificate => PasswordRecord::new("$certificate$"),
         }

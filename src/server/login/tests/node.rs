@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use portcullis_backends::{Context, CredentialCache, GuessLimiter, Reconciler};
 use portcullis_hash::{Hasher, ScramClient, ScramHash};
 use portcullis_model::auth::{
     Access, Action, AuthenticatorKey, ClientNames, Clock as _, ClusterKey, Credentials, LoginOutcome, Permission,
-    Reason, RequestedNamespace, Secret, TestClock,
+    ProviderStatus, Reason, RequestedNamespace, Secret, TestClock,
 };
 use portcullis_store::disk::Disk;
 use portcullis_store::{
@@ -46,6 +47,7 @@ pub(super) enum Proof {
     Certificate,
     /// With these claims.
     Token(Value),
+    Nothing,
 }
 
 /// What a broker says about a client, at its login and later.
@@ -229,6 +231,7 @@ impl TestNode {
             Proof::Password => credentials.password = Some(Secret::new(PASSWORD)),
             Proof::Token(claims) => credentials.password = Some(Secret::new(token(claims))),
             Proof::Certificate => credentials.cert_pem = certificate(&names.username),
+            Proof::Nothing => {}
             Proof::Scram => request = self.answer_challenge(names).await?,
         }
         let LoginEnd { decision, added } = self.decide(&mut request).await;
@@ -291,7 +294,25 @@ impl TestNode {
             ..names.request()
         };
         let chain = self.decider().choose_chain(&mut request).unwrap();
-        self.decider().permissions(&request, &chain, false)
+        let mut permissions = self.decider().permissions(&request, &chain, false);
+        // The sources of these tests are lists, which answer at once.
+        permissions
+            .list_sources(self.decider().source_call(&request))
+            .now_or_never()
+            .unwrap();
+        permissions
+    }
+
+    pub(super) async fn wait_until_open(&self) {
+        self.authenticators.chains();
+        while self
+            .authenticators
+            .status()
+            .iter()
+            .any(|report| report.health.status == ProviderStatus::Connecting)
+        {
+            tokio::task::yield_now().await;
+        }
     }
 
     pub(super) fn lease(&self, names: &Names, past: &PastLogin) -> Lease {

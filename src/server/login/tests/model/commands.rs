@@ -54,6 +54,7 @@ fn acl(rules: &[Rule]) -> Vec<AclRule> {
 /// `now` counts from 1970.
 pub(super) fn proof(credential: &Credential, now: Duration) -> Proof {
     let (subject, namespace, rights) = match credential {
+        Credential::Nothing => return Proof::Nothing,
         Credential::Password => return Proof::Password,
         Credential::Scram => return Proof::Scram,
         Credential::Certificate => return Proof::Certificate,

@@ -144,6 +144,7 @@ impl<'a> Comparison<'a> {
         {
             connected.ended_at.get_or_insert(now);
         }
+        self.node.wait_until_open().await;
         (0..self.connections.len()).try_for_each(|number| self.compare(number))
     }
 
@@ -272,8 +273,8 @@ impl<'a> Comparison<'a> {
         let mut limit = TOPICS.to_vec();
         if !connected.is_of_old_cluster && !has_other_chain && !is_long_gone {
             client.is_ended = false;
-            if !matches!(client.who, Who::User(_)) {
-                client.who = Who::Anybody;
+            if !matches!(client.who, Who::User(_) | Who::Anonymous(_)) {
+                client.who = Who::Forgotten;
                 client.namespace.clone_from(&client.names.namespace);
             }
             limit = self.true_topics(&client);

@@ -60,6 +60,9 @@ pub(super) enum Who {
     },
     /// A chain without an enabled authenticator has admitted it.
     Anybody,
+    Anonymous(Authenticator),
+    /// The node knows only the names that it sends.
+    Forgotten,
 }
 
 /// What one authenticator says about a login.
@@ -159,7 +162,8 @@ impl Stored {
     }
 
     pub(super) fn chain_of(&self, names: &Names) -> Name {
-        if names.listener == "plant" && self.has_chain("plant") {
+        let decides = |one: &Authenticator| one.chain == "plant" && one.mechanism != Mechanism::Source;
+        if names.listener == "plant" && self.authenticators.iter().any(decides) {
             "plant"
         } else {
             "global"
@@ -183,7 +187,7 @@ impl Stored {
         let asked: Vec<_> = self
             .authenticators
             .iter()
-            .filter(|one| one.chain == chain && self.is_enabled(**one))
+            .filter(|one| one.chain == chain && self.is_enabled(**one) && one.mechanism != Mechanism::Source)
             .collect();
         if asked
             .iter()
@@ -209,7 +213,7 @@ impl Stored {
         let checks_secret = match credential {
             Credential::Password | Credential::Token { .. } => authenticator.mechanism == Mechanism::Password,
             Credential::Scram => authenticator.mechanism == Mechanism::Scram,
-            Credential::Certificate => false,
+            Credential::Certificate | Credential::Nothing => false,
         };
         let (namespace, id) = self.look_up(authenticator, names);
         checks_secret && (self.is_banned(namespace, id) || self.is_banned(namespace, &names.username))
@@ -257,6 +261,11 @@ impl Stored {
                     },
                     end: rights.lifetime.map(|lifetime| now + lifetime),
                 },
+            },
+            (Mechanism::Anonymous, Credential::Nothing) if names.is_limited() => Answer::Denied,
+            (Mechanism::Anonymous, Credential::Nothing) => Answer::Allowed {
+                namespace: names.namespace.clone(),
+                who: Who::Anonymous(authenticator),
             },
             _ => Answer::Unknown,
         }
@@ -343,7 +352,8 @@ impl Stored {
                     || self.find_user(*authenticator, "", &names.username).is_some();
                 !self.is_enabled(*authenticator) || is_banned(name) || is_in_deleted_namespace || has_got_user
             }
-            Who::Anybody => is_in_deleted_namespace,
+            Who::Anonymous(authenticator) => !self.is_enabled(*authenticator) || is_in_deleted_namespace,
+            Who::Anybody | Who::Forgotten => is_in_deleted_namespace,
         };
         is_out || client.is_ended || is_banned(&names.username) || self.is_banned(&names.namespace, &names.username)
     }
@@ -364,7 +374,11 @@ impl Stored {
                 rights.is_superuser &= end.is_none_or(|end| now < end);
             }
             Who::Certificate { name, .. } => username = name,
-            Who::Anybody => {}
+            Who::Anonymous(_) => {
+                let mut own = self.shared_rules_of(client, RuleSetKind::Group, "anonymous").iter();
+                return own.find(|rule| rule.topic == topic).is_some_and(|rule| rule.allows);
+            }
+            Who::Anybody | Who::Forgotten => {}
         }
         let owners = [
             (RuleSetKind::ClientId, client.names.client_id.as_str()),
@@ -375,10 +389,12 @@ impl Stored {
         let shared = owners
             .into_iter()
             .flat_map(|(kind, name)| self.shared_rules_of(client, kind, name));
+        let of_source = self.source_rules_of(client, username);
         let mut rules = rights
             .rules
             .iter()
             .chain(shared)
+            .chain(&of_source)
             .chain(self.chain_rules.get(client.chain).into_iter().flatten());
         let matches = |rule: &&Rule| {
             rule.topic
@@ -387,6 +403,29 @@ impl Stored {
                 == topic
         };
         rights.is_superuser || rules.find(matches).is_some_and(|rule| rule.allows)
+    }
+
+    fn source_rules_of(&self, client: &TrueClient, username: &str) -> Vec<Rule> {
+        let is_source = |one: &Authenticator| one.chain == client.chain && one.mechanism == Mechanism::Source;
+        if !self
+            .authenticators
+            .iter()
+            .any(|one| is_source(one) && self.is_enabled(*one))
+        {
+            return Vec::new();
+        }
+        let proven_name = match client.who {
+            Who::Token { subject, .. } => subject,
+            Who::Anybody => "",
+            _ => username,
+        };
+        let rule = |allows, topic| Rule { allows, topic };
+        let mut rules = vec![rule(false, "zeta/x")];
+        if proven_name == "ada" {
+            rules.push(rule(false, "a"));
+            rules.extend(client.namespace.is_empty().then(|| rule(true, "c")));
+        }
+        rules
     }
 
     fn shared_rules_of(&self, client: &TrueClient, kind: RuleSetKind, name: &str) -> &[Rule] {
@@ -407,7 +446,7 @@ fn ends_login(change: &Change, client: &TrueClient) -> bool {
         (Change::DeleteAuthenticator(deleted), Who::User(own)) => *deleted == own.authenticator,
         (
             Change::DeleteAuthenticator(changed) | Change::PurgeCache(changed),
-            Who::Token { authenticator, .. } | Who::Certificate { authenticator, .. },
+            Who::Token { authenticator, .. } | Who::Certificate { authenticator, .. } | Who::Anonymous(authenticator),
         ) => changed == authenticator,
         _ => false,
     }

@@ -27,7 +27,7 @@ const NAMESPACES: [Name; 4] = ["", "", "acme", "zeta"];
 const USERS: [Name; 3] = ["ada", "ada", "bob"];
 const SENT_NAMES: [Name; 5] = ["ada", "ada", "bob", "acme:ada", "zeta:ada"];
 const GROUP: Name = "quarantine";
-const AUTHENTICATORS: [Authenticator; 7] = [
+const AUTHENTICATORS: [Authenticator; 10] = [
     Authenticator::new("global", "tokens", Mechanism::Token),
     Authenticator::new("global", "passwords", Mechanism::Password),
     Authenticator::new("global", "spare", Mechanism::Password),
@@ -35,6 +35,9 @@ const AUTHENTICATORS: [Authenticator; 7] = [
     Authenticator::new("global", "certificates", Mechanism::Certificate),
     Authenticator::new("plant", "passwords", Mechanism::Password),
     Authenticator::new("plant", "scram", Mechanism::Scram),
+    Authenticator::new("global", "guests", Mechanism::Anonymous),
+    Authenticator::new("global", "source", Mechanism::Source),
+    Authenticator::new("plant", "source", Mechanism::Source),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,6 +72,7 @@ pub(super) struct Rights {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Credential {
+    Nothing,
     Password,
     Scram,
     Certificate,
@@ -161,7 +165,14 @@ impl Dice {
 
     pub(super) fn step(&mut self) -> Step {
         match self.below(200) {
-            0..80 => Step::LogIn(self.names(), self.credential()),
+            0..8 => Step::LogIn(
+                Names {
+                    username: String::new(),
+                    ..self.names()
+                },
+                Credential::Nothing,
+            ),
+            8..80 => Step::LogIn(self.names(), self.credential()),
             80..186 => Step::Change(self.change()),
             186..190 => Step::Wait(Duration::from_secs(self.pick(&[2400, 2400, 9 * 3600]))),
             190..194 => Step::Restart,
@@ -209,7 +220,7 @@ impl Dice {
 
     fn user(&mut self) -> UserPlace {
         UserPlace {
-            authenticator: self.pick(&AUTHENTICATORS[1..]),
+            authenticator: self.pick(&AUTHENTICATORS[1..7]),
             namespace: self.pick(&NAMESPACES),
             id: self.pick(&USERS),
         }
@@ -246,7 +257,7 @@ impl Dice {
             0 => (RuleSetKind::ClientId, "c1"),
             1 => (RuleSetKind::Username, "ada"),
             2 if !namespace.is_empty() => (RuleSetKind::Namespace, ""),
-            _ => (RuleSetKind::Group, GROUP),
+            _ => (RuleSetKind::Group, self.pick(&[GROUP, GROUP, "anonymous"])),
         };
         RuleOwner {
             chain: self.pick(&["global", "global", "plant"]),
