@@ -70,7 +70,9 @@ pub use self::provider::{
 };
 pub use self::reason::Reason;
 pub use self::remembered::{LoginCursor, LoginEntry, LoginEntryKey, LoginPage};
-pub use self::rule::{Access, AclRule, Action, ClientNames, Placeholders, RuleAction, RulePermission};
+pub use self::rule::{
+    AMQP_PREFIX, Access, AclRule, Action, AmqpRight, ClientNames, Placeholders, RuleAction, RulePermission, amqp_level,
+};
 pub use self::rule_set::{GROUPS_ATTRIBUTE, RuleSet, RuleSetKey, RuleSetKind, group_error, groups_in};
 pub use self::rule_source::{
     Patience, RULES_MECHANISM, SourceAnswer, SourceLink, SourcePurpose, SourceReply, SourceRequest, SourceRule,

@@ -257,6 +257,13 @@ impl ClientRules {
                 });
             }
         }
+        // A rule source is not asked about a right that every client has.
+        if access.amqp.as_ref().is_some_and(|right| right.is_given_by_default) {
+            return Some(match self.chain.acl.iter().find(matches) {
+                Some(rule) => Permission::by_rule(rule, PermissionSource::ChainRule),
+                None => Permission::new(true, PermissionSource::NoMatch),
+            });
+        }
         None
     }
 

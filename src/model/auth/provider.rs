@@ -50,6 +50,8 @@ pub struct Credentials {
     pub cert_subject: String,
     /// The client's TLS certificate, PEM.
     pub cert_pem: Vec<u8>,
+    /// RabbitMQ has taken the user name from a certificate that it has checked, and does not pass on.
+    pub is_named_by_rabbitmq: bool,
     /// MQTT zone.
     pub zone: String,
     /// Attributes that the broker already has for the client.

@@ -1,6 +1,7 @@
 //! A permission rule, and what it matches.
 
 mod access;
+mod amqp;
 mod foreign_syntax;
 mod lines;
 mod placeholders;
@@ -12,6 +13,7 @@ use std::borrow::Cow;
 use serde::{Deserialize, Serialize};
 
 pub use self::access::{Access, Action};
+pub use self::amqp::{AMQP_PREFIX, AmqpRight, amqp_level};
 use self::foreign_syntax::foreign_syntax;
 pub use self::placeholders::{ClientNames, Placeholders};
 pub use self::words::{RuleAction, RulePermission};
@@ -67,6 +69,15 @@ impl AclRule {
     pub(super) fn matches(&self, access: &Access, names: Placeholders<'_>) -> bool {
         if !self.applies_to(access) {
             return false;
+        }
+        if let Some(right) = &access.amqp {
+            if let Some(filter) = self.with_long_placeholders().strip_prefix(AMQP_PREFIX) {
+                return right.matches(filter, names, self.allows());
+            }
+            // Rules such as `deny all $vhost/#` have never concerned these rights.
+            if right.is_given_by_default {
+                return self.topic == access.topic;
+            }
         }
         let Some(mut filter) = self.filter(names) else {
             return false;
@@ -168,6 +179,11 @@ impl AclRule {
         self.uses_attributes() || !self.topic.starts_with(EXACT) && self.topic.contains(placeholders::NAMESPACE)
     }
 
+    /// Whether release 0.2.0 would not obey the rule.
+    pub fn needs_version_3(&self) -> bool {
+        self.topic.starts_with(AMQP_PREFIX)
+    }
+
     pub fn uses_attributes(&self) -> bool {
         !self.topic.starts_with(EXACT) && self.topic.contains(placeholders::ATTRIBUTE)
     }
@@ -200,7 +216,9 @@ impl AclRule {
         if filter.starts_with("$share/") {
             return Err("write the topic without `$share/GROUP/`".to_owned());
         }
-        if !self.topic.starts_with(EXACT)
+        if let Some(filter) = self.topic.strip_prefix(AMQP_PREFIX) {
+            amqp::check_amqp_filter(filter)?;
+        } else if !self.topic.starts_with(EXACT)
             && let Some(why) = foreign_syntax(&self.topic)
         {
             return Err(format!(

@@ -1,10 +1,11 @@
 //! RabbitMQ: its plugin `rabbitmq_auth_backend_http`.
 //!
 //! Routing keys of `amq.topic` are topics. Rules name other resources as `$vhost/NAME`, `$queue/NAME` and `$exchange/NAME`.
+//! Each question also has an exact form for the rules that begin with `$amqp/`.
 
 use axum::extract::Request;
 use axum::response::IntoResponse as _;
-use portcullis_model::auth::{Access, Action, RABBITMQ_TAGS_ATTRIBUTE};
+use portcullis_model::auth::{Access, Action, AmqpRight, RABBITMQ_TAGS_ATTRIBUTE};
 
 use super::call::{AdapterCall, CallError, CallResult, HttpResult};
 use super::messages::RequestFields;
@@ -42,7 +43,11 @@ pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Reque
 
 /// The virtual host does not select the chain: clients choose it, and AMQP logins do not have it yet.
 async fn log_in(call: &AdapterCall<'_>, request: Request) -> CallResult<String> {
-    let identity = call.log_in(RequestFields::read(call, request).await?.client()?).await?;
+    let fields = RequestFields::read(call, request).await?;
+    let mut client = fields.client()?;
+    // RabbitMQ leaves the field out only if it has checked the name itself. Any client can send an empty password, or `none`.
+    client.is_named_by_rabbitmq = client.password.is_none() && !fields.0.contains_key("password");
+    let identity = call.log_in(client).await?;
     let tags = identity
         .client_attrs
         .get(RABBITMQ_TAGS_ATTRIBUTE)
@@ -65,7 +70,7 @@ async fn authorize_resource(call: &AdapterCall<'_>, request: Request) -> CallRes
     let fields = RequestFields::read(call, request).await?;
     let mut accesses = resource(&fields)?;
     if is_own_server_named_queue(call, &fields, &accesses).await? {
-        accesses.clear();
+        accesses = accesses.into_iter().map(given_by_default).collect();
     }
     call.authorize(fields.client()?, accesses).await?;
     Ok("allow".to_owned())
@@ -98,23 +103,55 @@ async fn is_own_server_named_queue(
 }
 
 fn vhost(fields: &RequestFields) -> CallResult<Vec<Access>> {
-    Ok(match fields.text(&["vhost"])? {
-        "" => return Err(CallError::malformed("vhost", "is missing")),
-        "/" => Vec::new(),
-        name => vec![free_form(Action::Subscribe, format!("$vhost/{name}"))],
-    })
+    let name = fields.text(&["vhost"])?;
+    if name.is_empty() {
+        return Err(CallError::malformed("vhost", "is missing"));
+    }
+    let right = AmqpRight {
+        is_given_by_default: name == "/",
+        ..amqp_right(&[name, "connect"])
+    };
+    Ok(vec![with_right(
+        free_form(Action::Subscribe, format!("$vhost/{name}")),
+        right,
+    )])
+}
+
+fn amqp_right(levels: &[&str]) -> AmqpRight {
+    AmqpRight {
+        levels: levels.iter().map(|level| (*level).to_owned()).collect(),
+        is_given_by_default: false,
+    }
+}
+
+fn with_right(access: Access, right: AmqpRight) -> Access {
+    Access {
+        amqp: Some(Box::new(right)),
+        ..access
+    }
+}
+
+fn given_by_default(mut access: Access) -> Access {
+    if let Some(right) = &mut access.amqp {
+        right.is_given_by_default = true;
+    }
+    access
 }
 
 fn resource(fields: &RequestFields) -> CallResult<Vec<Access>> {
     let kind = fields.text(&["resource"])?;
     let name = fields.text(&["name"])?;
     let client_id = fields.text(&["client_id"])?;
-    let actions: &[Action] = match (kind, fields.text(&["permission"])?) {
+    let permission = fields.text(&["permission"])?;
+    let is_given_by_default = match (kind, permission) {
         // RabbitMQ asks about each routing key too.
-        ("exchange", "read" | "write") if name == "amq.topic" => &[],
+        ("exchange", "read" | "write") if name == "amq.topic" => true,
         // Only MQTT clients have a client ID. They use this exchange only for a delayed will, whose topic RabbitMQ asks about next.
-        ("exchange", "write") if name == "amq.default" && !client_id.is_empty() => &[],
-        ("queue", _) if is_own_mqtt_queue(name, client_id) => &[],
+        ("exchange", "write") => name == "amq.default" && !client_id.is_empty(),
+        ("queue", _) => is_own_mqtt_queue(name, client_id),
+        _ => false,
+    };
+    let actions: &[Action] = match (kind, permission) {
         ("exchange" | "queue", "read") => &[Action::Subscribe],
         ("exchange" | "queue", "write") => &[Action::Publish],
         ("exchange" | "queue", "configure") => &[Action::Publish, Action::Subscribe],
@@ -123,10 +160,12 @@ fn resource(fields: &RequestFields) -> CallResult<Vec<Access>> {
         }
         _ => return Err(CallError::malformed("resource", "must be exchange or queue")),
     };
-    Ok(actions
-        .iter()
-        .map(|action| dotted(*action, &format!("${kind}/{name}")))
-        .collect())
+    let right = AmqpRight {
+        is_given_by_default,
+        ..amqp_right(&[fields.text(&["vhost"])?, permission, name])
+    };
+    let access = |action: &Action| with_right(dotted(*action, &format!("${kind}/{name}")), right.clone());
+    Ok(actions.iter().map(access).collect())
 }
 
 fn is_own_mqtt_queue(name: &str, client_id: &str) -> bool {
@@ -139,11 +178,13 @@ fn is_own_mqtt_queue(name: &str, client_id: &str) -> bool {
 
 fn topic(fields: &RequestFields) -> CallResult<Vec<Access>> {
     let key = fields.text(&["routing_key"])?;
-    Ok(vec![match fields.text(&["permission"])? {
+    let access = match fields.text(&["permission"])? {
         "write" => dotted(Action::Publish, key),
         "read" => dotted(Action::Subscribe, &with_mqtt_wildcards(key)),
         _ => return Err(CallError::malformed("permission", "must be read or write")),
-    }])
+    };
+    let right = amqp_right(&[fields.text(&["vhost"])?, "topic", fields.text(&["name"])?, key]);
+    Ok(vec![with_right(access, right)])
 }
 
 /// AMQP allows `#` anywhere. A filter that ends there matches at least as much.

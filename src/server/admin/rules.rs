@@ -54,8 +54,14 @@ impl Admin {
         Ok(self.store.chain_rules(chain))
     }
 
-    /// Older nodes would decide differently with these placeholders.
+    /// Older nodes would decide differently with these placeholders and topics.
     pub(crate) async fn require_placeholders(&self, acl: &[AclRule]) -> Result<(), AdminError> {
+        if self.store.cluster_version() < TICKETS_VERSION && acl.iter().any(AclRule::needs_version_3) {
+            return Err(AdminError::invalid(
+                "acl",
+                "cannot have `$amqp/` until the upgrade is finalised: run `portcullis cluster finalise`",
+            ));
+        }
         if acl.iter().any(AclRule::needs_version_2) {
             self.require_finalised("`${namespace}` and `${client_attrs.NAME}` need")
                 .await?;

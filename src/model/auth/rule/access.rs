@@ -1,5 +1,6 @@
 //! An action on a topic that a client asks for.
 
+use super::AmqpRight;
 use crate::auth::topic;
 
 /// What a client does with a topic.
@@ -24,6 +25,8 @@ pub struct Access {
     pub dots_are_slashes: bool,
     /// The name is not from MQTT. It can be empty, and have `+` and `#` anywhere.
     pub is_free_form: bool,
+    /// The same access in the terms of RabbitMQ. The first rule decides that matches either form.
+    pub amqp: Option<Box<AmqpRight>>,
 }
 
 impl Access {
@@ -36,6 +39,7 @@ impl Access {
             retain: None,
             dots_are_slashes: false,
             is_free_form: false,
+            amqp: None,
         }
     }
 
