@@ -41,6 +41,7 @@ impl BackendSettings for CertificateSettings {
                 .map_err(|violation| unavailable(violation.to_string()))?,
             name_from: self.name_from,
             require_user: self.require_user,
+            trusts_rabbitmq: self.trust_rabbitmq,
             source: self.source(),
             key: key.clone(),
             context: context.clone(),
@@ -83,6 +84,7 @@ struct Certificates {
     trust: Trust,
     name_from: NameSource,
     require_user: bool,
+    trusts_rabbitmq: bool,
     source: UserSource,
     key: AuthenticatorKey,
     context: Context,
@@ -93,6 +95,9 @@ impl Certificates {
     /// A foreign certificate passes to the next authenticator, which can have its CA. A client learns about its user only if its
     /// certificate is trusted.
     fn decide(&self, credentials: &Credentials) -> Result<Box<ClientIdentity>, Verdict> {
+        if credentials.is_named_by_rabbitmq {
+            return self.decide_by_name(credentials);
+        }
         if credentials.cert_pem.is_empty() {
             return Err(Verdict::Ignore(Rejection::new(
                 Reason::MissingCredential,
@@ -152,6 +157,35 @@ impl Certificates {
         identity.subject = Some(proven.clone());
         identity.is_named_by_subject = true;
         Ok(Box::new(identity))
+    }
+
+    /// Only a user without a pin can be admitted by its name alone. Shovels also log in without a password, so other names are unknown.
+    fn decide_by_name(&self, credentials: &Credentials) -> Result<Box<ClientIdentity>, Verdict> {
+        if !self.trusts_rabbitmq {
+            let why = "RabbitMQ sends only the name from a certificate: to admit it, set `trust_rabbitmq`";
+            return Err(Verdict::Ignore(Rejection::new(Reason::MissingCredential, why)));
+        }
+        let AuthenticatorKey { chain, id } = &self.key;
+        let users = &*self.context.users;
+        let name = self
+            .source
+            .locate(users, chain, id, &credentials.namespace, &credentials.username);
+        let user = name
+            .find(users, chain, id)
+            .ok_or_else(|| Verdict::ignore(Reason::UnknownUser))?;
+        if pinned_certificate(user.password.expose()) != Some("") {
+            return Err(deny(
+                Reason::CertificateUntrusted,
+                "the user is pinned, and RabbitMQ does not pass its certificate on",
+            ));
+        }
+        let now = self.context.clock.now();
+        check_user(&user, PinStatus::None, credentials, now)?;
+        Ok(Box::new(ClientIdentity {
+            subject: Some(credentials.username.clone()),
+            is_named_by_subject: true,
+            ..ClientIdentity::of_user(name, &user, LastLogin::at(now, false))
+        }))
     }
 
     /// A certificate must not escape its user or its namespace through the namespace that a broker names.

@@ -53,6 +53,7 @@ const OWN_SETTINGS: &[&str] = &[
     "response_mode",
     "secrets",
     "starttls",
+    "trust_rabbitmq",
     "use_chain_rules",
     "use_sent_username",
     "username_claim",

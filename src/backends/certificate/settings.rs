@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use portcullis_model::auth::{Secret, UserKind, UserSource};
+use portcullis_model::auth::{Secret, UserKind, UserSource, is_unset};
 use portcullis_model::fields::{BoundedDuration, Fields, KEEPS_SECRETS, Violation, marked};
 use portcullis_model::text::{MAX_PEM_BYTES, PemKind, repair_pem};
 use schemars::JsonSchema;
@@ -56,6 +56,10 @@ pub(crate) struct CertificateSettings {
     /// # Namespace separator
     /// With `:`, the name `acme:ada` means the user ada of the namespace acme.
     namespace_separator: String,
+    /// # Names from RabbitMQ
+    /// Admits a user whose name RabbitMQ has taken from a certificate. Only RabbitMQ checks that certificate.
+    #[serde(skip_serializing_if = "is_unset")]
+    pub(super) trust_rabbitmq: bool,
 }
 
 impl Default for CertificateSettings {
@@ -67,6 +71,7 @@ impl Default for CertificateSettings {
             name_from: NameSource::default(),
             require_user: true,
             namespace_separator: String::new(),
+            trust_rabbitmq: false,
         }
     }
 }
@@ -105,6 +110,9 @@ impl CertificateSettings {
     pub(super) fn needs_version_3(&self) -> Option<&'static str> {
         if self.name_from == NameSource::SerialNumber {
             return Some("name_from");
+        }
+        if self.trust_rabbitmq {
+            return Some("trust_rabbitmq");
         }
         if self.crl_grace_period.is_some() {
             return Some("crl_grace_period");
