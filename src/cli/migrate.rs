@@ -6,7 +6,9 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use portcullis_foreign::migrate;
-use portcullis_foreign::migrate::{BROKER_FILE, EmqxFiles, LOSSES_FILE, MigrationOutput, MigrationReport};
+use portcullis_foreign::migrate::{
+    BROKER_FILE, EmqxFiles, LOSSES_FILE, MigrationOutput, MigrationReport, RabbitMqFiles,
+};
 use portcullis_model::auth::GLOBAL_CHAIN;
 use portcullis_model::text::{printable, shown_path};
 
@@ -51,7 +53,7 @@ Example:
         #[command(flatten)]
         out: Destination,
     },
-    /// Users and their tags
+    /// Users with their tags and permissions
     #[command(after_help = "\
 Example:
   rabbitmqctl export_definitions definitions.json
@@ -60,6 +62,12 @@ Example:
     Rabbitmq {
         /// The file of `rabbitmqctl export_definitions`
         file: PathBuf,
+        /// rabbitmq.conf, for `loopback_users` and logins by certificate
+        #[arg(long, value_name = "FILE")]
+        config: Option<PathBuf>,
+        /// Keep `guest` enabled, because it could log in from other machines
+        #[arg(long)]
+        keep_guest: bool,
         #[command(flatten)]
         out: Destination,
     },
@@ -113,7 +121,19 @@ pub(super) fn run(command: MigrateCommand, global: &GlobalOptions) -> anyhow::Re
             emqx_with_progress(&files, &mut output)?;
         }
         MigrateCommand::Mosquitto { file, .. } => migrate::mosquitto(&file, &mut output)?,
-        MigrateCommand::Rabbitmq { file, .. } => migrate::rabbitmq(&file, &mut output)?,
+        MigrateCommand::Rabbitmq {
+            file,
+            config,
+            keep_guest,
+            ..
+        } => {
+            let files = RabbitMqFiles {
+                definitions: file,
+                config,
+                keeps_guest: keep_guest,
+            };
+            migrate::rabbitmq(&files, &mut output)?;
+        }
     }
     let report = output.finish()?;
     global.show(&report, |report| describe(report, &folder))?;

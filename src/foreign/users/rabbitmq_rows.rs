@@ -50,23 +50,9 @@ impl RabbitUser {
 pub(crate) struct RabbitPermission {
     pub(crate) user: Value,
     pub(crate) vhost: Value,
-    write: Value,
-    read: Value,
+    pub(crate) write: Value,
+    pub(crate) read: Value,
     /// A permission also has `configure`, and a topic permission has `exchange`.
     #[serde(flatten)]
     pub(crate) other_fields: Map<String, Value>,
-}
-
-impl RabbitPermission {
-    pub(crate) fn reads_and_writes_all(&self) -> bool {
-        matches_all(&self.write) && matches_all(&self.read)
-    }
-
-    pub(crate) fn configures_all(&self) -> bool {
-        self.other_fields.get("configure").is_some_and(matches_all)
-    }
-}
-
-fn matches_all(pattern: &Value) -> bool {
-    matches!(pattern.as_str(), Some(".*" | "^.*$" | "^.*"))
 }

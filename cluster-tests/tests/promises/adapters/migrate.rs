@@ -11,10 +11,9 @@ use tokio::process::Command;
 
 use super::dynamic_security::{allowed, start_dynamic_security};
 use super::fleets::plugin_lines;
-use super::mqtt::{Subscriber, publish};
+
 use super::setup::{AdapterTest, output_of};
 use crate::shell::Shell;
-use std::net::SocketAddr;
 
 const TOPICS: [&str; 12] = [
     "a", "a/b", "a/c", "a/b/c", "b/u1", "b/u2", "b/c1/x", "b/%u", "c/u3-x", "c d/e", "d/*", "news",
@@ -313,56 +312,4 @@ async fn a_second_migration_does_not_open_the_users_of_the_first() -> Result<()>
         .await?;
     assert!(shell.permission(question).await?.starts_with("DENY"));
     test.passed()
-}
-
-/// `control` is `rabbitmqctl` with its variables. The broker asks Portcullis, so its own users work only after the migration.
-pub(super) async fn check_rabbitmq(test: &AdapterTest, control: &str, mqtt: SocketAddr) -> Result<()> {
-    let (shell, folder) = (Shell::new(&test.cluster, 1)?, test.folder.path().display());
-    let commands = format!(
-        "add_user full pw\nset_permissions full .* .* .*\nset_user_tags full monitoring\n\
-         add_user part pw\nset_permissions part ^a ^a ^a\nadd_user none pw\nexport_definitions {folder}/definitions.json"
-    );
-    for line in commands.lines() {
-        output_of(
-            Command::new("env")
-                .env("HOME", test.folder.path())
-                .args(control.split(' '))
-                .args(line.split(' ')),
-        )
-        .await?;
-    }
-    assert!(!publish(mqtt, ("full", "pw"), "moved").await?);
-    let listed = shell
-        .text(&format!(
-            "migrate rabbitmq {folder}/definitions.json --out {folder}/moved"
-        ))
-        .await?;
-    for part in [
-        "`part` can log in, but has no rules",
-        "`none` is disabled",
-        "`guest` is disabled",
-    ] {
-        assert!(listed.contains(part), "{listed}");
-    }
-    shell.text(&format!("apply -f {folder}/moved --yes")).await?;
-    for (name, logs_in, subscribes) in [("full", true, true), ("part", true, false), ("none", false, false)] {
-        assert_eq!(
-            shell
-                .login(&format!("--username {name} --password-stdin <<< pw"))
-                .await?
-                == "ALLOW",
-            logs_in,
-            "{name}"
-        );
-        assert_eq!(
-            logs_in && Subscriber::start(mqtt, (name, "pw"), "moved").await?.is_some(),
-            subscribes,
-            "{name}"
-        );
-    }
-    assert_eq!(
-        shell.json("user get full").await?["attributes"]["rabbitmq_tags"],
-        "monitoring"
-    );
-    Ok(())
 }

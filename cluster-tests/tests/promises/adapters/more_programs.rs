@@ -3,6 +3,7 @@
 mod queues;
 mod rabbitmq;
 mod rabbitmq_4_restricted;
+mod rabbitmq_move;
 
 use std::fs;
 use std::net::SocketAddr;
@@ -97,11 +98,7 @@ async fn check_rabbitmq(server: &Path, port_mapper: PathBuf, has_mqtt_5: bool) -
         .await?;
     let _follower = follow(&mut test, "rabbitmq", management, "follower:pw").await?;
     tokio::try_join!(check_disconnects(&test, mqtt, false), check_expiry(mqtt, false))?;
-    let control = broker
-        .command
-        .strip_suffix("rabbitmq-server")
-        .context("another server")?;
-    super::migrate::check_rabbitmq(&test, &format!("{control}rabbitmqctl"), mqtt).await?;
+
     test.stop_nodes().await?;
     assert!(!publish(mqtt, ADA, "other").await?);
     test.passed()

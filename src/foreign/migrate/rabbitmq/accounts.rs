@@ -1,6 +1,6 @@
 //! Reads what the definitions say about each user besides its password. A malformed row allows nothing.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -39,14 +39,43 @@ pub(super) struct RabbitAccount {
     pub(super) hosts: BTreeMap<String, HostAccess>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum HostAccess {
-    Everything,
-    /// Regular expressions limit the user, and they cannot be converted.
-    Limited,
+/// The regular expressions of a user in one virtual host.
+#[derive(Default, PartialEq, Eq)]
+pub(super) struct HostAccess {
+    pub(super) configure: String,
+    pub(super) resources: WriteAndRead,
+    /// The topic permissions by their exchange. A malformed row can be about any, and has `None`.
+    pub(super) topics: BTreeMap<Option<String>, WriteAndRead>,
 }
 
-type AccountsByName = HashMap<String, RabbitAccount>;
+/// RabbitMQ takes an empty expression for one that matches no name.
+#[derive(Default, PartialEq, Eq)]
+pub(super) struct WriteAndRead {
+    pub(super) write: String,
+    pub(super) read: String,
+}
+
+impl WriteAndRead {
+    fn of(row: &RabbitPermission) -> Self {
+        Self {
+            write: expression(&row.write),
+            read: expression(&row.read),
+        }
+    }
+}
+
+fn expression(field: &Value) -> String {
+    field.as_str().unwrap_or_default().to_owned()
+}
+
+/// RabbitMQ imports its rows in no fixed order, so two that differ allow nothing. Returns whether they do.
+fn insert_or_clear<K: Ord, V: Default + PartialEq>(rows: &mut BTreeMap<K, V>, key: K, row: V) -> bool {
+    let differs = rows.get(&key).is_some_and(|earlier| *earlier != row);
+    rows.insert(key, if differs { V::default() } else { row });
+    differs
+}
+
+type AccountsByName = BTreeMap<String, RabbitAccount>;
 
 /// Reads the accounts, and lists what is not understood.
 pub(super) fn read_accounts(file: &Value, output: &mut MigrationOutput) -> anyhow::Result<AccountsByName> {
@@ -75,10 +104,15 @@ fn add_permissions(file: &Value, accounts: &mut AccountsByName, output: &mut Mig
         if let Some(account) = row.user.as_str().and_then(|name| accounts.get_mut(name))
             && let Some(host) = row.vhost.as_str()
         {
-            // RabbitMQ imports these rows in no fixed order, so the narrower of two counts.
-            let access = account.hosts.entry(host.to_owned()).or_insert(HostAccess::Everything);
-            if !row.configures_all() || !row.reads_and_writes_all() {
-                *access = HostAccess::Limited;
+            let access = HostAccess {
+                configure: row.other_fields.get("configure").map(expression).unwrap_or_default(),
+                resources: WriteAndRead::of(&row),
+                topics: BTreeMap::new(),
+            };
+            if insert_or_clear(&mut account.hosts, host.to_owned(), access) {
+                output.loss(format!(
+                    "Row {number} of `permissions` contradicts an earlier one, so neither allows anything."
+                ))?;
             }
         } else {
             output.loss(format!(
@@ -102,9 +136,14 @@ fn add_topic_permissions(
             ))?;
             continue;
         };
+        let exchange = row.other_fields.get("exchange").and_then(Value::as_str);
         for (host, access) in &mut account.hosts {
-            if !row.reads_and_writes_all() && row.vhost.as_str().is_none_or(|named| named == host) {
-                *access = HostAccess::Limited;
+            if row.vhost.as_str().is_none_or(|named| named == host)
+                && insert_or_clear(&mut access.topics, exchange.map(str::to_owned), WriteAndRead::of(&row))
+            {
+                output.loss(format!(
+                    "Row {number} of `topic_permissions` contradicts an earlier one, so neither allows anything."
+                ))?;
             }
         }
     }

@@ -1,21 +1,26 @@
 //! Makes a chain of RabbitMQ's users.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
-use portcullis_model::auth::{AclRule, GLOBAL_CHAIN, RABBITMQ_TAGS_ATTRIBUTE, RuleAction, RulePermission};
+use portcullis_model::auth::{GLOBAL_CHAIN, RABBITMQ_TAGS_ATTRIBUTE};
 use portcullis_model::text;
 use portcullis_model::text::shown_path;
+use serde_json::json;
 
-use super::accounts::{HostAccess, RabbitAccount, read_accounts};
+use super::accounts::{RabbitAccount, read_accounts};
+use super::config::{GUEST, RabbitConfig};
+use super::permissions::UserRules;
 use crate::apply_files::AuthenticatorEntry;
 use crate::migrate::file_kind::FileKind;
 use crate::migrate::input::{read_entries, read_text};
 use crate::migrate::output::{BROKER_FILE, MigratedChain, MigrationOutput, can_log_in, shortened};
-use crate::migrate::rules::{TopicSyntax, convert};
 use crate::users::{ForeignEntry, ForeignFormat, ForeignUser, MAX_DOCUMENT_BYTES};
 
 const USERS: &str = "users.ndjson";
+const CERTIFICATE_USERS: &str = "users-certificate.ndjson";
+/// A user of certificates without a pin has this text in place of a hash.
+const UNPINNED: &str = "$certificate$";
 const DEFINITIONS: FileKind = FileKind::Users(ForeignFormat::RabbitMq);
 /// The adapter passes only these tags to RabbitMQ.
 const TAGS: [&str; 5] = [
@@ -25,14 +30,10 @@ const TAGS: [&str; 5] = [
     "monitoring",
     "policymaker",
 ];
-const COMMON_LOSSES: [&str; 3] = [
-    "Routing keys that begin with `$` are refused, also for a user that had `.*`. Add a rule for each first word \
-     that your clients use, such as `allow all $aws/#`.",
-    "Users and permissions that `rabbitmqctl`, the management API or `load_definitions` set no longer count, and \
-     RabbitMQ reports no error. Use `portcullis user` or the API instead.",
-    "rabbitmq.conf is not read: logins through LDAP, OAuth 2 or certificates are not carried over. Anonymous MQTT \
-     clients work only if their default user does.",
-];
+const MANAGEMENT_ENDS: &str = "Users and permissions that `rabbitmqctl`, the management API or `load_definitions` set no longer count, and \
+     RabbitMQ reports no error. Use `portcullis user` or the API instead.";
+const WITHOUT_CONFIG: &str = "rabbitmq.conf is not read. Give it with --config if it has `loopback_users`, logins by certificate or further \
+     `auth_backends`. Anonymous MQTT clients work only if their default user does.";
 const BROKER_LINES: &str = "\
 auth_backends.1 = http
 auth_http.http_method = post
@@ -41,15 +42,38 @@ auth_http.vhost_path = http://portcullis:KEY@127.0.0.1:7603/rabbitmq/vhost
 auth_http.resource_path = http://portcullis:KEY@127.0.0.1:7603/rabbitmq/resource
 auth_http.topic_path = http://portcullis:KEY@127.0.0.1:7603/rabbitmq/topic";
 
-pub fn rabbitmq(path: &Path, output: &mut MigrationOutput) -> anyhow::Result<()> {
+pub struct RabbitMqFiles {
+    pub definitions: PathBuf,
+    pub config: Option<PathBuf>,
+    /// The operator says that `guest` could log in from other machines.
+    pub keeps_guest: bool,
+}
+
+pub fn rabbitmq(files: &RabbitMqFiles, output: &mut MigrationOutput) -> anyhow::Result<()> {
+    let path = &files.definitions;
     output.record_read(path);
-    for loss in COMMON_LOSSES {
-        output.loss(loss)?;
+    output.loss(MANAGEMENT_ENDS)?;
+    let mut config = RabbitConfig::default();
+    match &files.config {
+        Some(path) => config = RabbitConfig::read(path, output)?,
+        None => output.loss(WITHOUT_CONFIG)?,
     }
-    convert_users(path, output).map_err(|error| DEFINITIONS.explain(path, error))?;
+    if files.keeps_guest {
+        config.loopback_users.remove(GUEST);
+    }
+    convert_users(path, &config, output).map_err(|error| DEFINITIONS.explain(path, error))?;
     write_broker_lines(output)?;
     let name = output.main_chain().to_owned();
-    let authenticators = vec![AuthenticatorEntry::built_in(USERS)];
+    let mut authenticators = vec![AuthenticatorEntry::built_in(USERS)];
+    if config.has_certificate_logins {
+        output.loss("MQTT clients can log in by certificate only with RabbitMQ 3.12, 3.13, or 4.1 and later.")?;
+        authenticators.push(AuthenticatorEntry {
+            mechanism: "certificate".to_owned(),
+            settings: Some(json!({"trust_rabbitmq": true})),
+            users: vec![CERTIFICATE_USERS.to_owned()],
+            ..AuthenticatorEntry::default()
+        });
+    }
     output.chain(MigratedChain {
         name,
         authenticators,
@@ -57,7 +81,7 @@ pub fn rabbitmq(path: &Path, output: &mut MigrationOutput) -> anyhow::Result<()>
     })
 }
 
-fn convert_users(path: &Path, output: &mut MigrationOutput) -> anyhow::Result<()> {
+fn convert_users(path: &Path, config: &RabbitConfig, output: &mut MigrationOutput) -> anyhow::Result<()> {
     let content = read_text(path, MAX_DOCUMENT_BYTES)?;
     let entries = read_entries(ForeignFormat::RabbitMq, path, &content)?;
     if !entries.iter().any(|entry| matches!(entry, ForeignEntry::User { .. })) {
@@ -65,25 +89,36 @@ fn convert_users(path: &Path, output: &mut MigrationOutput) -> anyhow::Result<()
     }
     let file = text::parse_json(&content).map_err(|error| anyhow!("`{}` {error}", shown_path(path)))?;
     let mut accounts = read_accounts(&file, output)?;
-    let mut has_login = false;
-    let mut has_rules = false;
+    let mut users = UserWriter {
+        config,
+        has_login: false,
+        has_rules: false,
+    };
+    if config.has_certificate_logins {
+        for (name, account) in &accounts {
+            let user = ForeignUser {
+                user_id: name.clone(),
+                password: UNPINNED.to_owned(),
+                ..ForeignUser::default()
+            };
+            users.write(CERTIFICATE_USERS, user, account, output)?;
+        }
+    }
     for entry in entries {
         match entry {
-            ForeignEntry::User { mut user, .. } => {
+            ForeignEntry::User { user, .. } => {
                 // A repeated user is written once.
-                let Some(account) = accounts.remove(user.user_id.as_str()) else {
-                    continue;
-                };
-                permit(&mut user, &account, output)?;
-                add_details(&mut user, &account, output)?;
-                if can_log_in(&user) {
-                    has_login = true;
-                    has_rules |= !user.acl.is_empty();
+                if let Some(account) = accounts.remove(user.user_id.as_str()) {
+                    users.write(USERS, user, &account, output)?;
                 }
-                output.user(USERS, "", user)?;
             }
             ForeignEntry::Refused { line, user_id, why } if user_id.is_empty() => {
                 output.loss(format!("Row {line} of `users` is left out: it {why}."))?;
+            }
+            ForeignEntry::Refused { user_id, .. } if config.has_certificate_logins => {
+                output.loss(format!(
+                    "The user `{user_id}` has no usable password, and logs in only by certificate."
+                ))?;
             }
             ForeignEntry::Refused { user_id, why, .. } => {
                 output.loss(format!("The user `{user_id}` is left out: it {why}."))?;
@@ -92,15 +127,12 @@ fn convert_users(path: &Path, output: &mut MigrationOutput) -> anyhow::Result<()
             ForeignEntry::Note(_) | ForeignEntry::PlaceholderNote(_) => {}
         }
     }
-    if !has_login {
+    if !users.has_login {
         output.no_client_works(
             "Every user is disabled or left out. The list of losses says why, and what each one needs.",
         )?;
-    } else if !has_rules {
-        output.no_client_works(
-            "No enabled user has a rule, because only the permission `.*` translates. Add rules for their topics, \
-             queues and exchanges.",
-        )?;
+    } else if !users.has_rules {
+        output.no_client_works("No enabled user may use a queue or an exchange. Add rules for them.")?;
     }
     Ok(())
 }
@@ -154,62 +186,40 @@ fn add_details(user: &mut ForeignUser, account: &RabbitAccount, output: &mut Mig
     Ok(())
 }
 
-/// Rules hold for all virtual hosts alike, and every user may connect to `/`.
-fn permit(user: &mut ForeignUser, account: &RabbitAccount, output: &mut MigrationOutput) -> anyhow::Result<()> {
-    let name = &user.user_id;
-    if user.disabled {
-        output.loss(format!(
-            "The user `{name}` is disabled, because by default RabbitMQ accepts it only from its own machine. If \
-             your clients use it, give it a secret password and enable it."
-        ))?;
-    }
-    match account.hosts.get("/") {
-        None => {
-            user.disabled = true;
-            output.loss(format!(
-                "The user `{name}` is disabled: it had no permission for the virtual host `/`, which is open \
-                 to every user here. Give it rules and enable it."
-            ))
-        }
-        Some(HostAccess::Limited) => {
-            output.loss(
-                "Every user that can log in may use the MQTT queues of its client ID and declare queues that the \
-                 server names, even if its regular expressions did not allow that.",
-            )?;
-            output.loss(format!(
-                "The user `{name}` can log in, but has no rules and no virtual host besides `/`: its regular \
-                 expressions do not translate."
-            ))
-        }
-        Some(HostAccess::Everything) => allow_everything(user, account, output),
-    }
+/// Writes users, and finds out whether any of them could work.
+struct UserWriter<'a> {
+    config: &'a RabbitConfig,
+    has_login: bool,
+    has_rules: bool,
 }
 
-/// Allows all topics, queues and exchanges, and each virtual host in which the user had no limit.
-fn allow_everything(
-    user: &mut ForeignUser,
-    account: &RabbitAccount,
-    output: &mut MigrationOutput,
-) -> anyhow::Result<()> {
-    user.acl = ["#", "$queue/#", "$exchange/#"]
-        .map(|topic| AclRule::new(RulePermission::Allow, RuleAction::All, topic))
-        .into();
-    for (host, access) in &account.hosts {
-        if host == "/" {
-            continue;
-        }
-        let wanted = AclRule::new(RulePermission::Allow, RuleAction::All, format!("$vhost/{host}"));
-        if *access == HostAccess::Everything
-            && !host.contains(['+', '#'])
-            && let Some(rule) = convert(wanted, TopicSyntax::Plain).into_rule()
-        {
-            user.acl.push(rule);
-        } else {
+impl UserWriter<'_> {
+    fn write(
+        &mut self,
+        file: &str,
+        mut user: ForeignUser,
+        account: &RabbitAccount,
+        output: &mut MigrationOutput,
+    ) -> anyhow::Result<()> {
+        let name = &user.user_id;
+        user.disabled = self.config.loopback_users.contains(name);
+        if user.disabled {
+            let advice = if name == GUEST {
+                " If yours has turned that off, as its Docker image does, add --config or --keep-guest."
+            } else {
+                ""
+            };
             output.loss(format!(
-                "The user `{}` loses the virtual host `{host}`: its regular expressions do not translate.",
-                user.user_id
+                "The user `{name}` is disabled, because RabbitMQ accepts it only from its own machine.{advice}"
             ))?;
         }
+        let rules = UserRules::of(name, account, output)?;
+        user.acl = rules.acl;
+        add_details(&mut user, account, output)?;
+        if can_log_in(&user) {
+            self.has_login = true;
+            self.has_rules |= rules.has_resource;
+        }
+        output.user(file, "", user)
     }
-    Ok(())
 }

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::rabbitmq;
+use super::{RabbitMqFiles, rabbitmq};
 use crate::migrate::{MigrationOutput, MigrationReport};
 
 struct Moved {
@@ -21,11 +21,22 @@ impl Moved {
 }
 
 fn migrate(content: &impl ToString) -> anyhow::Result<Moved> {
+    migrate_with(content, "")
+}
+
+fn migrate_with(content: &impl ToString, config: &str) -> anyhow::Result<Moved> {
     let folder = tempfile::tempdir()?;
     let path = folder.path().join("definitions.json");
     fs::write(&path, content.to_string())?;
     let mut output = MigrationOutput::create(&folder.path().join("out"))?;
-    rabbitmq(&path, &mut output)?;
+    let config_path = folder.path().join("rabbitmq.conf");
+    fs::write(&config_path, config)?;
+    let files = RabbitMqFiles {
+        definitions: path,
+        config: Some(config_path),
+        keeps_guest: false,
+    };
+    rabbitmq(&files, &mut output)?;
     let report = output.finish()?;
     let rows = fs::read_to_string(folder.path().join("out/users.ndjson"))?;
     let users = rows.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
@@ -43,7 +54,7 @@ fn permission(user: &str, host: &str, pattern: &str) -> Value {
 #[test]
 fn a_whole_move_names_its_file_its_losses_and_what_to_remove() {
     let moved = migrate(&json!({"users": [user("ada")], "permissions": [permission("ada", "/", ".*")]})).unwrap();
-    moved.assert_lists("Routing keys that begin with `$`");
+    moved.assert_lists("no longer count");
     assert!(moved.report.files_read[0].ends_with("definitions.json"));
     assert!(moved.report.must_remove[0].contains("auth_backends"));
     assert!(moved.report.no_client_works.is_empty());
@@ -65,8 +76,10 @@ fn an_odd_row_stops_nothing_and_allows_nothing() {
         "denials": [],
     }))
     .unwrap();
-    let has_rules: Vec<_> = moved.users.iter().map(|user| user.get("acl").is_some()).collect();
-    assert_eq!(has_rules, [true, false, false, true]);
+    let rules_of = |at: usize| moved.users[at]["acl"].to_string();
+    assert!(rules_of(0).contains("$queue/#"));
+    assert!(!rules_of(1).contains("/read/") && !rules_of(1).contains("$queue"));
+    assert!(rules_of(2).contains("/read/#") && !rules_of(2).contains("/topic/"));
     assert_eq!(moved.users[3]["disabled"], true);
     for part in [
         "Row 6 of `users`",
@@ -82,8 +95,7 @@ fn an_odd_row_stops_nothing_and_allows_nothing() {
 fn a_move_after_which_no_user_works_names_the_cause() {
     for (name, host, pattern, cause) in [
         ("guest", "/", ".*", "Every user is disabled"),
-        ("ada", "shop", ".*", "Every user is disabled"),
-        ("ada", "/", "^a", "No enabled user has a rule"),
+        ("ada", "/", "^a+$", "No enabled user may use"),
     ] {
         let moved = migrate(&json!({"users": [user(name)], "permissions": [permission(name, host, pattern)]})).unwrap();
         assert!(moved.report.no_client_works[0].contains(cause), "{:?}", moved.report);
@@ -103,5 +115,21 @@ fn a_file_that_has_no_definitions_is_named() {
     ] {
         let error = migrate(&content).err().unwrap().to_string();
         assert!(error.contains(kind), "{error}");
+    }
+}
+
+#[test]
+fn a_user_is_enabled_only_if_it_could_log_in_from_other_machines() {
+    let definitions = json!({"users": [user("guest"), user("ada")]});
+    for (config, expected) in [
+        ("# loopback_users = none", [true, false]),
+        ("loopback_users = none", [false, false]),
+        (
+            "loopback_users.guest=false # for Docker\r\nloopback_users.ada = true",
+            [false, true],
+        ),
+    ] {
+        let users = migrate_with(&definitions, config).unwrap().users;
+        assert_eq!([0, 1].map(|at| users[at]["disabled"] == true), expected, "{config}");
     }
 }
