@@ -182,12 +182,15 @@ fn section(heading: &str, items: &[String]) -> String {
 }
 
 fn totals(report: &MigrationReport, folder: &Path) -> String {
-    let counts = [
+    let mut counts = vec![
         count(report.authenticators, "authenticator"),
         count(report.users, "user"),
         count(report.rules, "rule"),
         count(report.bans, "ban"),
     ];
+    if report.rule_sources > 0 {
+        counts.insert(1, count(report.rule_sources, "rule source"));
+    }
     format!("Wrote {} to `{}`.", counts.join(", "), shown_path(folder))
 }
 

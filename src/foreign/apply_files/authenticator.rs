@@ -1,6 +1,6 @@
 //! An authenticator in a YAML file of `apply`.
 
-use portcullis_model::auth::OnFailure;
+use portcullis_model::auth::{OnFailure, RULES_MECHANISM};
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
 
@@ -42,6 +42,22 @@ impl AuthenticatorEntry {
             backend: "built_in_database".to_owned(),
             users: vec![users_file.to_owned()],
             ..Self::default()
+        }
+    }
+
+    pub(crate) fn new(mechanism: &str, backend: &str, settings: Value) -> Self {
+        Self {
+            mechanism: mechanism.to_owned(),
+            backend: backend.to_owned(),
+            settings: Some(settings),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn rule_source(id: String, backend: &str, settings: Value) -> Self {
+        Self {
+            id: Some(id),
+            ..Self::new(RULES_MECHANISM, backend, settings)
         }
     }
 

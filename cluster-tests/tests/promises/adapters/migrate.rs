@@ -23,7 +23,7 @@ const FILTERS: [&str; 12] = [
 ];
 
 /// Migrates and applies a configuration. Returns the broker with our plugin, and the list of what was not carried over.
-async fn moved(test: &AdapterTest, lines: &str) -> Result<(Mosquitto, String)> {
+pub(super) async fn moved(test: &AdapterTest, lines: &str) -> Result<(Mosquitto, String)> {
     let (shell, folder) = (Shell::new(&test.cluster, 1)?, test.folder.path().display());
     fs::write(test.folder.path().join("old.conf"), lines)?;
     shell

@@ -8,6 +8,7 @@ mod fleets;
 mod follow_emqx;
 mod identities;
 mod migrate;
+mod migrate_services;
 mod more_programs;
 mod mosquitto;
 mod mosquitto_lists;

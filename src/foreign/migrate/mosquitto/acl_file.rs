@@ -85,6 +85,11 @@ fn convert_lines(
     }
 
     put_denials_first(&mut draft.chain.rules);
+    draft.has_rules_for_topics |= rules_of_users
+        .values()
+        .flatten()
+        .chain(&draft.chain.rules)
+        .any(AclRule::allows);
     write_rules_of_users(path, dialect, rules_of_users, draft, output)
 }
 

@@ -43,7 +43,7 @@ impl ChainClients {
                  are denied. Add users or an authenticator."
             ));
         }
-        if chain.allows_no_match || chain.rules.iter().any(AclRule::allows) {
+        if chain.allows_no_match || !chain.sources.is_empty() || chain.rules.iter().any(AclRule::allows) {
             return None;
         }
         if self

@@ -29,6 +29,8 @@ pub(super) struct ChainDraft {
     pub(super) is_version_2_1: bool,
     /// Mosquitto denied topics to a client with one of these characters in a name.
     pub(super) refused_characters: &'static str,
+    /// A file or a database allows topics by rules, which ignore `$share/GROUP/`.
+    pub(super) has_rules_for_topics: bool,
 }
 
 impl ChainDraft {
@@ -48,6 +50,7 @@ impl ChainDraft {
             clients: ChainClients::default(),
             is_version_2_1,
             refused_characters: "",
+            has_rules_for_topics: false,
         }
     }
 
@@ -94,7 +97,7 @@ fn convert(path: &Path, output: &mut MigrationOutput) -> anyhow::Result<()> {
         let mut draft = ChainDraft::new(name, is_version_2_1);
         convert_checks(&broker, listener, &mut draft, output)?;
         limit_names(&mut draft, output)?;
-        configure_plugin(&broker, listener, &draft.chain, output)?;
+        configure_plugin(&broker, listener, &draft, output)?;
         match draft.clients.obstacle(&draft.chain) {
             Some(obstacle) => obstacles.push(obstacle),
             None => has_working_chain = true,
@@ -208,16 +211,19 @@ fn limit_names(draft: &mut ChainDraft, output: &mut MigrationOutput) -> anyhow::
 fn configure_plugin(
     broker: &MosquittoBroker,
     listener: &MosquittoListener,
-    chain: &MigratedChain,
+    draft: &ChainDraft,
     output: &mut MigrationOutput,
 ) -> anyhow::Result<()> {
+    let chain = &draft.chain;
+
     // Only an ACL file accepts every subscription and then checks each message.
     let has_acl_file = broker
         .checks_of(listener)
         .iter()
         .any(|check| check.kind() == CheckKind::AclFile);
     // The other plugins compare `$share/GROUP/` as a part of the topic, and rules here ignore it.
-    let shared_subscriptions = has_acl_file || chain.allows_no_match;
+    let is_left_to_sources = !chain.sources.is_empty() && !draft.has_rules_for_topics;
+    let shared_subscriptions = has_acl_file || chain.allows_no_match || is_left_to_sources;
     if !shared_subscriptions {
         output.loss(
             "Shared subscriptions are refused. To allow them wherever the plain subscription is allowed, remove \

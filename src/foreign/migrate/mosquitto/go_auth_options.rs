@@ -23,7 +23,7 @@ const OF_HASHERS: &str = "\
     hasher hasher_algorithm hasher_cost hasher_iterations hasher_keylen hasher_memory hasher_parallelism \
     hasher_salt_encoding hasher_salt_size";
 
-/// Each of these backends is listed as a whole.
+/// Each of these backends is converted or listed as a whole.
 const OTHER_BACKENDS: &str = "grpc http js jwt ldap mongo plugin redis sqlite";
 
 /// Fails at an option that changes who a client is, and lists those that are not converted.

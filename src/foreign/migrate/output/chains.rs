@@ -12,6 +12,7 @@ use crate::apply_files::{ApplyFile, AuthenticatorEntry, chain_file, rule_lines};
 pub(crate) struct MigratedChain {
     pub(crate) name: String,
     pub(crate) authenticators: Vec<AuthenticatorEntry>,
+    pub(crate) sources: Vec<AuthenticatorEntry>,
     pub(crate) rules: Vec<AclRule>,
     pub(crate) allows_no_match: bool,
     pub(crate) namespaces: BTreeMap<String, Vec<AclRule>>,
@@ -42,6 +43,8 @@ impl MigrationOutput {
         self.report.authenticators += chain.authenticators.len() as u64;
         self.report.rules += chain.rules.len() as u64;
 
+        self.report.rule_sources += chain.sources.len() as u64;
+        chain.authenticators.append(&mut chain.sources);
         let mut file = ApplyFile {
             chain: Some(chain.name),
             migrated: true,

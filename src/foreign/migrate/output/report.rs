@@ -16,6 +16,7 @@ const SHOWN_NAME_BYTES: usize = 80;
 #[serde(rename_all = "camelCase")]
 pub struct MigrationReport {
     pub authenticators: u64,
+    pub rule_sources: u64,
     pub users: u64,
     pub rules: u64,
     pub bans: u64,
