@@ -1,8 +1,8 @@
 //! An authenticator in a YAML file of `apply`.
 
-use portcullis_model::auth::{OnFailure, RULES_MECHANISM};
+use portcullis_model::auth::{ANONYMOUS, OnFailure, RULES_MECHANISM};
 use serde::{Serialize, Serializer};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 /// The fields stand in the order in which they are written. Empty fields are left out.
 #[derive(Clone, Default, Serialize)]
@@ -58,6 +58,20 @@ impl AuthenticatorEntry {
         Self {
             id: Some(id),
             ..Self::new(RULES_MECHANISM, backend, settings)
+        }
+    }
+
+    /// Brokers give their anonymous clients the rules for all clients too.
+    pub(crate) fn anonymous() -> Self {
+        Self::new(ANONYMOUS, "", json!({"use_chain_rules": true}))
+    }
+
+    /// Admits the clients that meet a condition, whatever their password is.
+    pub(crate) fn unchecked(condition: &str) -> Self {
+        let settings = json!({"checks": [{"is_match": condition, "result": "allow"}]});
+        Self {
+            id: Some("any-password".to_owned()),
+            ..Self::new("cinfo", "", settings)
         }
     }
 

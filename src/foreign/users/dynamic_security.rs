@@ -99,7 +99,8 @@ impl<'a> RoleIndex<'a> {
 
     fn user(&self, client: &MosquittoClient) -> Result<ForeignUser, String> {
         let hash = hash(client)?;
-        let converted = self.rules(client)?;
+        let memberships = self.groups_of.get(client.username.as_str()).into_iter().flatten();
+        let converted = self.rules(&client.roles, memberships.map(|membership| membership.group))?;
         Ok(ForeignUser {
             disabled: client.disabled,
             acl: converted.rules,
@@ -110,9 +111,11 @@ impl<'a> RoleIndex<'a> {
     }
 
     /// The client's own roles come first, then those of its groups.
-    fn rules(&self, client: &MosquittoClient) -> Result<RoleRules, String> {
-        let memberships = self.groups_of.get(client.username.as_str()).into_iter().flatten();
-        let groups = memberships.map(|membership| membership.group);
+    fn rules(
+        &self,
+        own: &[MosquittoLink],
+        groups: impl Iterator<Item = &'a MosquittoGroup> + Clone,
+    ) -> Result<RoleRules, String> {
         if let Some(group) = groups.clone().find(|group| group.is_unreadable) {
             return Err(format!(
                 "is in the group `{}`, which is repeated or has a malformed field: correct that group",
@@ -120,7 +123,7 @@ impl<'a> RoleIndex<'a> {
             ));
         }
         let mut roles: Vec<&MosquittoRole> = Vec::new();
-        for links in [&client.roles].into_iter().chain(groups.map(|group| &group.roles)) {
+        for links in [own].into_iter().chain(groups.map(|group| group.roles.as_slice())) {
             if roles.len() + links.len() > MAX_ACLS {
                 return Err(too_many());
             }
@@ -190,6 +193,14 @@ pub(super) fn read<E: From<ForeignFileError>>(
              subscribing and receiving"
         )
     })?;
+    let anonymous_group: Value = document.get_ignoring_case("anonymousgroup")?;
+    if let Some(name) = anonymous_group.as_str() {
+        let rules = index.rules(&[], groups.iter().filter(|group| group.groupname == name));
+        sink(ForeignEntry::AnonymousRules {
+            note: "left out: `anonymousGroup`; a client without a user name is no user".to_owned(),
+            rules: rules.map(|converted| converted.rules),
+        })?;
+    }
     note_left_out(document, &roles, sink)
 }
 
@@ -259,10 +270,7 @@ fn note_left_out<E>(
     note(sink, denials.count(), "ACL", |acls| {
         format!("left out: {acls} against unsubscribing, which is always allowed here, or with an unknown `acltype`")
     })?;
-    if document.has("anonymousGroup") {
-        let text = "left out: `anonymousGroup`; a client without a user name is no user";
-        sink(ForeignEntry::Note(text.to_owned()))?;
-    }
+
     let text = "roles and groups are not kept: each user has their ACLs as its own rules. Where none matches, the \
                 rules of the chain decide instead of `defaultACLAccess`";
     sink(ForeignEntry::Note(text.to_owned()))

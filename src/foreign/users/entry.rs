@@ -17,6 +17,11 @@ pub enum ForeignEntry {
     Note(String),
     /// The warning that `%u` and `%c` become placeholders. A migration decides that itself, and drops this note.
     PlaceholderNote(String),
+    /// The rules of clients without a user name, or why they cannot be converted. An import shows only the note.
+    AnonymousRules {
+        note: String,
+        rules: Result<Vec<AclRule>, String>,
+    },
 }
 
 /// A user of another program.

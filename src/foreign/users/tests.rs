@@ -37,7 +37,9 @@ fn try_read(text: &str) -> Result<Entries, String> {
         match entry {
             ForeignEntry::User { line, user } => entries.users.push((line, user)),
             ForeignEntry::Refused { line, user_id, why } => entries.refused.push(format!("{line} {user_id}: {why}")),
-            ForeignEntry::Note(note) | ForeignEntry::PlaceholderNote(note) => entries.notes.push(note),
+            ForeignEntry::Note(note)
+            | ForeignEntry::PlaceholderNote(note)
+            | ForeignEntry::AnonymousRules { note, .. } => entries.notes.push(note),
         }
         Ok(())
     };
@@ -345,9 +347,9 @@ async fn mosquitto_clients_are_never_allowed_more_than_before() {
     assert_texts(&entries.refused, &refused);
     let notes = [
         "1 reference to roles",
+        "anonymousGroup",
         "Mosquitto 2.0 took",
         "against unsubscribing",
-        "anonymousGroup",
         "defaultACLAccess",
     ];
     assert_texts(&entries.notes, &notes);

@@ -313,3 +313,41 @@ async fn a_second_migration_does_not_open_the_users_of_the_first() -> Result<()>
     assert!(shell.permission(question).await?.starts_with("DENY"));
     test.passed()
 }
+
+/// Anonymous clients must publish and receive the same before and after the move.
+async fn compare_anonymous(test: AdapterTest, lines: &str) -> Result<()> {
+    let lines = format!("{lines}\nallow_anonymous true\n");
+    let old = Mosquitto::start(&lines).await?;
+    let (new, _) = moved(&test, &lines).await?;
+    let logins = [Connect::anonymous("c1"), Connect::new("u1", "any")];
+    let before = allowed(old.address(), &logins, &TOPICS, &FILTERS).await?;
+    let after = allowed(new.address(), &logins, &TOPICS, &FILTERS).await?;
+    assert_eq!(&after - &before, BTreeSet::new(), "allowed only now");
+    assert!(
+        after.contains("  c1 publishes a/b") && after.contains("  c1 receives news"),
+        "{after:?}"
+    );
+    for lost in &before - &after {
+        assert!(lost.contains(" subscribes "), "{lost}");
+    }
+    test.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn anonymous_clients_of_an_acl_file_keep_their_topics() -> Result<()> {
+    let test = AdapterTest::start().await?;
+    let acl = "topic write a/#\ntopic deny a/c\nuser root\ntopic #\nuser u1\ntopic a/c\npattern read news\npattern b/%u\npattern b/%c/#\n";
+    test.write("acl", acl)?;
+    let lines = format!("acl_file {}/acl", test.folder.path().display());
+    compare_anonymous(test, &lines).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn anonymous_clients_of_dynamic_security_keep_their_topics() -> Result<()> {
+    let test = AdapterTest::start().await?;
+    let commands = "createClient u1 -p pw\ncreateRole public\naddRoleACL public publishClientSend a/# allow 1\n\
+        addRoleACL public publishClientSend a/c deny 2\naddRoleACL public subscribePattern news allow 1\n\
+        createGroup guests\naddGroupRole guests public\nsetAnonymousGroup guests";
+    let (_, lines) = start_dynamic_security(&test, commands).await?;
+    compare_anonymous(test, &lines).await
+}

@@ -74,6 +74,7 @@ fn convert_lines(
                 let rule = line.convert_rule(rule, TopicSyntax::Plain, output)?;
                 match user {
                     Some(name) => rules_of_users.entry(name).or_default().extend(rule),
+                    None if draft.clients.has_anonymous => draft.chain.anonymous_rules.extend(rule),
                     None => output.loss(format!("{line} is left out: it is for clients without a user name."))?,
                 }
             }
@@ -85,6 +86,7 @@ fn convert_lines(
     }
 
     put_denials_first(&mut draft.chain.rules);
+    put_denials_first(&mut draft.chain.anonymous_rules);
     draft.has_rules_for_topics |= rules_of_users
         .values()
         .flatten()

@@ -48,7 +48,8 @@ fn loading_lines(broker: &MosquittoBroker, listener: &MosquittoListener) -> Vec<
     let has_own_scope = |check: &AccessCheck| {
         check.kind() != CheckKind::Unrelated && ["plugin_load", "global_plugin"].contains(&check.line.name.as_str())
     };
-    if !broker.checks.iter().any(has_own_scope) {
+    let reaches_one_chain = broker.is_per_listener || broker.listeners.len() == 1;
+    if reaches_one_chain && !broker.checks.iter().any(has_own_scope) {
         let mut replaced = Vec::new();
         for check in broker.checks_of(listener) {
             replaced.push(format!("`{}` ({})", check.line.name, check.line.place));

@@ -13,6 +13,7 @@ pub(super) struct ChainClients {
     pub(super) users: HashSet<String>,
     /// A database or a certificate admits clients whose names are in no file.
     pub(super) has_others: bool,
+    pub(super) has_anonymous: bool,
     /// The user names that have a rule of their own that allows something.
     with_permission: HashSet<String>,
 }
@@ -37,13 +38,16 @@ impl ChainClients {
     /// Returns the cause and the remedy if no client could work.
     pub(super) fn obstacle(&self, chain: &MigratedChain) -> Option<String> {
         let name = &chain.name;
-        if self.users.is_empty() && !self.has_others {
+        if self.users.is_empty() && !self.has_others && !self.has_anonymous {
             return Some(format!(
                 "No client can log in to the chain `{name}`: no enabled user is carried over, and anonymous clients \
                  are denied. Add users or an authenticator."
             ));
         }
-        if chain.allows_no_match || !chain.sources.is_empty() || chain.rules.iter().any(AclRule::allows) {
+        if chain.allows_no_match
+            || !chain.sources.is_empty()
+            || chain.rules.iter().chain(&chain.anonymous_rules).any(AclRule::allows)
+        {
             return None;
         }
         if self

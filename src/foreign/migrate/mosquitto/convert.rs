@@ -142,6 +142,10 @@ fn convert_checks(
     ensure_convertible(&checks)?;
     draft.clients.has_others = listener.skips_login;
     draft.chain.allows_no_match = checks.iter().all(|check| check.kind() == CheckKind::PasswordFile);
+    // go-auth gives a client without a name no topic.
+    draft.clients.has_anonymous =
+        listener.allows_anonymous && checks.iter().all(|check| check.kind() != CheckKind::GoAuth);
+    let checks_passwords = checks.iter().any(|check| check.kind() != CheckKind::AclFile);
     for check in checks {
         match check.kind() {
             CheckKind::PasswordFile => users::password_file(&check.file("password_file")?, &SCHEMES, draft, output)?,
@@ -154,6 +158,9 @@ fn convert_checks(
     if draft.chain.authenticators.is_empty() {
         draft.add_built_in();
     }
+    if draft.clients.has_anonymous {
+        admit_anonymous(checks_passwords, draft, output)?;
+    }
     if draft.chain.allows_no_match {
         output.loss(format!(
             "Nothing limits the topics of `{}`, as before: its clients may use all.",
@@ -161,6 +168,25 @@ fn convert_checks(
         ))?;
     }
     Ok(())
+}
+
+fn admit_anonymous(checks_passwords: bool, draft: &mut ChainDraft, output: &mut MigrationOutput) -> anyhow::Result<()> {
+    let name = &draft.chain.name;
+    draft.chain.authenticators.push(AuthenticatorEntry::anonymous());
+    output.loss(format!(
+        "`{name}` admits anonymous clients, as before, unless they send a certificate or a password."
+    ))?;
+    if checks_passwords {
+        return Ok(());
+    }
+    draft.clients.has_others = true;
+    draft
+        .chain
+        .authenticators
+        .push(AuthenticatorEntry::unchecked("username != ''"));
+    output.loss(format!(
+        "`{name}` checks no passwords, as before: a client gets the topics of any name that it sends."
+    ))
 }
 
 fn convert_acl_file(

@@ -14,6 +14,9 @@ pub(super) struct MosquittoListener {
     pub(super) name: String,
     /// The broker admits clients by their certificate or key, and asks for no login.
     pub(super) skips_login: bool,
+    pub(super) allows_anonymous: bool,
+    /// The value of `listener_allow_anonymous`, which overrides `allow_anonymous`.
+    own_anonymous: Option<bool>,
     /// Indexes into `Broker::checks`.
     checks: BTreeSet<usize>,
 }
@@ -26,7 +29,8 @@ pub(super) struct MosquittoBroker {
     /// This listener takes the settings before the first `listener` of a file.
     default_listener: MosquittoListener,
     global_checks: BTreeSet<usize>,
-    is_per_listener: bool,
+    pub(super) is_per_listener: bool,
+    allows_anonymous: bool,
 }
 
 /// The listener and the plugin to which the next line of a file belongs. Mosquitto keeps them apart for each file.
@@ -78,6 +82,13 @@ impl MosquittoBroker {
                 } else {
                     self.global_checks.insert(at);
                 }
+            }
+            "allow_anonymous" if !self.is_per_listener => self.allows_anonymous = setting.is_on()?,
+            "allow_anonymous" => {
+                self.listener_at(position).allows_anonymous = setting.is_on()? && !position.is_ambiguous
+            }
+            "listener_allow_anonymous" => {
+                self.listener_at(position).own_anonymous = Some(setting.is_on()? && !position.is_ambiguous)
             }
             "plugin_load" => {
                 self.add_check(setting, position);
@@ -172,6 +183,9 @@ impl MosquittoBroker {
         for listener in &mut self.listeners {
             listener.checks.extend(&self.global_checks);
             listener.checks.retain(is_relevant);
+            listener.allows_anonymous = listener
+                .own_anonymous
+                .unwrap_or(listener.allows_anonymous || self.allows_anonymous);
         }
     }
 
@@ -179,7 +193,10 @@ impl MosquittoBroker {
         let Some((first, others)) = self.listeners.split_first_mut() else {
             return;
         };
-        if others.iter().all(|other| other.checks == first.checks) {
+        if others
+            .iter()
+            .all(|other| other.checks == first.checks && other.allows_anonymous == first.allows_anonymous)
+        {
             first.skips_login |= others.iter().any(|other| other.skips_login);
             self.listeners.truncate(1);
         }

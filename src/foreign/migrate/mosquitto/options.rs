@@ -8,7 +8,7 @@ use crate::migrate::output::{MigrationOutput, shortened};
 /// These options say which checks each listener has.
 const CONVERTED: &str = "\
     acl_file auth_plugin auth_plugin_deny_special_chars global_plugin listener password_file per_listener_settings \
-    plugin plugin_load plugin_use port";
+    plugin plugin_load plugin_use port allow_anonymous listener_allow_anonymous";
 
 /// These options decide about clients or topics, and the broker enforces them with any plugin.
 const ENFORCED_BY_BROKER: &str = "\
@@ -66,9 +66,6 @@ pub(super) fn review(settings: &Settings, output: &mut MigrationOutput) -> anyho
 fn effect_of(setting: &Setting) -> anyhow::Result<Option<&'static str>> {
     let name = setting.name.as_str();
     let effect = match name {
-        "allow_anonymous" | "listener_allow_anonymous" => setting
-            .is_on()?
-            .then_some("with the plugin, clients without a known user name are denied"),
         "use_identity_as_username" | "use_subject_as_username" => setting
             .is_on()?
             .then_some("the broker keeps checking certificates, and their clients get only the rules"),

@@ -365,3 +365,18 @@ fn a_row_that_apply_would_refuse_is_left_out() {
     let written = migrated(&[("main.conf", "acl_file acl"), ("acl", &acl)]);
     assert_parts(&written, &["is left out: a ban has"], &["bans.ndjson"]);
 }
+
+#[test]
+fn only_a_listener_that_had_anonymous_clients_keeps_them() {
+    for lines in [
+        "per_listener_settings true\nlistener 1\npassword_file passwd\nallow_anonymous true\nlistener 2\npassword_file passwd",
+        "allow_anonymous true\npassword_file passwd\nlistener 1\nlistener 2\nlistener_allow_anonymous false",
+    ] {
+        let written = migrated(&[("main.conf", lines), ("passwd", "ada:HASH")]);
+        assert_eq!(written.matches("mechanism: anonymous").count(), 1, "{written}");
+        assert!(
+            written.contains("`mosquitto:1` admits anonymous") && !written.contains("any-password"),
+            "{written}"
+        );
+    }
+}

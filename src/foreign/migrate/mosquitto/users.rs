@@ -15,7 +15,7 @@ use crate::migrate::file_kind::FileKind;
 use crate::migrate::input::{read_bytes, read_entries, read_text};
 use crate::migrate::output::MigrationOutput;
 use crate::migrate::rules::{TopicSyntax, convert};
-use crate::users::{ForeignEntry, ForeignFormat, MAX_DOCUMENT_BYTES};
+use crate::users::{ForeignEntry, ForeignFormat, ForeignUser, MAX_DOCUMENT_BYTES};
 
 /// `schemes` are the beginnings of the hashes that the broker could check.
 pub(super) fn password_file(
@@ -90,20 +90,27 @@ pub(super) fn dynamic_security(
         draft.chain.rules.append(&mut defaults);
     }
     for mut entry in entries {
-        if let ForeignEntry::User { user, .. } = &mut entry {
-            if user.is_stricter {
-                output.loss(format!(
-                    "The user `{}` can be refused subscriptions that overlap with a denial, or of which it would \
+        if let ForeignEntry::User { user, .. } = &entry
+            && user.is_stricter
+        {
+            output.loss(format!(
+                "The user `{}` can be refused subscriptions that overlap with a denial, or of which it would \
                      receive only a part.",
-                    user.user_id
-                ))?;
-            }
+                user.user_id
+            ))?;
+        }
+        if let ForeignEntry::User {
+            user: ForeignUser { acl, .. },
+            ..
+        }
+        | ForeignEntry::AnonymousRules { rules: Ok(acl), .. } = &mut entry
+        {
             if !knows_placeholders {
-                keep_placeholders_as_text(&mut user.acl, output)?;
-            } else if user.acl.iter().any(has_short_placeholder) {
+                keep_placeholders_as_text(acl, output)?;
+            } else if acl.iter().any(has_short_placeholder) {
                 draft.refused_characters = "+#";
             }
-            user.acl.extend_from_slice(&defaults);
+            acl.extend_from_slice(&defaults);
         }
         write(entry, path, draft, output)?;
     }
@@ -173,5 +180,14 @@ fn write(entry: ForeignEntry, path: &Path, draft: &mut ChainDraft, output: &mut 
         ForeignEntry::Refused { user_id, why, .. } => output.loss(left_out(&user_id, &why)),
         ForeignEntry::Note(text) => output.loss(format!("{file}: {text}.")),
         ForeignEntry::PlaceholderNote(_) => Ok(()),
+        ForeignEntry::AnonymousRules { .. } if !draft.clients.has_anonymous => Ok(()),
+        ForeignEntry::AnonymousRules { rules: Ok(rules), .. } => {
+            draft.chain.anonymous_rules = rules;
+            Ok(())
+        }
+        ForeignEntry::AnonymousRules { rules: Err(why), .. } => {
+            draft.clients.has_anonymous = false;
+            output.loss(format!("{file}: an anonymous client is denied: it {why}."))
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use portcullis_model::auth::{AclRule, RulePermission};
+use portcullis_model::auth::{ANONYMOUS, AclRule, RulePermission};
 use portcullis_model::rule_limits::check_chain_rules;
 
 use super::MigrationOutput;
@@ -15,6 +15,7 @@ pub(crate) struct MigratedChain {
     pub(crate) sources: Vec<AuthenticatorEntry>,
     pub(crate) rules: Vec<AclRule>,
     pub(crate) allows_no_match: bool,
+    pub(crate) anonymous_rules: Vec<AclRule>,
     pub(crate) namespaces: BTreeMap<String, Vec<AclRule>>,
     /// The file that has the rules of its names, if there are any.
     pub(crate) name_rules: String,
@@ -53,6 +54,11 @@ impl MigrationOutput {
             no_match: Some(RulePermission::allow_if(chain.allows_no_match)),
             ..ApplyFile::default()
         };
+        if !chain.anonymous_rules.is_empty() {
+            self.report.rules += chain.anonymous_rules.len() as u64;
+            file.groups
+                .insert(ANONYMOUS.to_owned(), rule_lines(&chain.anonymous_rules));
+        }
         for (namespace, rules) in chain.namespaces {
             self.report.rules += rules.len() as u64;
             file.namespaces.entry(namespace).or_default().rules = Some(rule_lines(&rules));

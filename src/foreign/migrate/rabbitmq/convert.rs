@@ -124,7 +124,7 @@ fn convert_users(path: &Path, config: &RabbitConfig, output: &mut MigrationOutpu
                 output.loss(format!("The user `{user_id}` is left out: it {why}."))?;
             }
             // The notes describe an import, which takes no permissions or tags.
-            ForeignEntry::Note(_) | ForeignEntry::PlaceholderNote(_) => {}
+            ForeignEntry::Note(_) | ForeignEntry::PlaceholderNote(_) | ForeignEntry::AnonymousRules { .. } => {}
         }
     }
     if !users.has_login {

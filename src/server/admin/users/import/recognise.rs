@@ -231,7 +231,9 @@ fn pass_on(format: ForeignFormat, entry: ForeignEntry, sink: &mut dyn RowSink) -
         ForeignEntry::Refused { line, user_id, why } => {
             sink.row(line, Err(bad_row(line, &user_id, &[Violation::new("", why)])))
         }
-        ForeignEntry::Note(text) | ForeignEntry::PlaceholderNote(text) => {
+        ForeignEntry::Note(text)
+        | ForeignEntry::PlaceholderNote(text)
+        | ForeignEntry::AnonymousRules { note: text, .. } => {
             sink.warnings().note(&text);
             Ok(())
         }
