@@ -231,6 +231,8 @@ impl Authenticators {
 
         let id = default_id(mechanism, BUILT_IN);
         let hashes = HashScheme::read(mechanism, settings).with_context(|| format!("the authenticator `{id}`"))?;
+        // Each moved hash names its algorithm, so new passwords can get argon2id.
+        settings.shift_remove("password_hash_algorithm");
         let group = if mechanism == "scram" { id } else { group.to_owned() };
         self.databases.entry(group).or_default().push(UserTable {
             file: file.clone(),

@@ -9,6 +9,7 @@ use tempfile::TempDir;
 use super::super::authenticators::Authenticators;
 use super::super::bans::Bans;
 use super::super::{EmqxFiles, acl, emqx, erlang_source, hocon};
+use crate::apply_files::chain_file;
 use crate::migrate::{MigrationOutput, MigrationReport};
 
 const EXPORTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../cluster-tests/data/emqx-5.8/exports");
@@ -308,4 +309,11 @@ fn a_move_without_logins_says_that_no_client_works() {
 
     let tokens_with_rules = Move::of_text(&format!("{TOKENS}authorization {{ sources = [], no_match = deny }}"));
     assert!(tokens_with_rules.run().unwrap().no_client_works.is_empty());
+}
+
+#[test]
+fn new_passwords_do_not_get_the_hash_of_emqx() {
+    let moved = Move::of_export("fleet");
+    moved.run().unwrap();
+    assert!(!moved.written(&chain_file("global")).contains("password_hash_algorithm"));
 }
