@@ -52,6 +52,7 @@ mod linearizable;
 mod load_balancer;
 mod manual;
 mod migrate_emqx;
+mod migrate_emqx_sources;
 mod migrate_go_auth;
 mod monitoring;
 mod namespaces;

@@ -48,7 +48,7 @@ impl EmqxRule {
 /// Converts a rule of a table. The operator cannot edit an archive, so an odd rule is listed and stops nothing.
 pub(super) fn convert_stored_rule(term: &Term, place: &str, losses: &mut Vec<String>) -> Vec<EmqxRule> {
     let why = match convert_rule(term, place, losses) {
-        Ok(rules) => return rules,
+        Ok(rules) => return without_prefixes(rules, place, losses),
         Err(why) => why,
     };
     if term.tuple().first().and_then(Term::atom) == Some("allow") {
@@ -57,6 +57,30 @@ pub(super) fn convert_stored_rule(term: &Term, place: &str, losses: &mut Vec<Str
     }
     losses.push(format!("{place} `{term}` denies every topic: {why}."));
     vec![EmqxRule::deny_everything()]
+}
+
+/// Drops the permissions for the beginning of a name, and gives such denials to all clients.
+pub(super) fn without_prefixes(rules: Vec<EmqxRule>, place: &str, losses: &mut Vec<String>) -> Vec<EmqxRule> {
+    let mut kept = Vec::new();
+    for mut rule in rules {
+        if let Who::Prefix(owner) = &rule.who {
+            let fate = if rule.acl.allows() {
+                "is left out"
+            } else {
+                "applies to all clients"
+            };
+            losses.push(format!(
+                "{place} `{}` for the names that begin with `{}` {fate}: it cannot come before stored rules.",
+                rule.acl, owner.name
+            ));
+            if rule.acl.allows() {
+                continue;
+            }
+            rule.who = Who::AllClients;
+        }
+        kept.push(rule);
+    }
+    kept
 }
 
 /// `place` begins each line that is added to `losses`.
@@ -87,13 +111,15 @@ pub(super) fn convert_rule(term: &Term, place: &str, losses: &mut Vec<String>) -
     let allows = permission == RulePermission::Allow;
     let SelectedClients { clients, is_exact } = SelectedClients::of(who, &permission);
     if !is_exact {
-        let fate = if allows {
+        let fate = if allows && !clients.is_empty() {
+            "allows only the names that it spells out"
+        } else if allows {
             "allows nothing under that condition"
         } else {
             "denies without that condition"
         };
         losses.push(format!(
-            "{place} `{term}` {fate}: rules here depend only on the exact user name or client ID."
+            "{place} `{term}` {fate}: rules here depend only on a user name or client ID, or on its beginning."
         ));
     }
 

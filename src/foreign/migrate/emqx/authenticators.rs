@@ -98,6 +98,14 @@ impl Authenticators {
         })
     }
 
+    /// Whether each login checks the user name that its client sends.
+    pub(super) fn prove_names(&self) -> bool {
+        self.enabled.iter().all(|one| match one.user_file {
+            Some(_) => !one.settings.contains("clientid"),
+            None => one.settings.contains("${username}"),
+        })
+    }
+
     pub(super) fn has_users(&self) -> bool {
         !self.filled_files.is_empty()
     }
@@ -319,12 +327,12 @@ impl Authenticators {
     }
 }
 
-/// The authenticators at a JSON pointer, with their hidden secrets taken from the export.
-fn with_secrets(settings: &Value, exported: &Value, pointer: &str) -> Vec<Value> {
+/// The authenticators or sources at a JSON pointer, with their hidden secrets taken from the export.
+pub(super) fn with_secrets(settings: &Value, exported: &Value, pointer: &str) -> Vec<Value> {
     let mut authenticators: Vec<Value> = list(settings, pointer).into_iter().cloned().collect();
     for given in &mut authenticators {
         let is_same = |other: &&Value| {
-            ["mechanism", "backend"]
+            ["mechanism", "backend", "type"]
                 .iter()
                 .all(|key| other.get(key) == given.get(key))
         };

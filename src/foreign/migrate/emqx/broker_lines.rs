@@ -5,8 +5,10 @@ use portcullis_model::auth::GLOBAL_CHAIN;
 use serde_json::Value;
 
 use super::authenticators::Authenticators;
+use super::later_sources::any_reads;
 use super::listeners::EmqxListener;
 use super::version::EmqxVersion;
+use crate::apply_files::AuthenticatorEntry;
 use crate::migrate::output::{BROKER_FILE, MigrationOutput};
 
 /// The variables of a login that not every version has.
@@ -49,6 +51,7 @@ pub(super) struct BrokerLines<'a> {
     pub(super) main_chain: &'a str,
     pub(super) authenticators: &'a Authenticators,
     pub(super) listeners: &'a [EmqxListener],
+    pub(super) sources: &'a [AuthenticatorEntry],
     pub(super) has_namespaces: bool,
     /// Says what admits clients without a login here. Such a client can send any name, so only a ticket may give the rights of a user.
     pub(super) bypass: Option<&'a str>,
@@ -57,7 +60,8 @@ pub(super) struct BrokerLines<'a> {
 impl BrokerLines<'_> {
     pub(super) fn write(&self, output: &mut MigrationOutput) -> anyhow::Result<()> {
         ensure!(
-            self.main_chain == GLOBAL_CHAIN || !self.authenticators.reads("listener"),
+            self.main_chain == GLOBAL_CHAIN
+                || !self.authenticators.reads("listener") && !any_reads(self.sources, "listener"),
             "an authenticator uses `listener`, but with --chain that variable has the name of the chain. \
                  Move this broker without --chain"
         );
@@ -161,6 +165,11 @@ impl BrokerLines<'_> {
             fields.push(field("ticket", "${client_attrs.portcullis}"));
         }
         fields.extend(["action", "topic"].map(placeholder));
+        for variable in ["cert_common_name", "cert_subject", "cert_pem", "zone", "peerport"] {
+            if any_reads(self.sources, variable) {
+                fields.push(placeholder(variable));
+            }
+        }
         if self.version >= EmqxVersion::WITH_QOS {
             fields.extend(["qos", "retain"].map(placeholder));
         }

@@ -3,6 +3,7 @@
 use portcullis_model::auth::{NameKind, RulePermission};
 
 use super::term::Term;
+use crate::migrate::name_patterns::MatchedNames;
 use crate::migrate::output::RuleOwner;
 
 /// Whom a rule is for.
@@ -10,12 +11,14 @@ use crate::migrate::output::RuleOwner;
 pub(super) enum Who {
     AllClients,
     Name(RuleOwner),
+    /// The names that begin with this one. Only a rule list can have such a rule.
+    Prefix(RuleOwner),
 }
 
 impl Who {
     pub(super) const fn owner(&self) -> Option<&RuleOwner> {
         match self {
-            Self::AllClients => None,
+            Self::AllClients | Self::Prefix(_) => None,
             Self::Name(owner) => Some(owner),
         }
     }
@@ -52,8 +55,8 @@ impl SelectedClients {
             return None;
         };
         match key.as_str() {
-            "user" | "username" => Self::named(NameKind::Username, value),
-            "client" | "clientid" => Self::named(NameKind::ClientId, value),
+            "user" | "username" => Self::named(NameKind::Username, value, permission),
+            "client" | "clientid" => Self::named(NameKind::ClientId, value, permission),
             "or" => Some(Self::any_of(value.list()?, permission)),
             "and" => Self::all_of(value.list()?, permission),
             _ => None,
@@ -67,9 +70,35 @@ impl SelectedClients {
         }
     }
 
-    fn named(kind: NameKind, name: &Term) -> Option<Self> {
+    fn named(kind: NameKind, name: &Term, permission: &RulePermission) -> Option<Self> {
+        if let [Term::Atom(tag), expression] = name.tuple()
+            && tag == "re"
+        {
+            return Self::matching(kind, &expression.text()?, permission);
+        }
         let name = name.text().filter(|name| !name.is_empty())?;
         Some(Self::exactly(Who::Name(RuleOwner { kind, name })))
+    }
+
+    fn matching(kind: NameKind, expression: &str, permission: &RulePermission) -> Option<Self> {
+        let names = MatchedNames::of(expression);
+        let mut is_exact = names.is_complete;
+        let mut clients = Vec::new();
+        for pattern in names.patterns {
+            let owner = RuleOwner {
+                kind,
+                name: pattern.text,
+            };
+            if pattern.is_prefix {
+                clients.push(Who::Prefix(owner));
+            } else if owner.name.is_empty() {
+                is_exact = false;
+            } else {
+                clients.push(Who::Name(owner));
+            }
+        }
+        // A denial must not miss a client.
+        (is_exact || *permission == RulePermission::Allow).then_some(Self { clients, is_exact })
     }
 
     fn any_of(conditions: &[Term], permission: &RulePermission) -> Self {

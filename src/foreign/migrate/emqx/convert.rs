@@ -13,10 +13,11 @@ use super::authenticators::Authenticators;
 use super::bans::Bans;
 use super::broker_lines::{BrokerLines, choose_version};
 use super::export::{Progress, Survey};
+use super::later_sources::use_sent_names;
 use super::listeners::EmqxListener;
 use super::permissions::Permissions;
 use super::remains::Remains;
-use super::rule_table::RuleRow;
+use super::rule_table::{RuleRow, TableSummary};
 use super::settings::{Layer, MAX_SETTINGS_BYTES, is_acl_conf, list, read_settings};
 use super::sources::RuleSources;
 use super::version::EmqxVersion;
@@ -66,20 +67,29 @@ pub fn emqx(files: &EmqxFiles, output: &mut MigrationOutput, progress: Progress<
         exported: &survey.settings,
         settings_folder: files.config.as_ref().unwrap_or(&files.file).with_file_name(""),
     };
-    let sources = RuleSources::read(&settings, &location, survey.has_rule_table, output)?;
+    let mut sources = RuleSources::read(&settings, &location, &survey, output)?;
     let has_namespace_rules = !survey.rules.namespaces.is_empty();
+    let has_later_rows = sources.later.has_built_in();
+    let tables = if has_later_rows {
+        TableSummary::default()
+    } else {
+        survey.rules
+    };
     let mut permissions = Permissions::new(
         sources.rules,
         sources.built_in,
         sources.allows_no_match,
-        survey.rules,
+        tables,
+        &sources.later,
         output,
     )?;
     let mut bans = Bans::default();
     if kind == InputKind::Archive {
         export::read_rows(&files.file, progress, &mut |table, columns| {
-            if let Some(row) = RuleRow::read(table, columns)? {
-                permissions.write_row(row, output)?;
+            match RuleRow::read(table, columns)? {
+                Some(row) if has_later_rows => sources.later.rows.push(row),
+                Some(row) => permissions.write_row(row, output)?,
+                None => {}
             }
             authenticators.write_row(table, columns, output)?;
             bans.write_row(table, columns, output)
@@ -90,7 +100,20 @@ pub fn emqx(files: &EmqxFiles, output: &mut MigrationOutput, progress: Progress<
         "A subscription is denied if it overlaps with a rule that denies, also if it is wider. With the new \
          lines, EMQX disconnects a client that is denied a topic.",
     )?;
-    let rules = permissions.finish(authenticators.namespaces.clone(), output)?;
+    let remains = Remains {
+        settings: &settings,
+        listeners: &listeners,
+        authenticators: &authenticators,
+    };
+    let bypasses = remains.bypasses()?;
+    let mut rules = permissions.finish(authenticators.namespaces.clone(), sources.later, output)?;
+    if !bypasses.is_empty() || !authenticators.prove_names() {
+        use_sent_names(&mut rules.sources, output)?;
+    }
+    if !rules.sources.is_empty() && !authenticators.namespaces.is_empty() {
+        output
+            .loss("A rule source allows the clients of a namespace something only if its lookup has `${namespace}`.")?;
+    }
     for (name, own) in &authenticators.chains {
         output.chain(MigratedChain {
             name: name.clone(),
@@ -99,12 +122,6 @@ pub fn emqx(files: &EmqxFiles, output: &mut MigrationOutput, progress: Progress<
         })?;
     }
 
-    let remains = Remains {
-        settings: &settings,
-        listeners: &listeners,
-        authenticators: &authenticators,
-    };
-    let bypasses = remains.bypasses()?;
     report_remains(&remains, &bypasses, &bans, output)?;
     if !permissions.allows_some_topic() {
         report_no_topic(sources.gap.as_deref(), &authenticators, output)?;
@@ -114,6 +131,7 @@ pub fn emqx(files: &EmqxFiles, output: &mut MigrationOutput, progress: Progress<
         main_chain: &main_chain,
         authenticators: &authenticators,
         listeners: &listeners,
+        sources: &rules.sources,
         has_namespaces: has_namespace_rules || !authenticators.namespaces.is_empty(),
         bypass: bypasses.first().map(String::as_str),
     };

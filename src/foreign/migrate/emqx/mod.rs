@@ -16,6 +16,7 @@ mod export;
 mod fuzzing;
 mod hashes;
 mod hocon;
+mod later_sources;
 mod listeners;
 mod mnesia;
 mod permissions;

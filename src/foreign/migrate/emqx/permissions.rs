@@ -7,6 +7,7 @@ use portcullis_model::auth::{AclRule, NameKind, RuleAction, RulePermission};
 
 use super::acl::EmqxRule;
 use super::condition::Who;
+use super::later_sources::{LaterSource, LaterSources};
 use super::rule_table::{RuleRow, TableSummary};
 use crate::migrate::output::{MigratedChain, MigrationOutput, RuleOwner};
 
@@ -28,7 +29,7 @@ pub(super) struct Permissions {
     system_levels: BTreeSet<String>,
     /// Some rule that was written denies all topics.
     denies_everything: bool,
-    /// Some rule that was written allows a topic.
+    /// A rule source can allow a topic, or some rule that was written does.
     has_allowed: bool,
     /// Names that have conditions in the list, and no rules yet.
     waiting: BTreeSet<RuleOwner>,
@@ -41,13 +42,14 @@ impl Permissions {
         mut built_in: Option<usize>,
         mut allows_no_match: bool,
         tables: TableSummary,
+        later: &LaterSources,
         output: &mut MigrationOutput,
     ) -> anyhow::Result<Self> {
         if let Some(at) = rules.iter().position(EmqxRule::decides_everything) {
             allows_no_match = rules.drain(at..).next().is_some_and(|last| last.acl.allows());
             built_in = built_in.filter(|place| *place <= at);
         }
-        if tables.has_rows && built_in.is_none() {
+        if tables.rows > 0 && built_in.is_none() {
             output.loss(
                 "The built-in rules are left out: they are no enabled source in these settings, or come after \
                  one that decides everything.",
@@ -62,10 +64,10 @@ impl Permissions {
             allows_no_match,
             system_levels: BTreeSet::new(),
             denies_everything: false,
-            has_allowed: false,
+            has_allowed: later.has_external(),
             waiting: BTreeSet::new(),
         };
-        permissions.system_levels = permissions.allowed_system_levels();
+        permissions.system_levels = permissions.allowed_system_levels(later);
         permissions.waiting = permissions
             .global_rules()
             .filter_map(|rule| rule.who.owner().cloned())
@@ -81,9 +83,13 @@ impl Permissions {
         Ok(permissions)
     }
 
-    fn allowed_system_levels(&self) -> BTreeSet<String> {
+    fn allowed_system_levels(&self, later: &LaterSources) -> BTreeSet<String> {
         let mut levels = BTreeSet::from(["$SYS".to_owned()]);
-        for rule in self.global_rules().filter(|rule| rule.acl.allows()) {
+        let later = later.all.iter().flat_map(|source| match source {
+            LaterSource::Rules(rules) => rules.as_slice(),
+            LaterSource::BuiltIn | LaterSource::External(_) => &[],
+        });
+        for rule in self.global_rules().chain(later).filter(|rule| rule.acl.allows()) {
             let topic = rule.acl.topic.trim_start_matches("eq ");
             let level = topic.split('/').next().unwrap_or_default();
             if level.starts_with('$') && !level.contains("${") {
@@ -174,7 +180,7 @@ impl Permissions {
     }
 
     /// No filter here matches all topics with `$`. So after a rule that denies them, `no_match` cannot allow.
-    fn flatten(&mut self, rules: &[EmqxRule], output: &mut MigrationOutput) -> anyhow::Result<Vec<AclRule>> {
+    pub(super) fn flatten(&mut self, rules: &[EmqxRule], output: &mut MigrationOutput) -> anyhow::Result<Vec<AclRule>> {
         let mut acl = Vec::new();
         for one in rules {
             acl.push(one.acl.clone());
@@ -198,6 +204,7 @@ impl Permissions {
     pub(super) fn finish(
         &mut self,
         mut namespaces: BTreeSet<String>,
+        later: LaterSources,
         output: &mut MigrationOutput,
     ) -> anyhow::Result<MigratedChain> {
         for who in std::mem::take(&mut self.waiting) {
@@ -221,6 +228,7 @@ impl Permissions {
             .cloned()
             .collect();
         chain.rules = self.flatten(&list, output)?;
+        later.write(&mut chain, self, output)?;
         chain.allows_no_match = self.allows_no_match && !self.denies_everything;
         if self.allows_no_match && self.denies_everything {
             chain

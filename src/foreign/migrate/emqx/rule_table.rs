@@ -110,12 +110,12 @@ pub(super) struct TableSummary {
     pub(super) namespaces: BTreeSet<String>,
     /// The kinds of names that have rules that deny.
     pub(super) denied: BTreeSet<NameKind>,
-    pub(super) has_rows: bool,
+    pub(super) rows: usize,
 }
 
 impl TableSummary {
     pub(super) fn add(&mut self, row: RuleRow) {
-        self.has_rows = true;
+        self.rows += 1;
         if !row.namespace.is_empty() {
             self.namespaces.insert(row.namespace.clone());
         }
