@@ -39,6 +39,9 @@ Example:
         /// The version of EMQX, such as 5.8.9, if there is no archive that names it
         #[arg(long, value_name = "VERSION")]
         emqx_version: Option<String>,
+        /// Admit every client if the settings have no enabled authenticator
+        #[arg(long)]
+        anonymous: bool,
         #[command(flatten)]
         out: Destination,
     },
@@ -110,6 +113,7 @@ pub(super) fn run(command: MigrateCommand, global: &GlobalOptions) -> anyhow::Re
             config,
             acl,
             emqx_version,
+            anonymous,
             ..
         } => {
             let files = EmqxFiles {
@@ -117,6 +121,7 @@ pub(super) fn run(command: MigrateCommand, global: &GlobalOptions) -> anyhow::Re
                 config,
                 acl,
                 version: emqx_version,
+                admits_anonymous: anonymous,
             };
             emqx_with_progress(&files, &mut output)?;
         }

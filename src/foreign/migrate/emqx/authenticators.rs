@@ -39,6 +39,8 @@ pub(super) struct Authenticators {
     /// The files that have got at least one user.
     filled_files: BTreeSet<String>,
     has_superusers: bool,
+    has_kerberos: bool,
+    has_open_chain: bool,
 }
 
 /// What the report and the lines for the broker need to know of an authenticator.
@@ -75,15 +77,26 @@ impl Authenticators {
                 all.add(&listener.chain, &listener.id, given, output)?;
             }
         }
-        for chain in all.chains.keys() {
-            if !all.enabled.iter().any(|one| one.chain == *chain) {
+        Ok(all)
+    }
+
+    /// Without an enabled authenticator, EMQX admits every client. `is_certain` says that the input cannot lack one.
+    pub(super) fn open_empty_chains(&mut self, is_certain: bool, output: &mut MigrationOutput) -> anyhow::Result<()> {
+        for (chain, entries) in &mut self.chains {
+            if self.has_kerberos || self.enabled.iter().any(|one| one.chain == *chain) {
+                continue;
+            }
+            if is_certain {
+                self.has_open_chain = true;
+                entries.extend([AuthenticatorEntry::anonymous(), AuthenticatorEntry::unchecked("true")]);
                 output.loss(format!(
-                    "The chain `{chain}` has no enabled authenticator. Without one, EMQX allows every \
-                         client; here all are denied."
+                    "The chain `{chain}` admits every client with any name, as before."
                 ))?;
+            } else {
+                output.loss(format!("The chain `{chain}` has no enabled authenticator, so all clients are denied. If EMQX has none either, add --anonymous."))?;
             }
         }
-        Ok(all)
+        Ok(())
     }
 
     /// Whether an enabled authenticator depends on this property of clients.
@@ -100,10 +113,11 @@ impl Authenticators {
 
     /// Whether each login checks the user name that its client sends.
     pub(super) fn prove_names(&self) -> bool {
-        self.enabled.iter().all(|one| match one.user_file {
-            Some(_) => !one.settings.contains("clientid"),
-            None => one.settings.contains("${username}"),
-        })
+        !self.has_open_chain
+            && self.enabled.iter().all(|one| match one.user_file {
+                Some(_) => !one.settings.contains("clientid"),
+                None => one.settings.contains("${username}"),
+            })
     }
 
     pub(super) fn has_users(&self) -> bool {
@@ -128,10 +142,13 @@ impl Authenticators {
 
     /// Says why no client can log in through EMQX. The answer is complete after the last row.
     pub(super) fn why_no_login(&self) -> Option<&'static str> {
+        if self.has_open_chain {
+            return None;
+        }
         if self.enabled.is_empty() {
             return Some(
-                "The input has no enabled authenticator, and anonymous clients are not carried over. Add an \
-                     authenticator, or give --config the output of `emqx ctl conf show`.",
+                "The input has no enabled authenticator. Give --config the output of `emqx ctl conf show`, or add \
+                 --anonymous if EMQX admits every client.",
             );
         }
         let usable: Vec<_> = self.enabled.iter().filter(|one| one.mechanism != "scram").collect();
@@ -181,6 +198,7 @@ impl Authenticators {
         let mut entry = take_entry(&mut settings);
 
         if entry.backend == "kerberos" {
+            self.has_kerberos = true;
             return output.loss("The Kerberos authenticator is left out, so its clients are denied.");
         }
         if is_enabled && entry.mechanism == "scram" {

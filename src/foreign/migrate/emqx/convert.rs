@@ -32,6 +32,8 @@ pub struct EmqxFiles {
     pub acl: Option<PathBuf>,
     /// The version of EMQX that gets the new lines. It overrides the one that an archive names.
     pub version: Option<String>,
+    /// The operator says that EMQX has no authenticator that the input lacks.
+    pub admits_anonymous: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -55,6 +57,14 @@ pub fn emqx(files: &EmqxFiles, output: &mut MigrationOutput, progress: Progress<
     let listeners = EmqxListener::read_all(&settings, &main_chain)?;
     let mut authenticators =
         Authenticators::new(&settings, &survey.settings, &listeners, has_top_layer(files), output)?;
+    // From version 6 on, a security profile in the environment can close a broker without authenticators.
+    let first_with_profiles = EmqxVersion::parse("6.0.0")?;
+    let is_open_by_default = known_version.is_some_and(|version| version < first_with_profiles);
+    let has_all_authenticators = is_complete(&settings) && settings.get("authentication").is_some();
+    authenticators.open_empty_chains(
+        files.admits_anonymous || is_open_by_default && has_all_authenticators,
+        output,
+    )?;
     let version = choose_version(known_version, &authenticators, output)?;
 
     let location = AclLocation {
@@ -249,17 +259,20 @@ fn effective_settings(
             ))?;
         }
     }
-    // Hardly any file has all of these keys, except for the output of `emqx ctl conf show`.
-    let is_complete = ["node", "sysmon", "mqtt", "listeners"]
-        .iter()
-        .all(|key| settings.get(key).is_some());
-    if !is_complete {
+    if !is_complete(&settings) {
         output.loss(
             "EMQX merges base.hocon, cluster.hocon, emqx.conf and variables, and the input has only some of them. \
              If the others have settings for logins or topics, give --config the output of `emqx ctl conf show`.",
         )?;
     }
     Ok(settings)
+}
+
+/// Hardly any file has all of these keys, except for the output of `emqx ctl conf show`.
+fn is_complete(settings: &Value) -> bool {
+    ["node", "sysmon", "mqtt", "listeners"]
+        .iter()
+        .all(|key| settings.get(key).is_some())
 }
 
 fn source_types(settings: &Value) -> Vec<&Value> {

@@ -79,6 +79,7 @@ fn migrated(acl_conf: &str) -> (Value, Vec<Value>, Vec<String>) {
             config: None,
             acl: None,
             version: None,
+            admits_anonymous: false,
         },
         &mut output,
         &|_, _| (),
@@ -258,6 +259,7 @@ fn a_listener_without_authentication_makes_both_bodies_require_tickets() {
             config: None,
             acl: None,
             version: None,
+            admits_anonymous: false,
         };
         emqx(&files, &mut output, &|_, _| ()).unwrap();
         output.finish().unwrap();
@@ -281,6 +283,7 @@ fn a_timeout_without_a_unit_is_carried_over_as_milliseconds() {
         config: None,
         acl: None,
         version: None,
+        admits_anonymous: false,
     };
     emqx(&files, &mut output, &|_, _| ()).unwrap();
     output.finish().unwrap();

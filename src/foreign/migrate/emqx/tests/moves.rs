@@ -34,6 +34,7 @@ impl Move {
                 config: Some(export.join("effective.conf")).filter(|path| path.exists()),
                 acl: None,
                 version: None,
+                admits_anonymous: false,
             },
             chain: "global",
         }
@@ -316,4 +317,27 @@ fn new_passwords_do_not_get_the_hash_of_emqx() {
     let moved = Move::of_export("fleet");
     moved.run().unwrap();
     assert!(!moved.written(&chain_file("global")).contains("password_hash_algorithm"));
+}
+
+#[test]
+fn a_broker_stays_open_only_if_it_surely_had_no_authenticator() {
+    let complete = "node {}\nsysmon {}\nmqtt {}\nlisteners {}\nauthentication = []\n";
+    let kerberos = "authentication = [{mechanism = gssapi, backend = kerberos}]\n";
+    for (settings, has_flag, is_open) in [
+        ("", false, false),
+        ("", true, true),
+        (complete, false, true),
+        (TOKENS, true, false),
+        (kerberos, true, false),
+    ] {
+        let mut moved = Move::of_text(&format!("{settings}{ALL_TOPICS}"));
+        moved.files.admits_anonymous = has_flag;
+        moved.files.version = Some("5.8.9".to_owned());
+        moved.run().unwrap();
+        assert_eq!(
+            moved.written(&chain_file("global")).contains("any-password"),
+            is_open,
+            "{settings}"
+        );
+    }
 }
