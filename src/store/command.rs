@@ -31,7 +31,7 @@ pub use self::bans::{BanKey, NewBan};
 pub use self::cluster::SettingsChange;
 pub use self::configuration::ConfigurationStep;
 pub(super) use self::deleted_users::drop_expired;
-pub use self::import::{ImportCounts, OnConflict};
+pub use self::import::{ImportCounts, OnConflict, with_upgraded_password};
 pub use self::keys::RewrittenRecord;
 pub use self::last_logins::RecordedLogin;
 pub use self::matches::{DeclaredObject, MatchRecord, MatchedObject};

@@ -10,6 +10,7 @@ use super::json_api::{send, start};
 
 mod conflicts;
 mod history;
+mod sync;
 
 const FILE: &str = "\
 settings:

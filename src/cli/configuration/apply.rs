@@ -15,6 +15,7 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 use super::difference::{FileOutcome, describe};
+use super::entry_files::EntryChanges;
 use super::files::Files;
 use super::lists::UploadMode;
 use super::mistakes::Mistakes;
@@ -35,6 +36,7 @@ users, of the rules of names and of bans are checked before, and added after.
 Examples:
   portcullis apply -f config/ --dry-run
   portcullis apply -f config/ --prune
+  portcullis apply -f config/ --prune --sync
 
 Exit codes: 0 success, 1 error, 2 --dry-run has found a difference")]
 pub(in crate::cli) struct ApplyOptions {
@@ -50,6 +52,10 @@ pub(in crate::cli) struct ApplyOptions {
     /// Let --prune delete authenticators that have users, with these users
     #[arg(long, requires = "prune")]
     delete_users: bool,
+
+    /// Make users, the rules of names and bans equal to their files: replace and delete them too
+    #[arg(long)]
+    sync: bool,
     /// Also replace what somebody has changed since the dump
     #[arg(long)]
     overwrite: bool,
@@ -67,29 +73,45 @@ pub(in crate::cli) struct ApplyOptions {
 struct ApplyOutcome {
     #[serde(flatten)]
     response: pb::ApplyResponse,
-    files: Vec<FileOutcome>,
+    #[serde(flatten)]
+    entries: EntryChanges,
+    /// Whether `--sync` was given, which deletes the entries of `not_in_files`.
+    sync: bool,
 }
 
 impl ApplyOutcome {
     fn changes(&self) -> usize {
-        self.response.changes.len() + self.files.iter().filter(|file| file.changes()).count()
+        let files = self.entries.files.iter().filter(|file| file.changes()).count();
+        let deletions = if self.sync { self.entries.not_in_files.len() } else { 0 };
+        self.response.changes.len() + files + deletions
     }
 
-    fn summary(&self, files: &Files, options: &ApplyOptions) -> String {
+    fn summary(&self, options: &ApplyOptions) -> String {
+        let mut lines = Vec::new();
+        // With --sync, these lines were shown before the question.
+        if !self.sync {
+            lines.extend(self.entries.files.iter().map(FileOutcome::line));
+            for surplus in &self.entries.not_in_files {
+                lines.push(format!("! Not in the files: {}", surplus.heading()));
+            }
+        }
+        let needs_sync = !self.sync && self.entries.needs_sync();
         let changes = count(self.changes() as u64, "change");
-        let mut lines: Vec<_> = self.files.iter().map(FileOutcome::line).collect();
         lines.push(match self.changes() {
-            0 if files.users.is_empty() => "No changes: the cluster matches the files".to_owned(),
-            0 => "No changes; users that exist were not compared".to_owned(),
+            0 if needs_sync => "No changes".to_owned(),
+            0 => "No changes: the cluster matches the files".to_owned(),
             _ if options.dry_run => format!("Dry run: {changes} to apply"),
             _ => format!("Applied {changes}"),
         });
+        if needs_sync {
+            lines.push("Some users, rules or bans differ from the files. --sync makes them equal.".to_owned());
+        }
         lines.join("\n")
     }
 }
 
 pub(in crate::cli) async fn apply(options: ApplyOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
-    let files = read_and_check(&options.file).await?;
+    let mut files = read_and_check(&options.file).await?;
     let client = global.connect().await?;
     let mut request = pb::ApplyRequest {
         state: Some(files.state.clone()),
@@ -108,7 +130,11 @@ pub(in crate::cli) async fn apply(options: ApplyOptions, global: &GlobalOptions)
     }
     warn(&response.warnings);
 
-    let PlanReview { obstacles, risks } = review_plan(&client, &files, &response, &options).await?;
+    let PlanReview {
+        obstacles,
+        risks,
+        sync_plan,
+    } = review_plan(&client, &mut files, &response, &options, global).await?;
     if options.dry_run {
         warn(obstacles.lines.iter().chain(&risks));
     } else {
@@ -130,15 +156,27 @@ pub(in crate::cli) async fn apply(options: ApplyOptions, global: &GlobalOptions)
         warn(response.warnings.iter().filter(|warning| !shown.contains(warning)));
     }
 
-    let added = add_files(&client, &files, &options, global).await;
+    let mode = UploadMode {
+        dry_run: options.dry_run,
+        overwrite: options.overwrite,
+    };
+    let added = match sync_plan {
+        Some(plan) if options.dry_run => Ok(plan),
+        Some(plan) => plan.sync(&client, &files, global).await,
+        None => EntryChanges::add(&client, &files, mode, global).await,
+    };
     let added = if options.dry_run {
         added?
     } else {
         added
             .context("the configuration is applied, but not all of its files; run the command again to add the rest")?
     };
-    let outcome = ApplyOutcome { response, files: added };
-    global.show(&outcome, |outcome| outcome.summary(&files, &options))?;
+    let outcome = ApplyOutcome {
+        response,
+        entries: added,
+        sync: options.sync,
+    };
+    global.show(&outcome, |outcome| outcome.summary(&options))?;
     if options.dry_run && outcome.changes() > 0 {
         return Ok(ExitCode::from(HAS_DIFFERENCE));
     }
@@ -164,13 +202,15 @@ struct PlanReview {
     obstacles: Mistakes,
     /// The operator is asked to accept the risks.
     risks: Vec<String>,
+    sync_plan: Option<EntryChanges>,
 }
 
 async fn review_plan(
     client: &Client,
-    files: &Files,
+    files: &mut Files,
     planned: &pb::ApplyResponse,
     options: &ApplyOptions,
+    global: &GlobalOptions,
 ) -> anyhow::Result<PlanReview> {
     let mut risks: Vec<_> = planned
         .open_chains
@@ -189,6 +229,27 @@ async fn review_plan(
         }
     }
 
+    if options.sync {
+        let plan = EntryChanges::plan_sync(client, files, global).await?;
+        if global.output == OutputFormat::Table {
+            plan.print_plan()?;
+        }
+        if let Some(consequence) = plan.consequence() {
+            if options.dry_run || options.confirmation.yes || options.confirmation.will_ask() {
+                risks.push(consequence);
+            } else {
+                obstacles
+                    .lines
+                    .push(format!("{consequence}. Add --yes to accept that."));
+            }
+        }
+        return Ok(PlanReview {
+            obstacles,
+            risks,
+            sync_plan: Some(plan),
+        });
+    }
+
     let mode = UploadMode {
         dry_run: true,
         overwrite: options.overwrite,
@@ -199,7 +260,11 @@ async fn review_plan(
             obstacles.lines.extend(outcome.conflicts());
         }
     }
-    Ok(PlanReview { obstacles, risks })
+    Ok(PlanReview {
+        obstacles,
+        risks,
+        sync_plan: None,
+    })
 }
 
 fn lost_users(planned: &pb::ApplyResponse) -> Vec<String> {
@@ -342,40 +407,4 @@ async fn test_backend(
         }
     }
     Ok(())
-}
-
-/// Rules and bans come first, so that no user can log in without them.
-async fn add_files(
-    client: &Client,
-    files: &Files,
-    options: &ApplyOptions,
-    global: &GlobalOptions,
-) -> anyhow::Result<Vec<FileOutcome>> {
-    let mut outcomes = Vec::new();
-    let dry_run = options.dry_run;
-    let mode = UploadMode {
-        dry_run,
-        overwrite: options.overwrite,
-    };
-    for list in &files.lists {
-        outcomes.push(list.add(client, mode).await?);
-    }
-    for users in &files.users {
-        let request = pb::GetAuthenticatorRequest {
-            chain: users.header.chain.clone(),
-            id: users.header.authenticator.clone(),
-        };
-        let is_new = dry_run
-            && client
-                .authenticators()
-                .get(request)
-                .await
-                .is_err_and(|error| error.code() == Code::NotFound);
-        outcomes.push(if is_new {
-            users.all_new()
-        } else {
-            users.import(dry_run, global).await?
-        });
-    }
-    Ok(outcomes)
 }

@@ -18,6 +18,8 @@ pub(super) struct FileOutcome {
     pub(super) replaced: u64,
     /// The number of entries that exist, and stay as they are.
     pub(super) kept: u64,
+    /// The kept users that are not as in the file.
+    pub(super) different: u64,
     /// The first names that the cluster has with other rules, or with another end of their ban.
     #[serde(skip)]
     pub(super) differing: Vec<String>,
@@ -31,6 +33,7 @@ impl FileOutcome {
             added: 0,
             replaced: 0,
             kept: 0,
+            different: 0,
             differing: Vec::new(),
         }
     }
@@ -58,6 +61,9 @@ impl FileOutcome {
         }
         if self.kept > 0 {
             counts.push(format!("{} left as in the cluster", self.kept));
+        }
+        if self.different > 0 {
+            counts.push(format!("{} of them different", self.different));
         }
         format!("{sign} {}: {}", self.file, counts.join(", "))
     }

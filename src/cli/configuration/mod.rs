@@ -1,9 +1,11 @@
 //! `portcullis dump` and `portcullis apply`: the configuration as YAML files.
 
 mod apply;
+mod collection;
 mod difference;
 mod dump;
 mod dump_content;
+mod entry_files;
 mod files;
 mod lists;
 mod mistakes;
@@ -12,6 +14,7 @@ mod rules;
 mod settings;
 mod shared_chains;
 mod source;
+mod surplus;
 #[cfg(test)]
 mod tests;
 mod users;

@@ -5,29 +5,34 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use portcullis_backends::ParsedSettings;
+use portcullis_client::Client;
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::import_users_header::{Format, OnConflict};
 use portcullis_hash::Algorithm;
 use portcullis_model::auth::default_id;
-use portcullis_model::text::shown_path;
+use portcullis_model::text::{printable, shown_path};
 use portcullis_server::admin::{AdminError, check_user_file};
 use serde_json::Value;
+use tonic::Code;
 
+use super::collection::{Collection, NamesByNamespace};
 use super::difference::FileOutcome;
 use super::mistakes::{Field, Mistakes};
 use super::place::Place;
 use crate::cli::options::GlobalOptions;
-use crate::cli::output::normalize;
+use crate::cli::output::{normalize, warn};
 use crate::cli::users::import_file;
 
 pub(super) struct UserFile {
     path: PathBuf,
     place: Place,
-    pub(super) header: pb::ImportUsersHeader,
+    header: pb::ImportUsersHeader,
     /// The hash algorithm of the authenticator.
     algorithm: Algorithm,
     /// [`Self::check`] counts the rows.
     rows: u64,
+    /// [`Self::check`] collects the names.
+    pub(super) names: NamesByNamespace,
 }
 
 impl UserFile {
@@ -40,11 +45,7 @@ impl UserFile {
     ) -> Option<Self> {
         let mut header = pb::ImportUsersHeader {
             chain: authenticator.chain.clone(),
-            authenticator: if authenticator.id.is_empty() {
-                default_id(&authenticator.mechanism, &authenticator.backend)
-            } else {
-                authenticator.id.clone()
-            },
+            authenticator: authenticator_id(authenticator),
             format: Format::Csv.into(),
             on_conflict: OnConflict::Skip.into(),
             ..Default::default()
@@ -73,6 +74,7 @@ impl UserFile {
             header,
             algorithm,
             rows: 0,
+            names: NamesByNamespace::new(),
         })
     }
 
@@ -85,7 +87,16 @@ impl UserFile {
         };
         let options = self.header.clone().into();
         let algorithm = self.algorithm.clone();
-        match tokio::task::spawn_blocking(move || check_user_file(file, &options, algorithm)).await? {
+        let reading = tokio::task::spawn_blocking(move || {
+            let mut names = NamesByNamespace::new();
+            let result = check_user_file(file, &options, algorithm, &mut |namespace, name| {
+                names.entry(namespace).or_default().insert(name);
+            });
+            (result, names)
+        });
+        let (result, names) = reading.await?;
+        self.names = names;
+        match result {
             Ok((rows, bad_rows)) => {
                 self.rows = rows;
                 for row in &bad_rows {
@@ -115,29 +126,105 @@ impl UserFile {
         }
     }
 
-    pub(super) async fn import(&self, dry_run: bool, global: &GlobalOptions) -> anyhow::Result<FileOutcome> {
+    pub(super) fn collection(&self) -> Collection {
+        Collection::Users {
+            chain: self.header.chain.clone(),
+            authenticator: self.header.authenticator.clone(),
+        }
+    }
+
+    /// A user cannot be equal to two files.
+    pub(super) fn check_apart_from(&self, other: &Self, mistakes: &mut Mistakes) {
+        if self.collection() != other.collection() {
+            return;
+        }
+        for (namespace, names) in &self.names {
+            if let Some(others) = other.names.get(namespace)
+                && let Some(name) = names.intersection(others).min()
+            {
+                let why = format!(
+                    "`{}` is also in `{}`: keep each user in one file",
+                    printable(name),
+                    shown_path(&other.path)
+                );
+                mistakes.add(&self.place, &why);
+            }
+        }
+    }
+
+    /// Makes later imports change the users that exist. A file that merges keeps doing so.
+    pub(super) fn stop_skipping(&mut self) {
+        if self.header.on_conflict() == OnConflict::Skip {
+            self.header.set_on_conflict(OnConflict::Replace);
+        }
+    }
+
+    pub(super) async fn has_new_authenticator(&self, client: &Client) -> bool {
+        let request = pb::GetAuthenticatorRequest {
+            chain: self.header.chain.clone(),
+            id: self.header.authenticator.clone(),
+        };
+        let found = client.authenticators().get(request).await;
+        found.is_err_and(|error| error.code() == Code::NotFound)
+    }
+
+    async fn send(
+        &self,
+        on_conflict: OnConflict,
+        dry_run: bool,
+        losses: &mut Vec<String>,
+        global: &GlobalOptions,
+    ) -> anyhow::Result<pb::ImportUsersProgress> {
         // The users of an earlier run may have been deleted since, so this is never a retry of it.
         let header = pb::ImportUsersHeader {
             dry_run,
+            on_conflict: on_conflict.into(),
+            compare_passwords: on_conflict != OnConflict::Skip,
             request_id: uuid::Uuid::new_v4().to_string(),
             ..self.header.clone()
         };
-        let counts = import_file(&self.path, header, global)
-            .await
-            .with_context(|| format!("cannot import `{}`", shown_path(&self.path)))?;
+        let result = import_file(&self.path, header, losses, global).await;
+        result.with_context(|| format!("cannot import `{}`", shown_path(&self.path)))
+    }
+
+    /// Counts the users that a replacement would change. Nobody is warned of its losses, because it does not happen.
+    async fn count_different(&self, global: &GlobalOptions) -> anyhow::Result<u64> {
+        let dry_run = true;
+        let counts = self.send(OnConflict::Replace, dry_run, &mut Vec::new(), global).await?;
+        Ok(counts.replaced)
+    }
+
+    pub(super) async fn import(&self, dry_run: bool, global: &GlobalOptions) -> anyhow::Result<FileOutcome> {
+        let mut losses = Vec::new();
+        let result = self.send(self.header.on_conflict(), dry_run, &mut losses, global).await;
+        warn(&losses);
+        let counts = result?;
         anyhow::ensure!(
             counts.failed == 0,
             "the cluster refuses {} rows of `{}`; `portcullis user import --dry-run` lists them",
             counts.failed,
             shown_path(&self.path)
         );
+        let different = if counts.skipped > 0 {
+            self.count_different(global).await?
+        } else {
+            0
+        };
         Ok(FileOutcome {
             added: counts.created,
+            different,
             replaced: counts.replaced,
             kept: counts.skipped + counts.unchanged,
             ..FileOutcome::new(&self.path, "user")
         })
     }
+}
+
+pub(super) fn authenticator_id(authenticator: &pb::Authenticator) -> String {
+    if authenticator.id.is_empty() {
+        return default_id(&authenticator.mechanism, &authenticator.backend);
+    }
+    authenticator.id.clone()
 }
 
 fn read_options(header: &mut pb::ImportUsersHeader, place: &Place, value: &Value, mistakes: &mut Mistakes) {

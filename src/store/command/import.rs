@@ -196,7 +196,7 @@ fn import(
 }
 
 /// A file can still have the hash that a login has replaced by a stronger one. The password is the same then.
-fn with_upgraded_password<'a>(user: &'a NewUser, old: &UserRecord) -> Cow<'a, NewUser> {
+pub fn with_upgraded_password<'a>(user: &'a NewUser, old: &UserRecord) -> Cow<'a, NewUser> {
     if old.weaker_hash == 0 || old.weaker_hash != digest(&user.password) {
         return Cow::Borrowed(user);
     }

@@ -1,11 +1,14 @@
 //! A file of either kind that a YAML file names.
 
+use std::collections::BTreeMap;
+
 use portcullis_client::Client;
 
 use super::bans::BanFile;
-use super::entries::check_lines;
+use super::entries::{check_lines, read_entries};
 use super::name_rules::NameRulesFile;
 use super::upload::{UploadMode, upload};
+use crate::cli::configuration::collection::{Collection, NamesByNamespace};
 use crate::cli::configuration::difference::FileOutcome;
 use crate::cli::configuration::mistakes::Mistakes;
 
@@ -23,6 +26,40 @@ impl ListFile {
                 file.warn_of_doubtful_bans();
             }
         }
+    }
+
+    /// Adds the names of this file. It also speaks for a kind of name that it has no line for.
+    pub(in crate::cli::configuration) fn add_names(
+        &self,
+        all: &mut BTreeMap<Collection, NamesByNamespace>,
+    ) -> anyhow::Result<()> {
+        match self {
+            Self::NameRules(file) => {
+                for collection in Collection::of_name_rules(&file.chain) {
+                    all.entry(collection).or_default();
+                }
+                for entry in read_entries(file)? {
+                    let entry = entry.map_err(anyhow::Error::msg)?;
+                    let collection = Collection::NameRules {
+                        chain: file.chain.clone(),
+                        kind: entry.message.kind(),
+                    };
+                    let names = all.entry(collection).or_default();
+                    names.entry(entry.namespace).or_default().insert(entry.message.name);
+                }
+            }
+            Self::Bans(file) => {
+                for collection in Collection::of_bans() {
+                    all.entry(collection).or_default();
+                }
+                for entry in read_entries(file)? {
+                    let entry = entry.map_err(anyhow::Error::msg)?;
+                    let names = all.entry(Collection::Bans(entry.message.kind())).or_default();
+                    names.entry(entry.namespace).or_default().insert(entry.message.value);
+                }
+            }
+        }
+        Ok(())
     }
 
     pub(in crate::cli::configuration) async fn add(

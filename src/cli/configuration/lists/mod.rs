@@ -1,4 +1,4 @@
-//! Files with the rules of names, or with bans. Entries that a file lacks stay in the cluster.
+//! Files with the rules of names, or with bans.
 
 mod bans;
 mod entries;
@@ -9,4 +9,4 @@ mod upload;
 pub(super) use self::bans::BanFile;
 pub(super) use self::file::ListFile;
 pub(super) use self::name_rules::NameRulesFile;
-pub(super) use self::upload::UploadMode;
+pub(super) use self::upload::{PAGE_SIZE, UploadMode};

@@ -14,7 +14,7 @@ use crate::cli::configuration::difference::FileOutcome;
 const BATCH_LINES: usize = 1000;
 const BATCH_BYTES: usize = 256 << 10;
 /// A page of the largest rule sets fits into a response.
-pub(super) const PAGE_SIZE: i32 = 200;
+pub(in crate::cli::configuration) const PAGE_SIZE: i32 = 200;
 
 #[derive(Clone, Copy)]
 pub(in crate::cli::configuration) struct UploadMode {

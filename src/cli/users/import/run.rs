@@ -181,6 +181,7 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
             algorithm,
             request_id: options.import_id.unwrap_or_else(|| global.request_id()),
             skip_rows: options.skip_rows,
+            compare_passwords: false,
             namespace: String::new(),
         },
     };
@@ -214,9 +215,11 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
 }
 
 /// Imports a file as a part of another command, and returns the counts.
+/// `losses` gets the warnings about what users lose, also if the import fails halfway.
 pub(in crate::cli) async fn import_file(
     file: &Path,
     header: ImportUsersHeader,
+    losses: &mut Vec<String>,
     global: &GlobalOptions,
 ) -> anyhow::Result<ImportUsersProgress> {
     let mut source = SourceFile::open(file).await?;
@@ -235,7 +238,7 @@ pub(in crate::cli) async fn import_file(
         .summary
         .loss_warnings(import.header.dry_run, "on_conflict: merge")
     {
-        warn(&[format!("{}: {warning}", file.display())]);
+        losses.push(format!("{}: {warning}", file.display()));
     }
     result.map_err(|error| in_words(error, file))?;
     Ok(import.summary.total)

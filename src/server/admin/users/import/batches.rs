@@ -380,10 +380,12 @@ pub fn count_rows(format: super::ImportFormat, password_type: super::PasswordTyp
 }
 
 /// Checks a file without a cluster, for a database with this algorithm. Returns the number of its rows, and the first bad ones. Blocking.
+/// `on_user` gets the namespace and the name of each valid row.
 pub fn check_user_file(
     file: File,
     options: &ImportOptions,
     algorithm: Algorithm,
+    on_user: &mut dyn FnMut(String, String),
 ) -> Result<(u64, Vec<BadRow>), AdminError> {
     let algorithms = Algorithms::new(options, algorithm)?;
     let (sender, mut batches) = mpsc::channel(1);
@@ -393,6 +395,9 @@ pub fn check_user_file(
         let mut bad_rows = Vec::new();
         while let Some(batch) = batches.blocking_recv() {
             rows += batch.rows;
+            for user in batch.users {
+                on_user(user.namespace, user.user_id);
+            }
             bad_rows.extend(batch.bad_rows.into_iter().take(MAX_CHECKED_BAD_ROWS - bad_rows.len()));
         }
         reader

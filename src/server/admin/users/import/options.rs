@@ -72,6 +72,8 @@ pub struct ImportOptions {
     pub merges: bool,
     /// Check and count, but store nothing.
     pub dry_run: bool,
+    /// A dry run verifies the plain passwords of existing users.
+    pub compares_passwords: bool,
     /// Check the whole file first, and store nothing if a row is bad.
     pub all_or_nothing: bool,
     /// Algorithm of the hashes in the file: JSON or a name; empty: the authenticator's.
@@ -115,6 +117,7 @@ impl From<ImportUsersHeader> for ImportOptions {
             is_before_finalising: false,
             prefixes: None,
             dry_run: header.dry_run,
+            compares_passwords: header.compare_passwords,
             all_or_nothing: header.all_or_nothing,
             algorithm: header.algorithm,
             request_id: header.request_id,

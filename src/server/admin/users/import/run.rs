@@ -249,10 +249,8 @@ impl ImportTask {
         if self.options.dry_run {
             for mut user in users {
                 let stored = self.stored_user(&user.namespace, &user.user_id);
-                if self.options.merges
-                    && let Some(stored) = &stored
-                {
-                    user.record = user.stated.merge(&user.record, stored);
+                if let Some(stored) = &stored {
+                    user.record = self.predicted_record(&user, stored).await?;
                 }
                 predict(&user, stored.as_deref(), self.options.on_conflict, &mut batch.counts);
             }
@@ -264,25 +262,28 @@ impl ImportTask {
         Ok((batch, users.try_collect().await?))
     }
 
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "backoff: nothing reports when the hashing queue has room"
-    )]
+    /// The record that an import would compare with the stored user.
+    async fn predicted_record(&self, user: &ImportedUser, stored: &UserRecord) -> Result<NewUser, AdminError> {
+        let mut record = command::with_upgraded_password(&user.record, stored).into_owned();
+        if self.options.compares_passwords
+            && let Some(password) = &user.plain_password
+        {
+            record.password = self.hash_when_free(password, Some(stored)).await?;
+        }
+        if self.options.merges {
+            return Ok(user.stated.merge(&record, stored));
+        }
+        Ok(record)
+    }
+
     async fn hash(&self, user: ImportedUser) -> Result<HashedUser, AdminError> {
         let mut record = user.record;
         if let Some(password) = &user.plain_password {
-            let deadline = Instant::now() + HASH_TIMEOUT;
             let replaced = match self.options.on_conflict {
                 OnConflict::Replace => self.stored_user(&user.namespace, &user.user_id),
                 OnConflict::Skip => None,
             };
-            record.password = loop {
-                match self.hash_password(password, replaced.as_deref()).await {
-                    Err(HashError::Overloaded) if Instant::now() < deadline => tokio::time::sleep(HASH_RETRY).await,
-                    hash => break PasswordRecord::new(hash?),
-                }
-            };
-            self.hashed.fetch_add(1, Ordering::Relaxed);
+            record.password = self.hash_when_free(password, replaced.as_deref()).await?;
         }
         Ok(HashedUser {
             namespace: user.namespace,
@@ -291,6 +292,26 @@ impl ImportTask {
             stated: user.stated,
             plain_password: user.plain_password,
         })
+    }
+
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "backoff: nothing reports when the hashing queue has room"
+    )]
+    async fn hash_when_free(
+        &self,
+        password: &Secret,
+        replaced: Option<&UserRecord>,
+    ) -> Result<PasswordRecord, HashError> {
+        let deadline = Instant::now() + HASH_TIMEOUT;
+        let hash = loop {
+            match self.hash_password(password, replaced).await {
+                Err(HashError::Overloaded) if Instant::now() < deadline => tokio::time::sleep(HASH_RETRY).await,
+                hash => break hash?,
+            }
+        };
+        self.hashed.fetch_add(1, Ordering::Relaxed);
+        Ok(PasswordRecord::new(hash))
     }
 
     /// Returns the user's present hash if it has the same password, because a new hash would disconnect the user's clients.

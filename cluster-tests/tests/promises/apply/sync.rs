@@ -1,0 +1,114 @@
+//! `apply --sync`.
+
+use std::fs;
+
+use anyhow::Result;
+
+use super::{FILE, start, write_files};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sync_makes_users_rules_and_bans_equal_to_their_files() -> Result<()> {
+    let (cluster, shell, ..) = start().await?;
+    let folder = tempfile::tempdir()?;
+    let write = |name: &str, text: &str| fs::write(folder.path().join(name), text);
+    let apply = format!("apply -f {}", folder.path().display());
+    write_files(folder.path())?;
+    write(
+        "users.csv",
+        "user_id,password,is_superuser,namespace\nada,pw,,\neve,pw,,\nroot,pw,true,\ngone,pw,,\nada,pw,,acme\n",
+    )?;
+    shell.text(&apply).await?;
+    let same = shell.text(&format!("{apply} --sync --dry-run")).await?;
+    assert!(same.contains("the cluster matches the files"), "{same}");
+
+    write("users.csv", "user_id,password\nada,new\neve,pw\nroot,pw\n")?;
+    write("names.ndjson", r#"{"client_id": "ada", "rules": ["allow all other"]}"#)?;
+    write("bans.ndjson", "")?;
+    let added = shell.text(&apply).await?;
+    for part in [
+        "2 of them different",
+        "files: 1 user of",
+        "namespace acme",
+        "1 rule set of user names",
+        "1 ban of",
+        "--sync",
+    ] {
+        assert!(added.contains(part), "{part}: {added}");
+    }
+    let planned = shell.run(&format!("{apply} --sync --dry-run")).await?;
+    assert_eq!(planned.status.code(), Some(2));
+    assert!(String::from_utf8(planned.stdout)?.contains("    - gone"));
+    shell
+        .refused(&format!("{apply} --sync"), "2 replacements and 4 deletions. Add --yes")
+        .await?;
+    assert_eq!(shell.users("").await?, "ada eve gone root");
+    assert_eq!(shell.login("--username ada --password-stdin <<< pw").await?, "ALLOW");
+
+    shell.text(&format!("{apply} --sync --yes")).await?;
+    assert_eq!(shell.users("").await?, "ada eve root");
+    assert_eq!(shell.users("--namespace acme").await?, "");
+    assert_ne!(shell.login("--username ada --password-stdin <<< pw").await?, "ALLOW");
+    assert_eq!(shell.login("--username ada --password-stdin <<< new").await?, "ALLOW");
+    assert_eq!(shell.login("--username eve --password-stdin <<< pw").await?, "ALLOW");
+    for name in ["ada", "root"] {
+        let permission = shell.permission(&format!("--username {name} publish own")).await?;
+        assert!(permission.starts_with("DENY"), "{permission}");
+    }
+    assert!(shell.text(&apply).await?.contains("the cluster matches the files"));
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sync_deletes_only_what_the_files_speak_for() -> Result<()> {
+    let (cluster, shell, ..) = start().await?;
+    let folder = tempfile::tempdir()?;
+    let write = |name: &str, text: &str| fs::write(folder.path().join(name), text);
+    let sync = format!("apply -f {} --sync --yes", folder.path().display());
+    write_files(folder.path())?;
+    write("main.yaml", &FILE.replace("[users.csv]", "[users.csv, more.csv]"))?;
+    write("more.csv", "user_id,password\nada,other\n")?;
+    shell.refused(&sync, "keep each user in one file").await?;
+    write("more.csv", "user_id,password\nbob,pw\n")?;
+    shell.text(&sync).await?;
+    assert!(shell.text(&sync).await?.contains("No changes"));
+
+    let without_files = FILE
+        .replace("    users: [users.csv]\n", "")
+        .replace("name_rules: names.ndjson\nbans: bans.ndjson\n", "");
+    write("main.yaml", &without_files)?;
+    assert!(shell.text(&sync).await?.contains("No changes"));
+    assert_eq!(shell.users("").await?, "ada bob eve");
+
+    write("main.yaml", &format!("migrated: true\n{without_files}"))?;
+    let emptied = shell.text(&sync).await?;
+    assert!(
+        emptied.contains("- 1 rule set") && !emptied.contains("- 1 ban"),
+        "{emptied}"
+    );
+    assert_eq!(shell.users("").await?, "");
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sync_keeps_what_a_file_names_with_its_namespace_in_front() -> Result<()> {
+    let (cluster, shell, ..) = start().await?;
+    let folder = tempfile::tempdir()?;
+    let write = |name: &str, text: &str| fs::write(folder.path().join(name), text);
+    let sync = format!("apply -f {} --sync --yes", folder.path().display());
+    write_files(folder.path())?;
+    write(
+        "main.yaml",
+        &FILE.replace("{name: sha256}", "{name: sha256}\n      namespace_separator: ':'"),
+    )?;
+    write("users.csv", "user_id,password\nacme:bob,pw\nacme:eve,pw\n")?;
+    write(
+        "names.ndjson",
+        r#"{"username": "acme:bob", "rules": ["deny all acme/x"]}"#,
+    )?;
+    shell.text(&sync).await?;
+    write("users.csv", "user_id,password\nacme:bob,pw\n")?;
+    let second = shell.text(&sync).await?;
+    assert!(second.contains("    - eve") && !second.contains("- bob"), "{second}");
+    assert_eq!(shell.users("--namespace acme").await?, "bob");
+    cluster.passed()
+}
