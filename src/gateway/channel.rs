@@ -3,15 +3,12 @@
 use std::convert::Infallible;
 use std::task::{Context, Poll};
 
-use axum::body::{Body, Bytes};
+use axum::body::Body;
 use axum::http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, ORIGIN, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{Extensions, HeaderMap, HeaderValue, Request, Response, StatusCode};
 use axum::response::IntoResponse as _;
 use futures_util::future::BoxFuture;
-use http_body_util::BodyExt as _;
-use portcullis_cluster::net::limit_request_body;
 use portcullis_model::text;
-use portcullis_model::text::byte_size;
 use portcullis_server::api::{GuardedServices, Interface, permission_denied, status};
 use serde_json::Value;
 use tonic::{Code, Status};
@@ -89,19 +86,6 @@ pub(super) fn refuse_browsers(headers: &HeaderMap) -> Result<(), Status> {
 
 pub(super) fn invalid(why: impl Into<String>) -> Status {
     status(Code::InvalidArgument, "INVALID_ARGUMENT", why)
-}
-
-pub(super) async fn read_body(body: Body, limit: usize) -> Result<Bytes, Status> {
-    let read = limit_request_body(body, limit).collect().await;
-    match read.map_err(|error| Status::from_error(error.into())) {
-        Ok(collected) => Ok(collected.to_bytes()),
-        Err(error) if error.code() == Code::OutOfRange => Err(status(
-            Code::InvalidArgument,
-            "TOO_LARGE",
-            format!("the request has more than {}", byte_size(limit)),
-        )),
-        Err(_) => Err(invalid("the request did not arrive completely")),
-    }
 }
 
 /// Parses JSON. An empty body is an empty object.

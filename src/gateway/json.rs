@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
-use axum::http::header::{ALLOW, CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER};
+use axum::http::header::{ALLOW, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::Response;
 use axum::routing::{any, get};
@@ -24,7 +24,8 @@ use serde_json::{Value, json};
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-use super::channel::{Gateway, connect_code, invalid, json_response, parse_body, read_body, refuse_browsers};
+use super::body::{BodyEncoding, SentBody};
+use super::channel::{Gateway, connect_code, invalid, json_response, parse_body, refuse_browsers};
 use super::openapi;
 
 /// A gRPC frame begins with a flag for compression and the length of the message.
@@ -76,10 +77,11 @@ async fn respond(gateway: Gateway, service: ServiceDescriptor, request: Request)
         response.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
         return response;
     }
-    if !openapi::is_unary(&method) || !can_be_plain_json(request.headers()) {
+    if !openapi::is_unary(&method) || !can_be_json(request.headers()) {
         return refusal(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            "this port takes single messages in uncompressed JSON; for streams and protobuf, use the gRPC port".into(),
+            "this port takes single messages in JSON, plain or with gzip; for streams and protobuf, use the gRPC port"
+                .into(),
         );
     }
     match call(&gateway, &method, request).await {
@@ -88,16 +90,13 @@ async fn respond(gateway: Gateway, service: ServiceDescriptor, request: Request)
     }
 }
 
-/// Rules out compression and the binary content types. Other types pass, because `curl -d` calls JSON a form.
-fn can_be_plain_json(headers: &HeaderMap) -> bool {
+/// Rules out other compression than gzip, and the binary content types. Other types pass, because `curl -d` calls JSON a form.
+fn can_be_json(headers: &HeaderMap) -> bool {
     let is_binary = headers.get(CONTENT_TYPE).is_some_and(|value| {
         let content_type = String::from_utf8_lossy(value.as_bytes());
         content_type.contains("proto") || content_type.contains("grpc")
     });
-    let is_compressed = headers
-        .get(CONTENT_ENCODING)
-        .is_some_and(|encoding| !encoding.is_empty() && encoding != "identity");
-    !is_binary && !is_compressed
+    !is_binary && BodyEncoding::of(headers) != BodyEncoding::Unknown
 }
 
 fn refusal(http: StatusCode, why: String) -> Response {
@@ -116,8 +115,9 @@ async fn call(gateway: &Gateway, method: &MethodDescriptor, request: Request) ->
     } else {
         PUBLIC_REQUEST_BYTES
     };
+    let body = SentBody::new(&head.headers, body);
     // The service reads this stream, so nothing is parsed before the guard has checked the key.
-    let message = futures_util::stream::once(async move { frame(input, &read_body(body, limit).await?) });
+    let message = futures_util::stream::once(async move { frame(input, &body.read(limit).await?) });
     let mut request = Request::new(Body::from_stream(message));
     *request.method_mut() = Method::POST;
     *request.uri_mut() = head.uri;
@@ -220,6 +220,11 @@ fn error_response(error: &Status) -> Response {
         "details": Value::from_iter(details),
     });
     let mut response = json_response(code.status, &body);
+    if code.status == StatusCode::UNAUTHORIZED {
+        response
+            .headers_mut()
+            .insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+    }
     if let Some(delay) = known.retry_info().and_then(|info| info.retry_delay) {
         response
             .headers_mut()

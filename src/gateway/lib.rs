@@ -1,5 +1,6 @@
 //! The API on the HTTP port: every method as JSON, and EMQX's paths. Both call the guarded gRPC services.
 
+mod body;
 mod channel;
 mod emqx;
 mod json;

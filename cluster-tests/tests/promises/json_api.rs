@@ -5,8 +5,10 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use cluster_tests::calls::set_algorithm;
 use cluster_tests::{Cluster, Options, node_binary};
+use portcullis::wire::pb::v1::GetUserRequest;
 use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
+use tonic::codec::CompressionEncoding;
 
 use super::shell::Shell;
 
@@ -242,5 +244,34 @@ async fn openapi_gives_a_generated_client_and_schemathesis_finds_no_server_error
     .await?;
     println!("{report}");
     assert!(report.contains("passed"), "{report}");
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_can_compress_and_can_wait_for_a_challenge() -> Result<()> {
+    let (cluster, shell, _, url) = start().await?;
+    let script = r#"set -eo pipefail
+        gzip <<< '{"user": {"userId": "ada"}, "password": {"generate": true}}' |
+            curl -fsS -H "Authorization: Bearer $KEY" -H 'Content-Encoding: gzip' --data-binary @- "$URL/portcullis.v1.Users/Create"
+        curl -fsS --anyauth -u "any:$KEY" "$URL/api/v5/banned""#;
+    let output = tokio::process::Command::new("bash")
+        .args(["-c", script])
+        .env("KEY", shell.key())
+        .env("URL", url)
+        .env("no_proxy", "*")
+        .output()
+        .await?;
+    assert!(output.status.success(), "{output:?}");
+
+    let mut users = cluster
+        .client(1)
+        .await?
+        .users()
+        .send_compressed(CompressionEncoding::Gzip);
+    let request = GetUserRequest {
+        user_id: "ada".to_owned(),
+        ..Default::default()
+    };
+    assert_eq!(users.get(request).await?.get_ref().user_id, "ada");
     cluster.passed()
 }

@@ -11,7 +11,7 @@ use portcullis_client::pb::v1::users_client::UsersClient;
 use serde_json::{Value, json};
 
 use super::request::{EmqxCall, EmqxError, EmqxResult, bad_request, ok};
-use crate::channel::read_body;
+use crate::body::SentBody;
 
 /// The file is held in memory. `portcullis user import` takes larger ones.
 const MAX_FILE_BYTES: usize = 32 << 20;
@@ -95,8 +95,8 @@ fn summary(last: pb::ImportUsersProgress, password_type: PasswordType) -> Value 
 }
 
 /// Returns the body, or the file in it if the body is a form.
-async fn read_file(body: Body, content_type: Option<HeaderValue>) -> Result<Bytes, EmqxError> {
-    let body = read_body(body, MAX_FILE_BYTES).await?;
+async fn read_file(body: SentBody, content_type: Option<HeaderValue>) -> Result<Bytes, EmqxError> {
+    let body = body.read(MAX_FILE_BYTES).await?;
     let Some(content_type) = content_type.filter(|value| value.as_bytes().starts_with(b"multipart/")) else {
         return Ok(body);
     };

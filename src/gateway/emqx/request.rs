@@ -3,9 +3,8 @@
 use std::collections::HashMap;
 
 use axum::RequestPartsExt as _;
-use axum::body::Body;
 use axum::extract::{FromRequest, RawPathParams, Request};
-use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use portcullis_client::pb::v1::ListNamespacesRequest;
@@ -18,7 +17,8 @@ use serde_json::{Value, json};
 use tonic::{Code, Status};
 
 use super::query::QueryParameters;
-use crate::channel::{Channel, Gateway, connect_code, json_response, parse_body, read_body, refuse_browsers};
+use crate::body::SentBody;
+use crate::channel::{Channel, Gateway, connect_code, json_response, parse_body, refuse_browsers};
 
 pub(super) type EmqxResult = Result<Response, EmqxError>;
 
@@ -65,7 +65,13 @@ impl From<Status> for EmqxError {
 
 impl IntoResponse for EmqxError {
     fn into_response(self) -> Response {
-        json_response(self.status, &json!({"code": self.code, "message": self.message}))
+        let mut response = json_response(self.status, &json!({"code": self.code, "message": self.message}));
+        // Some clients, such as wget, send their key only after this challenge.
+        if self.status == StatusCode::UNAUTHORIZED {
+            let challenge = HeaderValue::from_static("Basic realm=\"portcullis\"");
+            response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+        }
+        response
     }
 }
 
@@ -85,7 +91,7 @@ pub(super) struct EmqxCall {
     pub(super) query: QueryParameters,
     pub(super) content_type: Option<HeaderValue>,
     /// The mutex exists only because a body is not `Sync`.
-    body: std::sync::Mutex<Body>,
+    body: std::sync::Mutex<SentBody>,
     max_json_bytes: usize,
 }
 
@@ -113,7 +119,7 @@ impl FromRequest<Gateway> for EmqxCall {
                 .collect(),
             query,
             content_type: head.headers.remove(CONTENT_TYPE),
-            body: body.into(),
+            body: SentBody::new(&head.headers, body).into(),
             max_json_bytes: gateway.max_json_bytes(),
         })
     }
@@ -175,7 +181,7 @@ impl EmqxCall {
         self.path.get(name).cloned().unwrap_or_default()
     }
 
-    pub(super) fn take_body(&mut self) -> Body {
+    pub(super) fn take_body(&mut self) -> SentBody {
         self.body.get_mut().map(std::mem::take).unwrap_or_default()
     }
 
@@ -184,8 +190,8 @@ impl EmqxCall {
     }
 }
 
-pub(super) async fn read_json<T: DeserializeOwned>(body: Body, limit: usize) -> Result<T, EmqxError> {
-    let bytes = read_body(body, limit).await?;
+pub(super) async fn read_json<T: DeserializeOwned>(body: SentBody, limit: usize) -> Result<T, EmqxError> {
+    let bytes = body.read(limit).await?;
     serde_path_to_error::deserialize(parse_body(&bytes)?).map_err(|error| {
         let why = error.inner().to_string();
         bad_request(match error.path().to_string().as_str() {
@@ -240,8 +246,10 @@ mod tests {
 
     #[tokio::test]
     async fn an_error_in_the_body_names_the_field_but_not_its_value() {
-        let body = Body::from(r#"{"password": 7654321}"#);
-        let error = read_json::<HashMap<String, String>>(body, 100).await.unwrap_err();
+        let body = axum::body::Body::from(r#"{"password": 7654321}"#);
+        let error = read_json::<HashMap<String, String>>(SentBody::new(&HeaderMap::new(), body), 100)
+            .await
+            .unwrap_err();
         assert!(error.message.starts_with("`password`: "), "{error:?}");
         assert!(!error.message.contains("7654321"), "{error:?}");
     }

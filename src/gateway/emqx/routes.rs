@@ -11,6 +11,7 @@ use serde_json::json;
 
 use super::request::{EmqxError, EmqxResult, channel_for, not_found, ok, read_json};
 use super::{authenticators, bans, import, rules, users};
+use crate::body::SentBody;
 use crate::channel::{Gateway, json_response, refuse_browsers};
 
 pub(crate) fn routes(gateway: Gateway) -> Router {
@@ -111,6 +112,7 @@ struct SentLogin {
 async fn login(State(gateway): State<Gateway>, request: Request) -> EmqxResult {
     let (head, body) = request.into_parts();
     refuse_browsers(&head.headers)?;
+    let body = SentBody::new(&head.headers, body);
     let SentLogin { password } = read_json(body, PUBLIC_REQUEST_BYTES).await?;
     channel_for(&gateway, password.trim(), &head.extensions, "BAD_USERNAME_OR_PWD")
         .await

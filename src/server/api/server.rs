@@ -32,6 +32,7 @@ use prost::Message as _;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
+use tonic::codec::CompressionEncoding::Gzip;
 use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
@@ -158,8 +159,10 @@ pub fn public_server(
         cluster: cluster.clone(),
     };
     let login_api = Arc::new(LoginApi::new(login, admin.clone(), settings));
-    let logins = LoginServer::from_arc(Arc::clone(&login_api)).max_decoding_message_size(max);
-    let routes = admin_routes(admin, max)
+    let logins = LoginServer::from_arc(Arc::clone(&login_api))
+        .accept_compressed(Gzip)
+        .max_decoding_message_size(max);
+    let routes = admin_routes(&admin, max)
         .add_service(health_service.max_decoding_message_size(PUBLIC_REQUEST_BYTES))
         .add_service(reflection().build_v1()?.max_decoding_message_size(PUBLIC_REQUEST_BYTES))
         .add_service(
@@ -210,23 +213,32 @@ pub fn public_server(
 }
 
 /// `max` is the size limit of a request, in bytes.
-fn admin_routes(admin: Admin, max: usize) -> Routes {
+fn admin_routes(admin: &Admin, max: usize) -> Routes {
+    // The generated servers have no trait for these settings.
+    macro_rules! service {
+        ($server:ident) => {
+            $server::new(admin.clone())
+                .accept_compressed(Gzip)
+                .max_decoding_message_size(max)
+        };
+    }
     Routes::default()
-        .add_service(UsersServer::new(admin.clone()).max_decoding_message_size(max))
-        .add_service(AuthenticatorsServer::new(admin.clone()).max_decoding_message_size(max))
-        .add_service(OperatorsServer::new(admin.clone()).max_decoding_message_size(max))
-        .add_service(AuditServer::new(admin.clone()).max_decoding_message_size(max))
-        .add_service(DenialsServer::new(admin.clone()).max_decoding_message_size(max))
-        .add_service(RuleSetsServer::new(admin.clone()).max_decoding_message_size(max))
-        .add_service(BansServer::new(admin.clone()).max_decoding_message_size(max))
-        .add_service(ConfigurationServer::new(admin.clone()).max_decoding_message_size(max))
-        .add_service(NodesServer::new(admin).max_decoding_message_size(max))
+        .add_service(service!(UsersServer))
+        .add_service(service!(AuthenticatorsServer))
+        .add_service(service!(OperatorsServer))
+        .add_service(service!(AuditServer))
+        .add_service(service!(DenialsServer))
+        .add_service(service!(RuleSetsServer))
+        .add_service(service!(BansServer))
+        .add_service(service!(ConfigurationServer))
+        .add_service(service!(NodesServer))
 }
 
 /// Describes the public services, but not those between nodes.
 fn reflection() -> tonic_reflection::server::Builder<'static> {
     let builder = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(DESCRIPTORS)
+        .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         .with_service_name(tonic_health::pb::health_server::SERVICE_NAME);
     PUBLIC_SERVICES
