@@ -74,7 +74,18 @@ DELETE /api/v5/banned/username/local => 404 NOT_FOUND
 DELETE /api/v5/banned/username/local?ns=north => 204
 DELETE /api/v5/banned?ns=south => 204
 GET /api/v5/banned => 200 "who":"new"
-GET /api/v5/clients => 404 to the broker
+DELETE /api/v5/clients/c1 => 501 to the broker
+GET /api/v5/banned/a/b/c => 404 no such path
+GET /api/v5/authentication/settings => 501 its own cache
+GET /api/v5/authentication/node_cache/status => 501 its own cache
+GET U/?limit=1 => 200 "limit":1
+GET U?page=0 => 400 BAD_REQUEST
+PUT U/dev/ {"password": "pw", "is_superuser": "false"} => 200 "is_superuser":false
+PUT U/dev {"password": "pw", "is_superuser": "no"} => 400 true or false
+PUT R/clients/c9 {"clientid": "c9", "rules": [{"topic": "#", "permission": "allow", "action": "all", "qos": []}, {"topic": "a/*", "permission": "allow", "action": "publish", "qos": ["1"], "retain": "false"}]} => 204
+GET R/clients/c9 => 200 "rules":[{"topic":"eq a/*","permission":"allow","action":"publish","qos":[1],"retain":false}]
+POST /api/v5/authentication/password_based:built_in_database/import_users [] => 400 BAD_REQUEST
+PUT /api/v5/authentication/password_based:built_in_database/position/before: => 400 must be
 "#;
 
 const CLEANUP: &str = "

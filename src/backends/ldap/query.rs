@@ -20,7 +20,7 @@ const EXAMPLE: &str = r"portcullis\2dprobe";
 
 /// Distinguished names (RFC 4514) without quotes.
 static DN: LazyLock<Option<Regex>> = LazyLock::new(|| {
-    let assertion = r#"\s*[A-Za-z0-9.-]+\s*=(?:\\.|[^\\,+;"<>])+"#;
+    let assertion = r#"\s*[A-Za-z0-9.-]+\s*=(?:\\[0-9A-Fa-f]{2}|\\[^0-9A-Za-z]|[^\\,+;"<>])+"#;
     Regex::new(&format!("^{assertion}(?:[,+]{assertion})*$")).ok()
 });
 
@@ -348,6 +348,7 @@ mod tests {
             "dc",
             "dc=",
             "dc=a,",
+            r"ou=\Z,dc=example",
             "dc=a;dc=b",
             "dc=\"a\"",
             "${username}",

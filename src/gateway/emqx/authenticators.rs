@@ -136,8 +136,8 @@ fn parse_position(text: &str) -> Result<Position, EmqxError> {
     match text.split_once(':').unwrap_or((text, "")) {
         ("front", "") => Ok(Position::Front(true)),
         ("rear", "") => Ok(Position::Rear(true)),
-        ("before", id) => Ok(Position::Before(id.to_owned())),
-        ("after", id) => Ok(Position::After(id.to_owned())),
+        ("before", id) if !id.is_empty() => Ok(Position::Before(id.to_owned())),
+        ("after", id) if !id.is_empty() => Ok(Position::After(id.to_owned())),
         _ => Err(bad_request(
             "the position must be `front`, `rear`, `before:ID` or `after:ID`",
         )),

@@ -21,9 +21,8 @@ const LISTED_BAD_ROWS: usize = 5;
 /// One bad row refuses the whole file.
 pub(super) async fn import(mut call: EmqxCall) -> EmqxResult {
     let password_type = match call.query.get("type").as_str() {
-        "" | "hash" => PasswordType::Hash,
         "plain" => PasswordType::Plain,
-        _ => return Err(bad_request("`type` must be `plain` or `hash`")),
+        _ => PasswordType::Hash,
     };
     let header = pb::ImportUsersHeader {
         authenticator: call.path("id"),
@@ -64,6 +63,9 @@ pub(super) async fn import(mut call: EmqxCall) -> EmqxResult {
             "nothing was imported, because the file has invalid rows: {}",
             bad_rows.join("; ")
         )));
+    }
+    if last.total == 0 {
+        return Err(bad_request("the file has no users"));
     }
     ok(&summary(last, password_type))
 }
@@ -146,9 +148,14 @@ mod tests {
         let read_form = |field: &str| {
             let form = format!("--x\r\nContent-Disposition: form-data; name=\"{field}\"\r\n\r\nrows\r\n--x--\r\n");
             let content_type = HeaderValue::from_static("multipart/form-data; boundary=x");
-            read_file(Body::from(form), Some(content_type))
+            read_file(SentBody::new(&Default::default(), form.into()), Some(content_type))
         };
-        assert_eq!(read_file(Body::from("rows"), None).await.unwrap(), "rows");
+        assert_eq!(
+            read_file(SentBody::new(&Default::default(), "rows".into()), None)
+                .await
+                .unwrap(),
+            "rows"
+        );
         assert_eq!(read_form("filename").await.unwrap(), "rows");
         assert_eq!(
             read_form("file").await.unwrap_err().message,

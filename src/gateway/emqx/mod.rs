@@ -1,5 +1,6 @@
 //! The paths of EMQX's REST API under `/api/v5`. They translate to calls of the gRPC services.
 
+mod lenient;
 mod authenticators;
 mod bans;
 mod import;

@@ -1,10 +1,9 @@
 //! EMQX's numbered pages, cut from lists that are read from their beginning.
 
-use axum::http::StatusCode;
 use serde_json::{Map, Value, json};
 
 use super::query::QueryParameters;
-use super::request::EmqxError;
+use super::request::{EmqxError, bad_request};
 
 /// The largest page of the gRPC services.
 pub(super) const PAGE_SIZE: i32 = 1000;
@@ -68,16 +67,14 @@ fn positive_number(query: &QueryParameters, name: &str, max: u64) -> Result<Opti
     }
     match text.parse::<u64>() {
         Ok(number) if (1..=max).contains(&number) => Ok(Some(number)),
-        _ => Err(EmqxError::new(
-            StatusCode::BAD_REQUEST,
-            "INVALID_PARAMETER",
-            format!("`{name}` must be from 1 to {max}"),
-        )),
+        _ => Err(bad_request(format!("`{name}` must be from 1 to {max}"))),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use axum::http::StatusCode;
+
     use super::*;
 
     /// Cuts a page from the numbers 1 to 6, which arrive in two parts.
@@ -110,7 +107,7 @@ mod tests {
         for query in ["limit=0", "limit=10001", "page=0", "page=4294967296", "page=two"] {
             let error = NumberedPage::of(&QueryParameters::parse(query)).err().unwrap();
             assert_eq!(error.status, StatusCode::BAD_REQUEST, "{query}");
-            assert_eq!(error.code, "INVALID_PARAMETER", "{query}");
+            assert_eq!(error.code, "BAD_REQUEST", "{query}");
         }
     }
 }

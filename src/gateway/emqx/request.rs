@@ -47,6 +47,11 @@ pub(super) fn not_found(message: impl Into<String>) -> EmqxError {
     EmqxError::new(StatusCode::NOT_FOUND, "NOT_FOUND", message)
 }
 
+/// Programs take a 404 for "this client is not connected", so a path that Portcullis lacks gets another status.
+pub(super) fn not_implemented(message: &str) -> EmqxError {
+    EmqxError::new(StatusCode::NOT_IMPLEMENTED, "NOT_IMPLEMENTED", message)
+}
+
 impl From<Status> for EmqxError {
     fn from(error: Status) -> Self {
         let code = match error.code() {

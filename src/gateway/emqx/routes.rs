@@ -1,15 +1,16 @@
 //! The list of paths, and the two that need no key.
 
+use tower::ServiceExt as _;
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::StatusCode;
+use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
-use axum::routing::{delete, get, post, put};
+use axum::routing::{delete, get, post, put, any};
 use portcullis_server::api::PUBLIC_REQUEST_BYTES;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::request::{EmqxError, EmqxResult, channel_for, not_found, ok, read_json};
+use super::request::{EmqxError, EmqxResult, channel_for, not_found, ok, read_json, not_implemented};
 use super::{authenticators, bans, import, rules, users};
 use crate::body::SentBody;
 use crate::channel::{Gateway, json_response, refuse_browsers};
@@ -34,7 +35,7 @@ pub(crate) fn routes(gateway: Gateway) -> Router {
             "/authentication",
             get(authenticators::list).post(authenticators::create),
         )
-        .route("/authentication/order", put(authenticators::reorder))
+        .route("/authentication/settings", any(no_node_cache)).route("/authentication/node_cache", any(no_node_cache)).route("/authentication/node_cache/{*rest}", any(no_node_cache)).route("/authentication/order", put(authenticators::reorder))
         .route(
             "/authentication/{id}",
             get(authenticators::get)
@@ -70,15 +71,33 @@ pub(crate) fn routes(gateway: Gateway) -> Router {
                 "this path does not take this method",
             )
         })
-        .fallback(async || {
-            not_found(
-                "Portcullis has only the paths for authentication, built-in rules and bans; send others to the broker",
-            )
-        });
+        .fallback(unknown_path).with_state(gateway.clone());
     Router::new()
         .route("/status", get(status))
-        .nest("/api/v5", paths)
+        .nest_service("/api/v5", paths.map_request(without_final_slash))
         .with_state(gateway)
+}
+
+/// EMQX's router ignores a slash at the end of a path.
+fn without_final_slash(mut request: Request) -> Request {
+    if let Some(path) = request.uri().path().strip_suffix('/')
+        && !path.is_empty()
+        && let Ok(uri) = format!("{path}?{}", request.uri().query().unwrap_or_default()).parse()
+    {
+        *request.uri_mut() = uri;
+    }
+    request
+}
+
+async fn unknown_path(uri: Uri) -> EmqxError {
+    match uri.path().split('/').nth(1) {
+        Some("authentication" | "authorization" | "banned") => not_found("there is no such path"),
+        _ => not_implemented("nothing was done: Portcullis has only the paths for authentication, authorization and bans; send others to the broker"),
+    }
+}
+
+async fn no_node_cache() -> EmqxError {
+    not_implemented("each authenticator and rule source has its own cache here: change its setting `cache`, or run `portcullis authenticator purge-cache`")
 }
 
 /// Reports readiness in EMQX's words, because scripts wait for them.

@@ -10,6 +10,7 @@ use portcullis_model::auth::{AclRule, RuleAction};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use super::lenient::{SentFlag, qos_levels};
 use super::paging::{NumberedPage, PAGE_SIZE};
 use super::request::{EmqxCall, EmqxError, EmqxResult, bad_request, no_content, not_found, ok};
 use crate::channel::Channel;
@@ -31,7 +32,7 @@ struct SentRule {
     topic: String,
     permission: String,
     action: String,
-    qos: Option<Vec<u32>>,
+    qos: Option<Value>,
     #[serde(default)]
     retain: Value,
     #[serde(flatten)]
@@ -264,13 +265,13 @@ fn converted(rules: Vec<SentRule>) -> Result<Vec<pb::AclRule>, EmqxError> {
     let mut acl = Vec::new();
     for (at, sent) in rules.into_iter().enumerate() {
         let rule = converted_rule(sent).map_err(|why| bad_request(format!("rules[{at}]: {why}")))?;
-        acl.push(rule);
+        acl.extend(rule);
     }
     Ok(acl)
 }
 
-/// Refuses a rule that would mean something else here than in EMQX.
-fn converted_rule(sent: SentRule) -> Result<pb::AclRule, String> {
+/// Refuses a rule that would mean something else here than in EMQX. Returns `None` for a rule without a level of QoS, which matches nothing.
+fn converted_rule(sent: SentRule) -> Result<Option<pb::AclRule>, String> {
     if let Some(name) = sent.conditions.keys().next() {
         return Err(format!(
             "`{name}` is not supported: a rule has `topic`, `permission`, `action`, `qos` and `retain`"
@@ -278,17 +279,16 @@ fn converted_rule(sent: SentRule) -> Result<pb::AclRule, String> {
     }
     let action = RuleAction::from(sent.action.as_str());
     let retain = match sent.retain {
-        Value::Bool(_) if action == RuleAction::Subscribe => None,
-        Value::Bool(retain) => Some(retain),
-        other if other.is_null() || other == "all" => None,
-        _ => return Err("`retain` must be true, false or \"all\"".to_owned()),
-    };
-    let qos = match sent.qos {
-        Some(levels) if levels.is_empty() => return Err("`qos` must not be empty".to_owned()),
-        Some(levels) if levels != ALL_QOS => levels,
-        _ => Vec::new(),
-    };
-    let rule = AclRule {
+ any if any.is_null() || any == "all" => None,
+ flag => {
+   let SentFlag(retain) = flag.try_into().map_err(|_| "`retain` must be true, false or \"all\"")?;
+   (action != RuleAction::Subscribe).then_some(retain)
+ }
+};
+let mut qos = match &sent.qos { Some(levels) => qos_levels(levels).ok_or("each `qos` must be 0, 1 or 2")?, None => ALL_QOS.to_vec() };
+if qos.is_empty() { return Ok(None); }
+if qos == ALL_QOS { qos.clear(); }
+let mut rule = AclRule {
         permission: sent.permission.as_str().into(),
         action,
         topic: sent.topic,
@@ -301,8 +301,10 @@ fn converted_rule(sent: SentRule) -> Result<pb::AclRule, String> {
                 .to_owned(),
         );
     }
-    rule.check()?;
-    Ok(rule.into())
+    // A topic such as `a/*` looks like a mistake, and needs `eq` here. Without wildcards and placeholders, that means the same.
+let is_plain = !rule.topic.contains(['+', '#', '$']) && !rule.topic.starts_with("eq ") && !rule.topic.is_empty();
+if is_plain && rule.check().is_err() { rule.topic.insert_str(0, "eq "); }
+rule.check()?; Ok(Some(rule.into()))
 }
 
 fn shown(acl: Vec<pb::AclRule>) -> Value {
@@ -344,7 +346,7 @@ mod tests {
     fn a_subscription_ignores_retain() {
         let mut sent = rule_with("action", json!("subscribe"));
         sent.retain = json!(true);
-        assert_eq!(converted_rule(sent).unwrap().retain, None);
+        assert_eq!(converted_rule(sent).unwrap().unwrap().retain, None);
     }
 
     #[test]
@@ -352,7 +354,7 @@ mod tests {
         for (field, value, expected) in [
             ("ipaddr", json!("10.0.0.1"), "`ipaddr` is not supported"),
             ("topic", json!("t/%u"), "text in EMQX 5"),
-            ("qos", json!([]), "must not be empty"),
+            ("qos", json!(["one"]), "0, 1 or 2"),
             ("qos", json!([3]), "0, 1 or 2"),
             ("retain", json!("yes"), "`retain` must be"),
             ("permission", json!("maybe"), "`allow` or `deny`"),

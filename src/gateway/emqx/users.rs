@@ -8,6 +8,7 @@ use portcullis_model::text::non_empty;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::lenient::SentFlag;
 use super::paging::{NumberedPage, PAGE_SIZE};
 use super::request::{EmqxCall, EmqxResult, bad_request, no_content, ok};
 use crate::channel::{Channel, json_response};
@@ -17,8 +18,7 @@ use crate::channel::{Channel, json_response};
 struct SentUser {
     user_id: String,
     password: String,
-    #[serde(default)]
-    is_superuser: bool,
+    is_superuser: Option<SentFlag>,
     namespace: Option<String>,
 }
 
@@ -26,7 +26,7 @@ struct SentUser {
 #[serde(deny_unknown_fields)]
 struct SentUserChange {
     password: String,
-    is_superuser: Option<bool>,
+    is_superuser: Option<SentFlag>,
     namespace: Option<String>,
 }
 
@@ -91,7 +91,7 @@ pub(super) async fn create(mut call: EmqxCall) -> EmqxResult {
         authenticator: call.path("id"),
         namespace: call.query.namespace(namespace)?,
         user_id,
-        is_superuser,
+        is_superuser: is_superuser.is_some_and(|SentFlag(flag)| flag),
         ..Default::default()
     });
     let request = pb::CreateUserRequest {
@@ -121,7 +121,7 @@ pub(super) async fn update(mut call: EmqxCall) -> EmqxResult {
         authenticator: call.path("id"),
         namespace: call.query.namespace(namespace)?,
         user_id: call.path("name"),
-        is_superuser: is_superuser.unwrap_or_default(),
+        is_superuser: is_superuser.is_some_and(|SentFlag(flag)| flag),
         ..Default::default()
     };
     let request = pb::UpdateUserRequest {
