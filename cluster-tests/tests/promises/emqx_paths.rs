@@ -24,7 +24,7 @@ POST /api/v5/authentication/password_based:built_in_database/import_users?type=p
 POST /api/v5/authentication/password_based:built_in_database/import_users?type=plain [{"user_id": "ok", "password": "x"}, {"user_id": "bad"}] => 400 nothing was imported
 GET U/ok => 404 NOT_FOUND
 POST /api/v5/authorization/sources {"type": "built_in_database", "enable": true} => 204
-POST /api/v5/authorization/sources {"type": "mysql"} => 400 only source
+POST /api/v5/authorization/sources {"type": "ldap"} => 400 the types of sources
 POST R/users [{"username": "dev", "rules": [{"topic": "t/${clientid}", "permission": "allow", "action": "all"}]}] => 204
 POST R/users [{"username": "other", "rules": [{"topic": "x", "permission": "deny", "action": "all"}]}, {"username": "dev", "rules": []}] => 409 ALREADY_EXISTS
 GET R/users/other => 404 NOT_FOUND
@@ -35,7 +35,6 @@ PUT R/users/dev {"username": "dev", "rules": [{"topic": "x", "permission": "allo
 POST R/all {"rules": [{"topic": "news", "permission": "allow", "action": "subscribe", "retain": true}]} => 204
 GET R/all => 200 "topic":"news"
 GET R/all?ns=acme => 200 {"rules":[]}
-DELETE R => 400 always enabled
 POST /api/v5/authentication {"mechanism": "jwt", "use_jwks": false, "algorithm": "hmac-based", "secret": "0123456789abcdef0123456789abcdef"} => 200 "secret":"******"
 POST /api/v5/authentication {"mechanism": "jwt", "algorithm": "hmac-based", "secret": "0123456789abcdef0123456789abcdef"} => 409 ALREADY_EXISTS
 PUT /api/v5/authentication/jwt/position/before:password_based%3Abuilt_in_database => 204
@@ -82,10 +81,51 @@ GET U/?limit=1 => 200 "limit":1
 GET U?page=0 => 400 BAD_REQUEST
 PUT U/dev/ {"password": "pw", "is_superuser": "false"} => 200 "is_superuser":false
 PUT U/dev {"password": "pw", "is_superuser": "no"} => 400 true or false
-PUT R/clients/c9 {"clientid": "c9", "rules": [{"topic": "#", "permission": "allow", "action": "all", "qos": []}, {"topic": "a/*", "permission": "allow", "action": "publish", "qos": ["1"], "retain": "false"}]} => 204
+PUT R/clients/c9 {"clientid": "c9", "rules": [{"topic": "x/#", "permission": "allow", "action": "all", "qos": []}, {"topic": "a/*", "permission": "allow", "action": "publish", "qos": ["1"], "retain": "false"}]} => 204
 GET R/clients/c9 => 200 "rules":[{"topic":"eq a/*","permission":"allow","action":"publish","qos":[1],"retain":false}]
 POST /api/v5/authentication/password_based:built_in_database/import_users [] => 400 BAD_REQUEST
 PUT /api/v5/authentication/password_based:built_in_database/position/before: => 400 must be
+"#;
+
+const SOURCES: &str = r#"
+POST S {"type": "redis", "enable": "false", "server": "127.0.0.1:1", "redis_type": "single", "cmd": "HGETALL acl:${username}"} => 204
+POST S {"type": "redis", "enable": false, "server": "127.0.0.1:1", "cmd": "HGETALL acl:${username}"} => 400 already exists
+POST S {"type": "http", "enable": false, "method": "post", "url": "http://127.0.0.1:1/a", "body": {"password": "hush", "topic": "${topic}"}, "request_timeout": 500} => 204
+GET S => 200 "enable":true},{"type":"http"
+GET S/http => 200 "password":"******"
+PUT S/http {"type": "http", "enable": false, "method": "post", "url": "http://127.0.0.1:1/a", "body": {"password": "******"}} => 204
+POST /portcullis.v1.Authenticators/Get {"id": "rules:http"} => 200 "body":{"password":"hush"}
+PUT S/http {"type": "http", "enable": false, "method": "post", "url": "http://127.0.0.1:2/a", "body": {"password": "******"}} => 400 send it again
+PUT S/http {"type": "redis"} => 400 differ
+POST S/http/move {"position": "after:redis"} => 204
+GET S => 200 "enable":true},{"type":"redis"
+PUT S/order [{"type": "built_in_database"}, {"type": "http"}, {"type": "redis"}] => 204
+PUT S/order [{"type": "http"}] => 400 each source once
+PUT /api/v5/authentication/order [{"id": "password_based:built_in_database"}] => 204
+GET S => 200 "enable":true},{"type":"http"
+POST S/http/move {"position": "before:built_in_database"} => 400 always the first
+POST S/built_in_database/move {"position": "rear"} => 400 always the first
+POST S/built_in_database/move {"position": "front"} => 204
+PUT S/built_in_database {"type": "built_in_database", "enable": false} => 400 always enabled
+GET S/built_in_database/status => 200 "status":"connected"
+GET S/http/status => 200 "allow":0
+GET /api/v5/authentication/rules:http => 404 rule source
+DELETE /api/v5/authentication/rules:http => 404 rule source
+DELETE /api/v5/authorization/cache => 204
+DELETE S/file => 204
+DELETE S/http => 204
+DELETE S/http => 404 NOT_FOUND
+PUT /api/v5/authorization/settings {"no_match": "allow", "deny_action": "disconnect"} => 200 set them at the broker
+POST /portcullis.v1.Authenticators/GetRules {} => 200 "noMatch":"ALLOW"
+PUT /api/v5/authorization/settings {"no_match": "maybe"} => 400 must be
+PUT /api/v5/authorization/settings {"no_match": "deny", "cache": {"enable": true}} => 200 "ttl":"1m"}}
+GET /api/v5/authorization/settings => 200 "no_match":"deny"
+POST /portcullis.v1.Authenticators/Create {"authenticator": {"chain": "tcp:inner", "mechanism": "anonymous"}} => 200 tcp:inner
+PUT /api/v5/authorization/settings {"no_match": "deny"} => 200 `tcp:inner`
+DELETE R => 400 always enabled
+DELETE R?force=true => 204
+GET R/clients => 200 "count":0
+GET R/all => 200 {"rules":[]}
 "#;
 
 const CLEANUP: &str = "
@@ -108,12 +148,16 @@ async fn a_script_for_emqx_works_with_another_address_and_key() -> Result<()> {
             let (method, path) = (words.next().context("no method")?, words.next().context("no path")?);
             let path = match path.split_at(1) {
                 ("U", rest) => format!("{users}{rest}"),
+                ("S", rest) => format!("/api/v5/authorization/sources{rest}"),
                 ("R", rest) => format!("/api/v5/authorization/sources/built_in_database/rules{rest}"),
                 _ => path.to_owned(),
             };
-            let request = http
-                .request(method.parse()?, format!("{url}{path}"))
-                .basic_auth("any", Some(shell.key()));
+            let request = http.request(method.parse()?, format!("{url}{path}"));
+            let request = if path.starts_with("/api/") {
+                request.basic_auth("any", Some(shell.key()))
+            } else {
+                request.bearer_auth(shell.key())
+            };
             let (status, body) = send(request.body(words.next().unwrap_or_default().to_owned())).await?;
             assert!(
                 status.to_string() == expected[..3] && body.to_string().contains(expected[3..].trim()),
@@ -141,6 +185,13 @@ async fn a_script_for_emqx_works_with_another_address_and_key() -> Result<()> {
         "DENY NAME_RULE c2"
     );
     run(CLEANUP).await?;
+    run(SOURCES).await?;
+    let (_, authenticators) = send(
+        http.get(format!("{url}/api/v5/authentication"))
+            .bearer_auth(shell.key()),
+    )
+    .await?;
+    assert_eq!(authenticators.as_array().map(Vec::len), Some(1));
 
     let form = "--x\r\nContent-Disposition: form-data; name=\"filename\"; filename=\"u.csv\"\r\n\r\nuser_id,password,is_superuser\nzed,pw,false\r\n--x--\r\n";
     let import = http

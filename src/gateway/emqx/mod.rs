@@ -1,14 +1,18 @@
 //! The paths of EMQX's REST API under `/api/v5`. They translate to calls of the gRPC services.
 
-mod lenient;
 mod authenticators;
 mod bans;
+mod entry;
 mod import;
+mod lenient;
+mod metrics;
 mod paging;
 mod query;
 mod request;
 mod routes;
 mod rules;
+mod settings;
+mod sources;
 mod users;
 
 pub(super) use self::routes::routes;

@@ -1,23 +1,22 @@
 //! The list of paths, and the two that need no key.
 
-use tower::ServiceExt as _;
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
-use axum::routing::{delete, get, post, put, any};
+use axum::routing::{any, delete, get, post, put};
 use portcullis_server::api::PUBLIC_REQUEST_BYTES;
 use serde::Deserialize;
 use serde_json::json;
+use tower::ServiceExt as _;
 
-use super::request::{EmqxError, EmqxResult, channel_for, not_found, ok, read_json, not_implemented};
-use super::{authenticators, bans, import, rules, users};
+use super::request::{EmqxError, EmqxResult, channel_for, not_found, not_implemented, ok, read_json};
+use super::{authenticators, bans, import, rules, settings, sources, users};
 use crate::body::SentBody;
 use crate::channel::{Gateway, json_response, refuse_browsers};
 
 pub(crate) fn routes(gateway: Gateway) -> Router {
     let built_in = Router::new()
-        .route("/", get(rules::get_source).put(rules::put_source))
         .route("/rules", delete(rules::purge))
         .route(
             "/rules/all",
@@ -35,7 +34,10 @@ pub(crate) fn routes(gateway: Gateway) -> Router {
             "/authentication",
             get(authenticators::list).post(authenticators::create),
         )
-        .route("/authentication/settings", any(no_node_cache)).route("/authentication/node_cache", any(no_node_cache)).route("/authentication/node_cache/{*rest}", any(no_node_cache)).route("/authentication/order", put(authenticators::reorder))
+        .route("/authentication/settings", any(no_node_cache))
+        .route("/authentication/node_cache", any(no_node_cache))
+        .route("/authentication/node_cache/{*rest}", any(no_node_cache))
+        .route("/authentication/order", put(authenticators::reorder))
         .route(
             "/authentication/{id}",
             get(authenticators::get)
@@ -57,10 +59,19 @@ pub(crate) fn routes(gateway: Gateway) -> Router {
             get(users::get).put(users::update).delete(users::delete),
         )
         .route("/authentication/{id}/import_users", post(import::import))
+        .route("/authorization/sources", get(sources::list).post(sources::create))
+        .route("/authorization/sources/order", put(sources::reorder))
         .route(
-            "/authorization/sources",
-            get(rules::list_sources).post(rules::put_source),
+            "/authorization/sources/{type}",
+            get(sources::get).put(sources::update).delete(sources::delete),
         )
+        .route("/authorization/sources/{type}/status", get(sources::status))
+        .route("/authorization/sources/{type}/move", post(sources::position))
+        .route("/authorization/settings", get(settings::get).put(settings::put))
+        .route("/authorization/cache", delete(settings::purge_cache))
+        .route("/authorization/node_cache", any(no_node_cache))
+        .route("/authorization/node_cache/status", any(no_node_cache))
+        .route("/authorization/node_cache/reset", post(settings::purge_cache))
         .nest("/authorization/sources/built_in_database", built_in)
         .route("/banned", get(bans::list).post(bans::create).delete(bans::delete_all))
         .route("/banned/{as}/{who}", delete(bans::delete))
@@ -71,7 +82,8 @@ pub(crate) fn routes(gateway: Gateway) -> Router {
                 "this path does not take this method",
             )
         })
-        .fallback(unknown_path).with_state(gateway.clone());
+        .fallback(unknown_path)
+        .with_state(gateway.clone());
     Router::new()
         .route("/status", get(status))
         .nest_service("/api/v5", paths.map_request(without_final_slash))
@@ -92,12 +104,16 @@ fn without_final_slash(mut request: Request) -> Request {
 async fn unknown_path(uri: Uri) -> EmqxError {
     match uri.path().split('/').nth(1) {
         Some("authentication" | "authorization" | "banned") => not_found("there is no such path"),
-        _ => not_implemented("nothing was done: Portcullis has only the paths for authentication, authorization and bans; send others to the broker"),
+        _ => not_implemented(
+            "nothing was done: Portcullis has only the paths for authentication, authorization and bans; send others to the broker",
+        ),
     }
 }
 
 async fn no_node_cache() -> EmqxError {
-    not_implemented("each authenticator and rule source has its own cache here: change its setting `cache`, or run `portcullis authenticator purge-cache`")
+    not_implemented(
+        "each authenticator and rule source has its own cache here: change its setting `cache`, or run `portcullis authenticator purge-cache`",
+    )
 }
 
 /// Reports readiness in EMQX's words, because scripts wait for them.

@@ -17,7 +17,6 @@ use crate::channel::Channel;
 
 /// EMQX lists all levels where a rule of Portcullis lists none.
 const ALL_QOS: [u32; 3] = [0, 1, 2];
-const SOURCE: &str = "built_in_database";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -43,33 +42,35 @@ fn sets(call: &EmqxCall) -> RuleSetsClient<Channel> {
     RuleSetsClient::new(call.channel.clone()).max_decoding_message_size(usize::MAX)
 }
 
-fn source() -> Value {
-    json!({"type": SOURCE, "enable": true})
-}
-
-pub(super) async fn list_sources(_: EmqxCall) -> EmqxResult {
-    ok(&json!({"sources": [source()]}))
-}
-
-pub(super) async fn get_source(_: EmqxCall) -> EmqxResult {
-    ok(&source())
-}
-
-/// The source always exists.
-pub(super) async fn put_source(mut call: EmqxCall) -> EmqxResult {
-    let sent: Map<String, Value> = call.json().await?;
-    if sent.get("type").is_none_or(|kind| kind != SOURCE) || sent.get("enable").is_some_and(|enable| enable != true) {
+/// Deletes the rules for all, and then those of names, which can be exceptions that deny.
+pub(super) async fn purge(call: EmqxCall) -> EmqxResult {
+    if call.query.get("force") != "true" {
         return Err(bad_request(
-            "the only source is `built_in_database`, and it is always enabled",
+            "the source is always enabled; add `?force=true` to delete the rules for all and of all names, also those from an acl.conf",
         ));
     }
+    write_all(&call, Vec::new()).await?;
+    for kind in [Kind::Username, Kind::ClientId] {
+        // Half a page of the longest names fits into a request.
+        let mut request = pb::ListRuleSetsRequest {
+            namespace: call.query.get("ns"),
+            kind: kind.into(),
+            page_size: PAGE_SIZE / 2,
+            ..Default::default()
+        };
+        loop {
+            let mut found = sets(&call).list(request.clone()).await?.into_inner();
+            for set in &mut found.sets {
+                set.acl.clear();
+            }
+            write(&call, found.sets, ExistingRules::Replace).await?;
+            if found.next_page_token.is_empty() {
+                break;
+            }
+            request.page_token = found.next_page_token;
+        }
+    }
     no_content()
-}
-
-pub(super) async fn purge(_: EmqxCall) -> EmqxResult {
-    Err(bad_request(
-        "the source is always enabled, so its rules can only be deleted one by one",
-    ))
 }
 
 /// The rules of user names, or those of client IDs.
@@ -188,21 +189,21 @@ pub(super) async fn set_all(mut call: EmqxCall) -> EmqxResult {
     else {
         return Err(bad_request("the rules for all have no `username` or `clientid`"));
     };
-    write_all(call, converted(rules)?).await
+    write_all(&call, converted(rules)?).await
 }
 
 pub(super) async fn delete_all(call: EmqxCall) -> EmqxResult {
-    write_all(call, Vec::new()).await
+    write_all(&call, Vec::new()).await
 }
 
-async fn write_all(call: EmqxCall, acl: Vec<pb::AclRule>) -> EmqxResult {
+async fn write_all(call: &EmqxCall, acl: Vec<pb::AclRule>) -> EmqxResult {
     if !call.query.get("ns").is_empty() {
         let set = pb::RuleSet {
             kind: Kind::Namespace.into(),
             acl,
             ..Default::default()
         };
-        return write(&call, vec![set], ExistingRules::Replace).await;
+        return write(call, vec![set], ExistingRules::Replace).await;
     }
     let request = pb::UpdateRulesRequest {
         rules: Some(pb::ChainRules {
@@ -214,7 +215,9 @@ async fn write_all(call: EmqxCall, acl: Vec<pb::AclRule>) -> EmqxResult {
         }),
         ..Default::default()
     };
-    AuthenticatorsClient::new(call.channel).update_rules(request).await?;
+    AuthenticatorsClient::new(call.channel.clone())
+        .update_rules(request)
+        .await?;
     no_content()
 }
 
@@ -279,16 +282,23 @@ fn converted_rule(sent: SentRule) -> Result<Option<pb::AclRule>, String> {
     }
     let action = RuleAction::from(sent.action.as_str());
     let retain = match sent.retain {
- any if any.is_null() || any == "all" => None,
- flag => {
-   let SentFlag(retain) = flag.try_into().map_err(|_| "`retain` must be true, false or \"all\"")?;
-   (action != RuleAction::Subscribe).then_some(retain)
- }
-};
-let mut qos = match &sent.qos { Some(levels) => qos_levels(levels).ok_or("each `qos` must be 0, 1 or 2")?, None => ALL_QOS.to_vec() };
-if qos.is_empty() { return Ok(None); }
-if qos == ALL_QOS { qos.clear(); }
-let mut rule = AclRule {
+        any if any.is_null() || any == "all" => None,
+        flag => {
+            let SentFlag(retain) = flag.try_into().map_err(|_| "`retain` must be true, false or \"all\"")?;
+            (action != RuleAction::Subscribe).then_some(retain)
+        }
+    };
+    let mut qos = match &sent.qos {
+        Some(levels) => qos_levels(levels).ok_or("each `qos` must be 0, 1 or 2")?,
+        None => ALL_QOS.to_vec(),
+    };
+    if qos.is_empty() {
+        return Ok(None);
+    }
+    if qos == ALL_QOS {
+        qos.clear();
+    }
+    let mut rule = AclRule {
         permission: sent.permission.as_str().into(),
         action,
         topic: sent.topic,
@@ -302,9 +312,12 @@ let mut rule = AclRule {
         );
     }
     // A topic such as `a/*` looks like a mistake, and needs `eq` here. Without wildcards and placeholders, that means the same.
-let is_plain = !rule.topic.contains(['+', '#', '$']) && !rule.topic.starts_with("eq ") && !rule.topic.is_empty();
-if is_plain && rule.check().is_err() { rule.topic.insert_str(0, "eq "); }
-rule.check()?; Ok(Some(rule.into()))
+    let is_plain = !rule.topic.contains(['+', '#', '$']) && !rule.topic.starts_with("eq ") && !rule.topic.is_empty();
+    if is_plain && rule.check().is_err() {
+        rule.topic.insert_str(0, "eq ");
+    }
+    rule.check()?;
+    Ok(Some(rule.into()))
 }
 
 fn shown(acl: Vec<pb::AclRule>) -> Value {
