@@ -21,6 +21,7 @@ mod pages;
 mod process_figures;
 mod rate;
 mod redis;
+mod rule_sources;
 mod scale;
 mod scram;
 mod sql;

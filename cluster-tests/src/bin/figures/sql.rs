@@ -1,4 +1,4 @@
-//! Logins with PostgreSQL.
+//! Logins and rules with PostgreSQL.
 
 use std::time::Duration;
 
@@ -11,8 +11,10 @@ use tokio_postgres::{Client, Config, NoTls, Statement};
 
 use crate::fleet::{Fleet, name, salt};
 use crate::lookups::{Lookup, POOL, compare, hash};
+use crate::rule_sources::{self, LookupSettings, OWN_TOPICS};
 use crate::table::Table;
 
+const RULES_QUERY: &str = "SELECT permission, action, topic FROM acl WHERE username = ${username}";
 const QUERY: &str = "SELECT password_hash, salt, is_superuser FROM users WHERE username = ";
 
 /// Logins with a SHA-256 hash in an indexed table.
@@ -26,17 +28,28 @@ pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Re
         "INSERT INTO users (username, password_hash, salt) VALUES {}",
         rows.join(", ")
     );
+    let rules = format!(
+        "CREATE TABLE acl AS SELECT username, 'allow' AS permission, 'all' AS action, '{OWN_TOPICS}' AS topic FROM users"
+    );
     // Separate queries: `CREATE DATABASE` cannot run in a transaction.
     for statement in [
         "CREATE INDEX ON users (username)",
         "ALTER SYSTEM SET log_statement = 'none'",
         "SELECT pg_reload_conf()",
         &insert,
-        "ANALYZE users",
+        &rules,
+        "CREATE INDEX ON acl (username)",
+        "GRANT SELECT ON acl TO portcullis",
+        "ANALYZE",
     ] {
         server.execute(statement).await?;
     }
     let overrides = json!({"query": format!("{QUERY}${{username}}"), "pool_size": POOL});
+    let lookups = LookupSettings {
+        of_users: overrides.clone(),
+        of_rules: json!({"query": RULES_QUERY, "pool_size": POOL}),
+    };
+    rule_sources::measure(table, span, &server, users, &lookups).await?;
     compare(table, span, (&server, fleet), overrides, async || {
         connections(&server).await
     })
