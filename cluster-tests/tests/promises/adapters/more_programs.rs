@@ -127,7 +127,7 @@ async fn amqtt_checks_clients_in_every_mode_of_go_auth() -> Result<()> {
 }
 
 /// Logs in with the protocol of NATS and sends commands. Returns the server's responses up to `PONG`.
-async fn ask_nats(server: SocketAddr, (name, password): Login<'_>, commands: &str) -> Result<String> {
+pub(super) async fn ask_nats(server: SocketAddr, (name, password): Login<'_>, commands: &str) -> Result<String> {
     let mut stream = TcpStream::connect(server).await?;
     let options = json!({"user": name, "pass": password, "verbose": false});
     stream
@@ -208,6 +208,7 @@ async fn nats_checks_its_clients_while_any_node_runs() -> Result<()> {
     check_expiry(mqtt, true).await?;
     check_clients_stay(&test, mqtt).await?;
     logins_wait_while_the_node_is_overloaded(nats, &slow_users).await?;
+    super::rule_sources::check_nats(&test, nats).await?;
     test.cluster.node_mut(1)?.kill().await?;
     logins_work().await?;
     test.stop_nodes().await?;

@@ -2,6 +2,7 @@
 
 mod http;
 mod mongodb;
+mod nats;
 mod redis;
 mod sql;
 
@@ -16,6 +17,8 @@ use serde_json::{Value, json};
 use super::fleets::plugin_lines;
 use super::setup::{ADA, AdapterTest, SUPERUSER};
 use crate::shell::Shell;
+
+pub(super) use self::nats::check_nats;
 
 /// Only the rules of the chain allow this topic, and they come after the source.
 const OF_CHAIN: &str = "devices/ada/state";
