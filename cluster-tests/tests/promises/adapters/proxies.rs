@@ -132,14 +132,7 @@ async fn nginx_checks_its_visitors() -> Result<()> {
     let mut test = AdapterTest::start().await?;
     let (proxy, (_application, port)) = (test.ports.take()?, application().await?);
     let lines = test.lines("nginx", 0).replace(":8080", &format!(":{port}"));
-    let folders = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
-        .map(|name| format!("{name}_temp_path temp;"))
-        .concat();
-    let process = "daemon off; master_process off; pid pid; error_log stderr; events {}";
-    test.write(
-        "nginx.conf",
-        &format!("{process} http {{ access_log off; {folders} server {{ listen {proxy}; {lines} }} }}"),
-    )?;
+    test.write("nginx.conf", &nginx_conf(proxy, &lines))?;
     let _nginx = test
         .serve(find("nginx", "nginx")?, &["-p", ".", "-c", "nginx.conf"], proxy)
         .await?;
@@ -163,4 +156,44 @@ async fn nginx_checks_its_visitors() -> Result<()> {
     }
     check_without_nodes(&mut test, proxy).await?;
     test.passed()
+}
+
+/// EMQX cannot run here, so a mock stands for it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nginx_splits_one_address_between_emqx_and_portcullis() -> Result<()> {
+    let mut test = AdapterTest::start().await?;
+    let shell = Shell::new(&test.cluster, 1)?;
+    let proxy = test.ports.take()?;
+    let (_broker, broker_port) = application().await?;
+    let manual = include_str!("../../../../docs/automate.md");
+    let lines = manual
+        .split("```")
+        .find_map(|block| block.strip_prefix("nginx"))
+        .unwrap()
+        .replace(":18083", &format!(":{broker_port}"))
+        .replace("127.0.0.1:7602", &test.cluster.node(1)?.http.to_string());
+    test.write("nginx.conf", &nginx_conf(proxy, &lines))?;
+    let _nginx = test
+        .serve(find("nginx", "nginx")?, &["-p", ".", "-c", "nginx.conf"], proxy)
+        .await?;
+
+    let get = |path: &str| {
+        Client::new()
+            .get(format!("http://{proxy}/api/v5/{path}"))
+            .basic_auth("any", Some(shell.key()))
+            .send()
+    };
+    shell.script("user create a/b --generate").await?;
+    let user = get("authentication/password_based%3Abuilt_in_database/users/a%2Fb").await?;
+    assert!(user.text().await?.contains(r#""user_id":"a/b""#));
+    assert_eq!(get("clients").await?.status(), 200);
+    test.passed()
+}
+
+fn nginx_conf(proxy: SocketAddr, lines: &str) -> String {
+    let folders = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
+        .map(|name| format!("{name}_temp_path temp;"))
+        .concat();
+    let process = "daemon off; master_process off; pid pid; error_log stderr; events {}";
+    format!("{process} http {{ access_log off; {folders} server {{ listen {proxy}; {lines} }} }}")
 }
