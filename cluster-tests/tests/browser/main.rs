@@ -23,6 +23,7 @@ mod login_tests; // the page *Try a login*
 mod new_authenticators; // creating and deleting them
 mod overview; // the start page during an outage
 mod page_size;
+mod rule_sources;
 mod settings; // changing authenticators
 mod sign_in; // setup, sign-in and sessions
 mod status; // status and metrics of authenticators

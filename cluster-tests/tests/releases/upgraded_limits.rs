@@ -131,3 +131,24 @@ async fn a_dry_run_of_apply_refuses_a_setting_that_needs_a_newer_cluster_version
     ensure!(node.run(&dry_run, "").await?.status.code() == has_difference);
     node.cluster.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rule_sources_and_new_identities_are_refused_until_the_upgrade_is_finalised() -> Result<()> {
+    let mut node = SampleNode::with_folder("format-2").await?;
+    node.start().await?;
+    let create = ["authenticator", "create", "--no-test", "-f", "-"];
+    let entries = [
+        json!({"mechanism": "rules", "backend": "list", "blocks": [{"rules": ["deny all x"]}]}),
+        json!({"mechanism": "anonymous"}),
+        json!({"id": "claims", "mechanism": "jwt", "algorithm": "hmac-based", "secret": "s".repeat(32), "groups_claim": "roles"}),
+    ];
+    for entry in &entries {
+        let errors = String::from_utf8(node.run(&create, &entry.to_string()).await?.stderr)?;
+        ensure!(errors.contains("portcullis cluster finalise"), "{entry}: {errors}");
+    }
+    node.succeed(&["cluster", "finalise"], "").await?;
+    for entry in &entries {
+        node.succeed(&create, &entry.to_string()).await?;
+    }
+    node.cluster.passed()
+}
