@@ -42,6 +42,8 @@ pub(super) struct OpenAuthenticator {
     pub(super) precondition: Option<Precondition>,
     /// The longest time for one decision.
     pub(super) timeout: Duration,
+    /// A rule list looks nothing up, so its precondition alone chooses who gets its rules.
+    is_conditional_list: bool,
     failed: FailedClients,
     hasher: RandomState,
 }
@@ -78,6 +80,7 @@ impl OpenAuthenticator {
         })?;
         Ok(Self {
             provider: settings.open(&record.key, context)?,
+            is_conditional_list: precondition.is_some() && record.is_rule_source() && record.backend == "list",
             precondition,
             timeout: record.timeout,
             failed: FailedClients::new(record.key.clone(), Arc::clone(&context.clock)),
@@ -128,7 +131,12 @@ impl OpenAuthenticator {
             .hash_one([&request.client.username, &request.client.client_id]);
         let own_deadline = Instant::now().into_std() + self.timeout;
         request.patience.deadline = request.patience.deadline.min(own_deadline);
-        let reply = self.provider.ask_for_rules(request).await;
+        // A tenant chooses the names and attributes of its users, so they must not earn it a right.
+        let may_allow = !self.is_conditional_list || request.client.namespace.name.is_empty();
+        let mut reply = self.provider.ask_for_rules(request).await;
+        if !may_allow && let Ok(SourceReply::ForClient { answer, .. }) = &mut reply {
+            *answer = answer.only_denials();
+        }
         match &reply {
             Ok(SourceReply::NeedsTopic) => {}
             Ok(_) => self.failed.record_answer(),

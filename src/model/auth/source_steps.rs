@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{
-    Access, ClientRules, Clock, Credentials, LoginResult, Patience, Permission, PermissionSource, Placeholders,
-    ProviderError, Reason, RequestedNamespace, SourceAnswer, SourceLink, SourcePurpose, SourceReply, SourceRequest,
-    SourceRule,
+    Access, ClientRules, Clock, Credentials, LoginResult, NAMESPACE_ATTRIBUTE, Patience, Permission, PermissionSource,
+    Placeholders, ProviderError, Reason, RequestedNamespace, SourceAnswer, SourceLink, SourcePurpose, SourceReply,
+    SourceRequest, SourceRule,
 };
 
 /// One source among the rules of a client.
@@ -163,6 +163,10 @@ impl ClientRules {
     /// The namespace and the attributes come from the login, because a client can choose those of its broker.
     fn request(&self, purpose: SourcePurpose, call: SourceCall<'_>) -> SourceRequest {
         let sent = call.sent;
+        let mut client_attrs = self.attributes.clone();
+        if !self.namespace.is_empty() {
+            client_attrs.insert(NAMESPACE_ATTRIBUTE.to_owned(), self.namespace.clone());
+        }
         let client = Credentials {
             listener: sent.listener.clone(),
             client_id: sent.client_id.clone(),
@@ -172,7 +176,7 @@ impl ClientRules {
             cert_subject: sent.cert_subject.clone(),
             cert_pem: sent.cert_pem.clone(),
             zone: sent.zone.clone(),
-            client_attrs: self.attributes.clone(),
+            client_attrs,
             namespace: RequestedNamespace {
                 name: self.namespace.clone(),
                 is_from_key: false,

@@ -79,3 +79,23 @@ async fn neither_a_token_nor_a_tenant_gets_the_rights_of_a_namesake() -> Result<
     assert!(may_publish("--username ada", &of_eve).await?);
     test.test.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_tenants_token_is_looked_up_in_its_namespace_and_earns_no_list() -> Result<()> {
+    let server = AuthServer::start(|_| Reply::json(r#"{"result": "ignore"}"#)).await?;
+    let body = json!({"tenant": "${client_attrs.tns}", "topic": "${topic}"});
+    let test = SourceTest::start("http", json!({"method": "post", "url": server.url(), "body": body})).await?;
+    let list = json!({"mechanism": "rules", "backend": "list", "precondition": "username == 'ada'", "blocks": [{"rules": ["allow all plant/#"]}]});
+    test.shell
+        .script(&format!("authenticator create -f - <<< {list}"))
+        .await?;
+    test.wait_for_answer(&format!("publish {OF_SOURCE}"), "ALLOW").await?;
+
+    let token = hs256_token(&json!({"sub": "ada"}));
+    let login =
+        format!("login --explain --username ada --namespace acme --publish {OF_SOURCE} --password-stdin <<< {token}");
+    let explained = test.shell.json(&login).await?;
+    assert_eq!(explained["permissions"][0]["decision"], "DENY", "{explained}");
+    assert!(server.requests().iter().any(|request| request.text().contains("acme")));
+    test.test.passed()
+}
