@@ -118,6 +118,23 @@ impl ClientPermissions {
             blocked,
             ..rules_of(&client, user, question.chains, question.view)
         };
+        // A forgotten client can have had a token whose claim gave it another name than the one that it sends.
+        if self.basis == Basis::Names
+            && client.source == Source::NoLogin
+            && question.asker != Asker::Service
+            && question
+                .chain
+                .links
+                .iter()
+                .any(|link| link.name_proof() == NameProof::Claim)
+        {
+            let nameless = Client {
+                rule_name: Some(String::new()),
+                ..client.clone()
+            };
+            self.rules
+                .push(rules_of(&nameless, None, question.chains, question.view));
+        }
         // The caller can have checked the name itself, as a broker does with a certificate.
         if self.basis == Basis::Names && client.source == Source::NoLogin && !rules.sources.is_empty() {
             if question.asker != Asker::Service && question.chain.links.iter().any(admits_any_name) {

@@ -113,3 +113,30 @@ async fn the_hash_of_an_empty_password_admits_no_client() -> Result<()> {
     assert!(!is_allowed(&test.cluster.client(1).await?, "tracker", "").await?);
     test.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forgotten_client_gets_no_rules_of_its_sent_name_if_claims_give_names() -> Result<()> {
+    let test = AdapterTest::start().await?;
+    let http = reqwest::Client::builder().no_proxy().tls_certs_only([]).build()?;
+    let question = json!({"username": "m1", "clientid": "c", "action": "publish", "topic": "devices/m1/state"});
+    let is_allowed = async || {
+        let request = http
+            .post(test.url("/emqx/authorize"))
+            .bearer_auth(&test.key)
+            .header("content-type", "application/json");
+        let answer = request
+            .body(question.to_string())
+            .send()
+            .await?
+            .error_for_status()?
+            .text()
+            .await?;
+        anyhow::Ok(answer.contains("allow"))
+    };
+    assert!(is_allowed().await?);
+    Shell::new(&test.cluster, 1)?
+        .script("authenticator update jwt --set username_claim=device")
+        .await?;
+    cluster_tests::wait_for("the denial", async || Ok((!is_allowed().await?).then_some(()))).await?;
+    test.passed()
+}
