@@ -152,3 +152,29 @@ async fn rule_sources_and_new_identities_are_refused_until_the_upgrade_is_finali
     }
     node.cluster.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_way_stores_a_rule_that_older_nodes_would_ignore() -> Result<()> {
+    let mut node = SampleNode::with_folder("format-2").await?;
+    node.start().await?;
+    let folder = tempfile::tempdir()?;
+    let apply = |name: &str, text: &str| {
+        let file = folder.path().join(name);
+        std::fs::write(&file, text).unwrap();
+        format!("apply --overwrite -f {}", file.display())
+    };
+    for (command, input) in [
+        ("rules set --group shop -f -", "deny all $vhost//"),
+        ("user import -", "user_id,password,acl\nshop,pencil,deny all $vhost//\n"),
+        (&apply("chain.yaml", "rules: [deny all $vhost//]"), ""),
+        (&apply("group.yaml", "groups: {shop: [deny all $vhost//]}"), ""),
+    ] {
+        let output = node.run(&command.split(' ').collect::<Vec<_>>(), input).await?;
+        let errors = String::from_utf8([output.stderr, output.stdout].concat())?;
+        ensure!(
+            !output.status.success() && errors.contains("finalise`"),
+            "{command}: {errors}"
+        );
+    }
+    node.cluster.passed()
+}

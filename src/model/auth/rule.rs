@@ -181,7 +181,7 @@ impl AclRule {
 
     /// Whether release 0.2.0 would not obey the rule.
     pub fn needs_version_3(&self) -> bool {
-        self.topic.starts_with(AMQP_PREFIX)
+        self.topic.starts_with(AMQP_PREFIX) || (self.topic == "$vhost//" && !self.allows())
     }
 
     pub fn uses_attributes(&self) -> bool {

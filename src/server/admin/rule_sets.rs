@@ -96,6 +96,7 @@ impl Admin {
         let chain = call.target.name();
         let mut by_namespace = BTreeMap::<String, Vec<NewRuleSet>>::new();
         for mut set in sets {
+            self.require_placeholders(&set.acl).await?;
             // Earlier releases have stored a name with its namespace as a whole. Its rules can still be removed.
             let removes_whole_name =
                 set.acl.is_empty() && self.store.rule_set(chain, &namespace, set.kind, &set.name).is_some();

@@ -56,17 +56,23 @@ impl Admin {
 
     /// Older nodes would decide differently with these placeholders and topics.
     pub(crate) async fn require_placeholders(&self, acl: &[AclRule]) -> Result<(), AdminError> {
-        if self.store.cluster_version() < TICKETS_VERSION && acl.iter().any(AclRule::needs_version_3) {
-            return Err(AdminError::invalid(
-                "acl",
-                "cannot have `$amqp/` until the upgrade is finalised: run `portcullis cluster finalise`",
-            ));
-        }
+        AdminError::unless_empty(Vec::from_iter(self.check_rule_versions(acl)))?;
         if acl.iter().any(AclRule::needs_version_2) {
             self.require_finalised("`${namespace}` and `${client_attrs.NAME}` need")
                 .await?;
         }
         Ok(())
+    }
+
+    pub(crate) fn obeys_all_rules(&self) -> bool {
+        self.store.cluster_version() >= TICKETS_VERSION
+    }
+
+    pub(crate) fn check_rule_versions(&self, acl: &[AclRule]) -> Option<Violation> {
+        if self.obeys_all_rules() {
+            return None;
+        }
+        check_for_older_nodes(acl)
     }
 
     /// Why the clients of a namespace cannot have this client ID.
@@ -141,4 +147,13 @@ pub(crate) fn check_rules_inside(scope: &KeyScope, rules: &[AclRule]) -> Option<
         format!("acl[{at}]"),
         format!("may allow only topics that begin with `{namespace}/`"),
     ))
+}
+
+/// Refuses the rules that a node of release 0.2.0 would not obey.
+pub(crate) fn check_for_older_nodes(acl: &[AclRule]) -> Option<Violation> {
+    let why =
+        "cannot have `$amqp/` or deny `$vhost//` until the upgrade is finalised: run `portcullis cluster finalise`";
+    acl.iter()
+        .any(AclRule::needs_version_3)
+        .then(|| Violation::new("acl", why))
 }

@@ -32,7 +32,8 @@ impl Plan<'_> {
         let allows_no_match = *patch.allows_no_match.get_or_insert_default();
 
         let mut differences = Vec::from_iter(rule_difference(&old.acl, patch.acl.get_or_insert_default()));
-        let violations = patch.check();
+        let mut violations = patch.check();
+        violations.extend(self.admin.check_rule_versions(patch.acl.as_deref().unwrap_or_default()));
         let command = patch.into_command(chain).without_unchanged(&old);
         differences.extend(setting_differences(&old, &command));
         let object = VersionedObject::Rules(chain.to_owned());
@@ -121,6 +122,7 @@ impl Plan<'_> {
             Some(_) => Action::Update,
         };
         self.refuse(path, check_rules(&acl));
+        self.refuse(path, self.admin.check_rule_versions(&acl));
         let owner = match (key.name.as_str(), key.namespace.as_str()) {
             ("", namespace) => format!("namespace `{namespace}`"),
             (group, "") => format!("group `{group}`"),

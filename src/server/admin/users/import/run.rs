@@ -140,6 +140,7 @@ impl Admin {
     ) -> Result<ImportMessages, AdminError> {
         audit_object(&options.owner, "");
         options.is_before_finalising = self.has_first_version();
+        options.has_older_nodes = !self.obeys_all_rules();
         options.merges_on_this_node = options.merges && self.store.cluster_version() < MERGE_VERSION;
         options.prefixes = self.prefix_reader(&options.owner);
         let algorithms = Algorithms::new(&options, self.algorithm_of(&options.owner)?)?;
