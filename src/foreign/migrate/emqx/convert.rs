@@ -124,6 +124,11 @@ pub fn emqx(files: &EmqxFiles, output: &mut MigrationOutput, progress: Progress<
         output
             .loss("A rule source allows the clients of a namespace something only if its lookup has `${namespace}`.")?;
     }
+    if authenticators.chains.len() > 1 {
+        output.loss(
+            "Each chain has its own copy of the rules and sources. Scripts for EMQX change only those of `global`.",
+        )?;
+    }
     for (name, own) in &authenticators.chains {
         output.chain(MigratedChain {
             name: name.clone(),

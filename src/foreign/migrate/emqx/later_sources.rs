@@ -92,6 +92,9 @@ impl LaterSources {
         permissions: &mut Permissions,
         output: &mut MigrationOutput,
     ) -> anyhow::Result<()> {
+        if !chain.rules.is_empty() && !self.all.is_empty() {
+            output.loss("The rules for all clients that come before a source are now in the rule list `acl-1`. Scripts for EMQX cannot change or delete them there.")?;
+        }
         let mut blocks = vec![Block {
             who: Who::AllClients,
             acl: std::mem::take(&mut chain.rules),

@@ -109,10 +109,17 @@ fn the_denials_of_go_auth_come_before_all_that_it_allows() {
         r#"["deny all a/${username}","allow all a/#"]"#,
         "WHERE n = ${username}) AS password_hash",
         "no_match: deny",
-        "`redis` is left out",
+        "id: redis-topics",
     ] {
         assert!(written.contains(part), "{part} in {written}");
     }
+}
+
+#[test]
+fn the_common_topics_of_mongo_need_a_review_if_others_can_log_in() {
+    let with_backends = |names: &str| with_config(&format!("plugin go-auth.so\nauth_opt_backends {names}\n"));
+    assert_parts(&with_backends("mongo"), &["mongo-common-topics"], &["needs_review"]);
+    assert_parts(&with_backends("mongo, redis"), &["needs_review"], &[]);
 }
 
 /// Migrates a configuration that can name the usual files.

@@ -12,6 +12,8 @@ use crate::migrate::mosquitto::convert::ChainDraft;
 
 const DEFAULT_CACHE_SECONDS: u32 = 30;
 
+const COMMON_FOR_ALL: &str = "go-auth gave these topics only to users with a document. Here all clients get them, unless you add a precondition.";
+
 #[derive(Clone, Copy)]
 pub(super) struct GoAuthBackend<'a> {
     pub(super) settings: &'a Settings,
@@ -68,6 +70,7 @@ impl<'a> GoAuthBackend<'a> {
         draft: &mut ChainDraft,
         output: &mut MigrationOutput,
     ) -> anyhow::Result<()> {
+        let has_other_logins = draft.clients.has_others || super::backends(self.settings).count() > 1;
         if let Some(login) = with.login
             && self.is_asked("user")
         {
@@ -91,7 +94,14 @@ impl<'a> GoAuthBackend<'a> {
                 && is_asked
             {
                 let settings = merged(&merged(&with.connection, settings), self.cache());
-                let entry = AuthenticatorEntry::rule_source(format!("{}-{part}", self.name), with.backend, settings);
+                let mut entry =
+                    AuthenticatorEntry::rule_source(format!("{}-{part}", self.name), with.backend, settings);
+                if part == "common-topics" && has_other_logins {
+                    entry.needs_review = Some(COMMON_FOR_ALL);
+                    output.loss(format!(
+                        "`apply` refuses the common topics of MongoDB until you review them. {COMMON_FOR_ALL}"
+                    ))?;
+                }
                 review(&entry, output)?;
                 // A service gets `$share/GROUP/`, and a superuser may use any topic. Only rules ignore it.
                 draft.has_rules_for_topics |= with.backend != "http" && part != "superusers";
