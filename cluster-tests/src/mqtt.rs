@@ -100,6 +100,11 @@ impl<'a> Connect<'a> {
             None => Ok(None),
         }
     }
+
+    pub async fn is_denied(self, broker: SocketAddr) -> Result<bool> {
+        let code = self.send(broker).await?.reason_code().await?;
+        Ok(code.is_some_and(|code| code != 0))
+    }
 }
 
 /// PUBLISH packets of MQTT 3.1.1 with QoS 0, which a client sends in one piece.

@@ -112,14 +112,13 @@ async fn an_authenticator_is_skipped_if_the_client_lacks_its_credential() -> Res
     // Skipped authenticators count nothing.
     wait_for_counters(&client, BUILT_IN, (0, 0, 0, 0)).await?;
 
-    // An empty password is a password.
+    // An empty password counts as none.
     let empty = v1::AuthenticateRequest {
         password: Some(Bytes::new()),
         ..ada()
     };
     let response = authenticate(&client, empty).await?;
-    assert_eq!(outcome(&response), (Decision::Deny, Reason::BadUsernameOrPassword, ""));
-    wait_for_counters(&client, BUILT_IN, (1, 0, 1, 0)).await?;
+    assert_eq!(outcome(&response), (Decision::Deny, Reason::NotAuthorized, ""));
     cluster.passed()
 }
 

@@ -23,7 +23,7 @@ authorization {
       %% The last rule
       {allow, {user, "zoë"}, publish, ["z/${clientid}"]}.
       {deny, all, subscribe, ["$SYS/#", {eq, "#"}]}.~"""},
-    {enable = true, type = http, url = "http://127.0.0.1:1"}
+    {enable = true, type = ldap, server = "127.0.0.1:1"}
   ]
 }
 "##;
@@ -62,7 +62,7 @@ async fn an_export_of_emqx_moves_in_with_two_commands() -> Result<()> {
     let listed = shell.text(&migrate).await?;
     for part in [
         "2008 users",
-        "The source `http` is left out",
+        "The source `ldap` is left out",
         "{ipaddr, \"10.0.0.0/8\"}",
         "`large` is banned",
         "namespace `acme`",

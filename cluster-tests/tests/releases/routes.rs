@@ -88,6 +88,11 @@ async fn is_served(node: &SampleNode, client: &Client, route: &str) -> Result<bo
     let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
     // The dashboard answers a GET that a path does not have with a redirect to its parent.
     let is_fallback = method == "GET" && header("location").is_some_and(|to| !to.starts_with("/login"));
-    let is_unknown = [StatusCode::NOT_FOUND, StatusCode::METHOD_NOT_ALLOWED].contains(&response.status());
+    let is_unknown = [
+        StatusCode::NOT_FOUND,
+        StatusCode::METHOD_NOT_ALLOWED,
+        StatusCode::NOT_IMPLEMENTED,
+    ]
+    .contains(&response.status());
     Ok(!is_unknown && header("grpc-status") != Some("12") && !is_fallback)
 }

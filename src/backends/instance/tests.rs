@@ -40,6 +40,7 @@ fn instance(silent: Option<Reason>, precondition: &str) -> (Arc<Instance>, Arc<T
     let time_left = Mutex::default();
     let provider = Arc::new(TestProvider { silent, time_left });
     let authenticator = OpenAuthenticator {
+        is_conditional_list: false,
         provider: provider.clone(),
         precondition: Some(Precondition::compile(precondition).unwrap()),
         timeout: Duration::from_millis(250),

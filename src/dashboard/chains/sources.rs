@@ -42,7 +42,7 @@ pub(super) fn section(session: &Session, chain: &str, sources: &[AuthenticatorDe
     html! {
         section id="sources" {
             div.section-head { h2 { "Rule sources" } (link_unless(&types, "Add source", why_disabled)) }
-            p.small.muted { "Databases and services decide about topics after the rules of a client and its groups." }
+            p.small.muted { "Databases and services decide about topics after the rules of a client and its groups. The shares count topics." }
             @if !sources.is_empty() {
                 div.chain {
                     (order_form(ORDER_FORM, chain, sources.iter().map(|source| &*source.key().id)))

@@ -37,7 +37,7 @@ impl SentSource {
             BUILT_IN => return Err(bad_request(ALWAYS_ON)),
             FILE if is_enabled => {
                 return Err(bad_request(
-                    "there is no source `file`: convert it with `portcullis migrate emqx --acl FILE`",
+                    "there is no source `file`: convert it with `portcullis migrate emqx`",
                 ));
             }
             FILE => return Ok(None),

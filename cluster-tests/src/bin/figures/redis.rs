@@ -22,14 +22,16 @@ pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Re
     for user in 0..fleet.size() {
         let fields = [("password_hash", hash(&salt(user))), ("salt", salt(user))];
         inserts.hset_multiple(format!("mqtt:{}", name(user)), &fields).ignore();
-        inserts.hset(format!("acl:{}", name(user)), OWN_TOPICS, "all").ignore();
+        inserts
+            .hset(format!("mqtt:acl:{}", name(user)), OWN_TOPICS, "all")
+            .ignore();
     }
     inserts.exec(&mut server.client()?.get_connection()?)?;
     let command = format!("HMGET mqtt:${{username}} {}", FIELDS.join(" "));
     let overrides = json!({"cmd": command, "pool_size": POOL});
     let lookups = LookupSettings {
         of_users: overrides.clone(),
-        of_rules: json!({"cmd": "HGETALL acl:${username}", "pool_size": POOL}),
+        of_rules: json!({"cmd": "HGETALL mqtt:acl:${username}", "pool_size": POOL}),
     };
     rule_sources::measure(table, span, &server, users, &lookups).await?;
     compare(table, span, (&server, fleet), overrides, async || {

@@ -52,7 +52,7 @@ async fn anonymous_clients_get_only_their_own_rules_and_no_proxy_admits_them() -
     let test = AdapterTest::start().await?;
     let shell = Shell::new(&test.cluster, 1)?;
     let broker = Mosquitto::start(&plugin_lines(&test)?).await?;
-    assert!(Connect::anonymous("kiosk").attempt(broker.address()).await?.is_none());
+    assert!(Connect::anonymous("kiosk").is_denied(broker.address()).await?);
     shell
         .script(
             r#"authenticator create -f - <<< {"mechanism": "anonymous"}
@@ -67,7 +67,7 @@ async fn anonymous_clients_get_only_their_own_rules_and_no_proxy_admits_them() -
         ["board"]
     );
     assert_eq!(shell.permission("publish inside").await?, "DENY NO_MATCH");
-    assert!(Connect::new("stranger", "").attempt(broker.address()).await?.is_none());
+    assert!(Connect::new("stranger", "").is_denied(broker.address()).await?);
     assert!(
         shell
             .json("doctor")

@@ -50,7 +50,7 @@ async fn the_users_of_a_file_and_of_a_service_keep_all_topics_as_in_home_assista
     let of_test = questions();
 
     for name in ["addons", "owner"] {
-        assert!(Connect::new(name, "wrong").attempt(broker.address()).await?.is_none());
+        assert!(Connect::new(name, "wrong").is_denied(broker.address()).await?);
         let mut client = Connect::new(name, "pw")
             .attempt(broker.address())
             .await?
@@ -67,13 +67,16 @@ async fn the_users_of_a_file_and_of_a_service_keep_all_topics_as_in_home_assista
 async fn a_service_for_tokens_gets_the_requests_of_go_auth() -> Result<()> {
     let test = AdapterTest::start().await?;
     let service = AuthServer::start(|request| {
-        let is_known = request.line().contains("/login") || request.text() == "clientid=token&topic=news&acc=4";
+        let form = request.text();
+        let mut fields: Vec<_> = form.split('&').collect();
+        fields.sort_unstable();
+        let is_known = request.line().contains("/login") || fields == ["acc=4", "clientid=token", "topic=news"];
         status(is_known && request.header("authorization") == "Bearer token")
     })
     .await?;
     let lines = "plugin go-auth.so\nauth_opt_backends jwt\nauth_opt_jwt_mode remote\nauth_opt_jwt_params_mode form\n";
     let (broker, _) = moved(&test, &format!("{lines}{}", service_options("jwt", &service)?)).await?;
-    assert!(Connect::new("forged", "any").attempt(broker.address()).await?.is_none());
+    assert!(Connect::new("forged", "any").is_denied(broker.address()).await?);
     let mut client = Connect::new("token", "any")
         .attempt(broker.address())
         .await?

@@ -99,7 +99,7 @@ fn an_unknown_condition_drops_a_rule_that_allows_and_widens_one_that_denies() {
     let (chain, names, losses) = migrated(
         r##"{allow, {ipaddr, "127.0.0.1"}, all, ["#"]}.
         {deny, {'and', [{user, "eve"}, {zone, z}]}, {publish, [{qos, 1}, {retain, true}]}, ["a/${zone}/b"]}.
-        {deny, {clientid, {re, "^x"}}, subscribe, ["$SYS/#", {eq, "#"}]}.
+        {deny, {clientid, {re, "x.y"}}, subscribe, ["$SYS/#", {eq, "#"}]}.
         {allow, all}."##,
     );
     assert_eq!(

@@ -266,7 +266,7 @@ fn what_is_not_converted_is_listed() {
         (
             DYNAMIC,
             "listener 1\nlistener_allow_anonymous true",
-            "without a known user name",
+            "admits anonymous clients",
         ),
         (DYNAMIC, LOAD_ACL, "no listener has a `plugin_use`"),
         (GO_AUTH, "auth_opt_deny hunter2", "`auth_opt_deny` is not understood"),
@@ -329,10 +329,10 @@ fn an_unknown_name_in_a_certificate_gets_no_default_access() {
 #[test]
 fn a_move_after_which_no_client_works_names_the_cause() {
     for (config, cause) in [
-        ("allow_anonymous true\nacl_file acl", "No client can log in"),
-        ("plugin go-auth.so\nauth_opt_backends http", "No client can log in"),
+        ("listener 1\nacl_file acl", "No client can log in"),
+        ("plugin go-auth.so\nauth_opt_backends grpc", "No client can log in"),
         ("password_file passwd\nacl_file other-acl", "may use no topic"),
-        (&format!("{GO_AUTH}auth_opt_backends files, http"), "may use no topic"),
+        (&format!("{GO_AUTH}auth_opt_backends files, grpc"), "may use no topic"),
     ] {
         assert_parts(&with_config(config), &["No client could work", cause], &[]);
     }

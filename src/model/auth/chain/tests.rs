@@ -433,7 +433,10 @@ async fn the_callers_deadline_ends_the_login_and_shows_the_slow_authenticator() 
 #[test]
 fn a_listener_with_its_own_chain_never_uses_the_global_one() {
     let global = Arc::new(Chain::default());
-    let own = Arc::new(Chain::default());
+    let own = Arc::new(Chain {
+        links: vec![allows("own")],
+        ..Chain::default()
+    });
     let live = LiveChains::default();
     assert!(live.for_listener("tcp:default").is_none());
     let both = [("global", &global), ("tcp:default", &own)];

@@ -6,7 +6,7 @@ use portcullis_backends::anonymous_rights;
 use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_cluster::{NodeReport, NodeStatus};
-use portcullis_model::auth::{AnonymousRights, ClusterSettings, NoAuthenticator};
+use portcullis_model::auth::{AnonymousRights, ClusterSettings, GLOBAL_CHAIN, NoAuthenticator};
 
 use crate::admin::diagnosis::backends::check_backends;
 use crate::admin::diagnosis::nodes::{CLUSTER, check_cluster, check_members, check_node};
@@ -107,7 +107,13 @@ impl Admin {
                 findings.push(anonymous_finding(&view.record.key.chain, rights));
             }
             for warning in view.warnings.iter().filter(|warning| !reported.contains(warning)) {
-                let advice = format!("Change it: `portcullis authenticator update {}`.", view.record.key.id);
+                let key = &view.record.key;
+                let chain_flag = if key.chain == GLOBAL_CHAIN {
+                    String::new()
+                } else {
+                    format!(" --chain {}", key.chain)
+                };
+                let advice = format!("Change it: `portcullis authenticator update {}{chain_flag}`.", key.id);
                 findings.push(Finding::new(Severity::Warning, "settings", &about, warning, advice));
             }
         }

@@ -14,12 +14,12 @@ use crate::adapters::more_programs::ask_nats;
 pub(crate) async fn check_nats(test: &AdapterTest, nats: SocketAddr) -> Result<()> {
     let server = Redis::start().await?;
     redis::cmd("HSET")
-        .arg(&["acl:ada", "plant/#", "all"])
+        .arg(&["mqtt:acl:ada", "plant/#", "all"])
         .exec(&mut server.client()?.get_connection()?)?;
     let mut settings = server.settings();
     merge(
         &mut settings,
-        json!({"cmd": "HGETALL acl:${username}", "password_hash_algorithm": null}),
+        json!({"cmd": "HGETALL mqtt:acl:${username}", "password_hash_algorithm": null}),
     );
     let source = json!({"id": "acl", "mechanism": "rules", "backend": "redis", "timeout": "1s", "settings": settings});
     create_authenticator(&test.cluster.client(1).await?, source).await?;

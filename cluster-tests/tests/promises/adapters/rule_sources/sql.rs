@@ -46,11 +46,13 @@ async fn postgresql_gives_rules_and_its_failures_allow_nothing() -> Result<()> {
         .script(&format!("dump {0}\napply -f {0} --dry-run", folder.display()))
         .await?;
     test.shell
-        .refused(
-            "authenticator update acl --set 'query=SELECT topic FROM mqtt_acl'",
-            "no column `permission`",
-        )
+        .script("authenticator update acl --set 'query=SELECT topic FROM mqtt_acl'")
         .await?;
+    cluster_tests::wait_for("the missing column in the status", async || {
+        let status = test.shell.json("authenticator status acl").await?;
+        Ok(status.to_string().contains("no column `permission`").then_some(()))
+    })
+    .await?;
     test.test.passed()
 }
 

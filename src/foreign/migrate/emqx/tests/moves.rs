@@ -280,7 +280,7 @@ fn a_setting_that_can_restrict_is_never_passed_over() {
 #[test]
 fn a_source_with_unknown_rules_allows_nothing_after_it() {
     for (source, cause) in [
-        ("type = http", "`http`"),
+        ("type = ldap", "`ldap`"),
         ("type = built_in_database", "complete archive"),
         (
             "type = file, rules = \"{allow, all}.\", precondition = \"zone\"",
