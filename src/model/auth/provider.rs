@@ -150,8 +150,8 @@ pub trait Provider: Send + Sync {
     }
 }
 
-/// The name that a login proves. Tickets contain this type, so its variants keep their order.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The name that a login proves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum NameProof {
     /// The authenticator checks the user name that the client sends.
     #[default]

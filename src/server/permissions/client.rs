@@ -11,6 +11,8 @@ use portcullis_model::auth::{
 use portcullis_store::Store;
 use serde::{Deserialize, Serialize};
 
+use super::proof::LoginProof;
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Client {
     /// The chain that has allowed the client. Its rules apply, also after the listener has got another chain.
@@ -49,9 +51,7 @@ pub struct BackendRights {
     /// The attributes include the client's groups.
     pub(super) attributes: BTreeMap<String, String>,
     pub(super) expires_at: Option<Timestamp>,
-    /// The rights come from a token without a subject.
-    pub(super) is_anonymous: bool,
-    pub(super) name_proof: NameProof,
+    pub(super) proof: LoginProof,
 }
 
 /// When a client has logged in.
@@ -138,8 +138,10 @@ impl Client {
                 acl: identity.acl.clone(),
                 attributes: identity.client_attrs.clone(),
                 expires_at: identity.rules_end(),
-                is_anonymous: identity.subject.as_deref() == Some(""),
-                name_proof: login.name_proof,
+                proof: LoginProof {
+                    name: login.name_proof,
+                    lacks_subject: identity.subject.as_deref() == Some(""),
+                },
             });
         }
         client
@@ -180,7 +182,7 @@ impl Client {
 
     /// Whether the client has logged in without any credential.
     pub(super) fn is_anonymous(&self) -> bool {
-        matches!(&self.source, Source::Backend(rights) if rights.name_proof == NameProof::Anonymous)
+        matches!(&self.source, Source::Backend(rights) if rights.proof.name == NameProof::Anonymous)
     }
 
     /// The user name that the login has proved; empty if it has proved none.
@@ -195,7 +197,7 @@ impl Client {
                 ..
             } => user_id,
             Source::User { .. } => "",
-            Source::Backend(rights) if rights.name_proof == NameProof::SentName => &sent.username,
+            Source::Backend(rights) if rights.proof.name == NameProof::SentName => &sent.username,
             Source::Backend(_) | Source::NoLogin => &self.subject,
         }
     }

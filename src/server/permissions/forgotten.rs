@@ -6,6 +6,7 @@ use portcullis_store::Store;
 use super::client::{BackendRights, Client, LoginTime, Source};
 use super::least::Candidate;
 use super::memory::LoginMemory;
+use super::proof::LoginProof;
 use super::question::Question;
 use super::removals::RemovedName;
 
@@ -165,7 +166,10 @@ fn client_of_backend(authenticator: &str, question: Question<'_>) -> Candidate {
     authenticator.clone_into(&mut candidate.client.authenticator);
     let link = question.chain.link(authenticator);
     candidate.client.source = Source::Backend(BackendRights {
-        name_proof: link.map_or(NameProof::Subject, Link::name_proof),
+        proof: LoginProof {
+            name: link.map_or(NameProof::Subject, Link::name_proof),
+            lacks_subject: false,
+        },
         ..BackendRights::default()
     });
     candidate

@@ -12,6 +12,7 @@ mod key;
 mod lease;
 mod least;
 mod memory;
+mod proof;
 mod question;
 mod queue_owners;
 mod released;

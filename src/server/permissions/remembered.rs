@@ -226,7 +226,7 @@ fn number_of(operator: &str) -> u64 {
 pub(super) fn identity_of(client: &Client) -> u64 {
     let proof = match &client.source {
         Source::User { user_id, .. } => encode_frame(&("user", user_id)),
-        Source::Backend(rights) if rights.is_anonymous => {
+        Source::Backend(rights) if rights.proof.lacks_subject => {
             encode_frame(&(rights.is_superuser, &rights.acl, &rights.attributes))
         }
         Source::Backend(_) | Source::NoLogin => encode_frame(&("subject", &client.subject)),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use portcullis_model::auth::{NAMESPACE_ATTRIBUTE, NameProof, Reason, UserName};
+use portcullis_model::auth::{NAMESPACE_ATTRIBUTE, Reason, UserName};
 use portcullis_store::TICKETS_VERSION;
 
 use super::grants::{GrantOrigin, GrantedClient, GrantedRights};
@@ -86,8 +86,6 @@ fn client_with(rights: GrantedRights, question: Question<'_>) -> Client {
         acl: rights.acl,
         attributes: rights.attributes,
         expires_at: rights.expires_at,
-        // A grant does not say whether its login has checked the user name.
-        name_proof: NameProof::Subject,
         ..BackendRights::default()
     });
     client
