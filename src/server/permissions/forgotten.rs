@@ -28,7 +28,9 @@ pub(super) fn possible_clients(memory: &LoginMemory, question: Question<'_>) -> 
     let needs_user = |link: &Link| link.users.is_some_and(|users| !users.is_optional);
     if known_authenticator.is_empty() {
         candidates.extend(anonymous_links(question).map(|link| client_of_backend(&link.id, question)));
-        if !has_users && memory.removals.has_lost_authenticator(question) {
+        if (!has_users && memory.removals.has_lost_authenticator(question))
+            || may_have_lost_anonymous_login(memory, question)
+        {
             candidates.push(Candidate::refused(question, Reason::CredentialExpired));
         } else if !has_users
             || !links().all(|link| needs_user(link) || link.anonymous.is_some())
@@ -142,6 +144,15 @@ pub(super) fn spare_if_older_than_its_user(client: &mut Client, memory: &LoginMe
     {
         client.login = LoginTime::Time(connected_at.max(valid_from.at));
     }
+}
+
+/// A deleted authenticator can have been the anonymous one, whose clients must not get the rules of the chain now.
+fn may_have_lost_anonymous_login(memory: &LoginMemory, question: Question<'_>) -> bool {
+    question.view.sent.username.is_empty()
+        && question.past.time() == LoginTime::Unknown
+        && memory
+            .removals
+            .has_lately_deleted_authenticator(question.chain, question.view)
 }
 
 /// The authenticators that can have admitted the client as an anonymous one.
