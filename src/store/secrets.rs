@@ -4,13 +4,13 @@
 
 use std::sync::Arc;
 
-use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, PasswordRecord, UserRecord};
+use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, PasswordRecord, UserKey, UserRecord};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
 
 use super::cipher::{OpenKeys, WrappedKeys};
-use super::command::{Command, RewrittenRecord, user_place};
+use super::command::{Command, RewrittenRecord, user_place, was_upgraded_from};
 use super::error::StoreError;
 use super::handle::Store;
 use super::history::{Version, VersionContent};
@@ -49,6 +49,13 @@ impl Store {
             decoded.decrypt(&place, text);
         }
         command
+    }
+
+    /// Whether a login has replaced this hash by the user's present one.
+    pub fn has_upgraded(&self, name: &UserKey, user: &UserRecord, hash: &PasswordRecord) -> bool {
+        let place = key::user(&name.chain, &name.authenticator, &name.user_id);
+        let encrypted = self.open_keys().and_then(|keys| keys.encrypt(&place, hash.expose()));
+        encrypted.is_some_and(|text| was_upgraded_from(user, &PasswordRecord::new(text)))
     }
 
     /// Decrypts the users and authenticators that a command has returned.

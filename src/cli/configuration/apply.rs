@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context as _;
-use clap::Args;
+use clap::{ArgGroup, Args};
 use portcullis_client::Client;
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::authenticator_status::Status as BackendStatus;
@@ -39,6 +39,7 @@ Examples:
   portcullis apply -f config/ --prune --sync
 
 Exit codes: 0 success, 1 error, 2 --dry-run has found a difference")]
+#[command(group = ArgGroup::new("deletes").args(["prune", "sync"]).multiple(true))]
 pub(in crate::cli) struct ApplyOptions {
     /// A YAML file, or a folder with such files
     #[arg(short, long, value_name = "DIR")]
@@ -49,8 +50,8 @@ pub(in crate::cli) struct ApplyOptions {
     /// Delete the authenticators, rules and groups that the files lack
     #[arg(long)]
     prune: bool,
-    /// Let --prune delete authenticators that have users, with these users
-    #[arg(long, requires = "prune")]
+    /// Let --prune or --sync delete authenticators that have users, with these users
+    #[arg(long, requires = "deletes")]
     delete_users: bool,
 
     /// Make users, the rules of names and bans equal to their files: replace and delete them too
@@ -117,6 +118,11 @@ pub(in crate::cli) async fn apply(options: ApplyOptions, global: &GlobalOptions)
         state: Some(files.state.clone()),
         dry_run: true,
         prune: options.prune,
+        prune_chains: if options.sync {
+            files.migrated_chains.iter().cloned().collect()
+        } else {
+            Vec::new()
+        },
         delete_users: options.delete_users,
         overwrite: options.overwrite,
         plan: String::new(),
@@ -234,7 +240,11 @@ async fn review_plan(
         if global.output == OutputFormat::Table {
             plan.print_plan()?;
         }
-        if let Some(consequence) = plan.consequence() {
+        let pruned = planned
+            .changes
+            .iter()
+            .filter(|change| change.action() == Action::Delete);
+        if let Some(consequence) = plan.consequence(pruned.count()) {
             if options.dry_run || options.confirmation.yes || options.confirmation.will_ask() {
                 risks.push(consequence);
             } else {

@@ -88,9 +88,10 @@ impl EntryChanges {
     }
 
     /// What the operator must accept before the plan is carried out.
-    pub(super) fn consequence(&self) -> Option<String> {
+    pub(super) fn consequence(&self, pruned_objects: usize) -> Option<String> {
         let replaced: u64 = self.files.iter().map(|file| file.replaced).sum();
-        let deleted: u64 = self.not_in_files.iter().map(|surplus| surplus.names.len() as u64).sum();
+        let entries: usize = self.not_in_files.iter().map(|surplus| surplus.names.len()).sum();
+        let deleted = (entries + pruned_objects) as u64;
         if replaced + deleted == 0 {
             return None;
         }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::ops::AddAssign;
 
-use portcullis_model::auth::{NewUser, Since, UserOwner, UserRecord, is_unset};
+use portcullis_model::auth::{NewUser, PasswordRecord, Since, UserOwner, UserRecord, is_unset};
 use serde::{Deserialize, Serialize};
 
 use super::users::{check_authenticator, digest, record};
@@ -196,14 +196,18 @@ fn import(
 }
 
 /// A file can still have the hash that a login has replaced by a stronger one. The password is the same then.
-pub fn with_upgraded_password<'a>(user: &'a NewUser, old: &UserRecord) -> Cow<'a, NewUser> {
-    if old.weaker_hash == 0 || old.weaker_hash != digest(&user.password) {
+fn with_upgraded_password<'a>(user: &'a NewUser, old: &UserRecord) -> Cow<'a, NewUser> {
+    if !was_upgraded_from(old, &user.password) {
         return Cow::Borrowed(user);
     }
     Cow::Owned(NewUser {
         password: old.password.clone(),
         ..user.clone()
     })
+}
+
+pub(crate) fn was_upgraded_from(user: &UserRecord, encrypted: &PasswordRecord) -> bool {
+    user.weaker_hash != 0 && user.weaker_hash == digest(encrypted)
 }
 
 /// Whether the stored password still works after the import.

@@ -3,6 +3,7 @@
 use std::fs;
 
 use anyhow::Result;
+use cluster_tests::wait_for;
 
 use super::{FILE, start, write_files};
 
@@ -110,5 +111,49 @@ async fn sync_keeps_what_a_file_names_with_its_namespace_in_front() -> Result<()
     let second = shell.text(&sync).await?;
     assert!(second.contains("    - eve") && !second.contains("- bob"), "{second}");
     assert_eq!(shell.users("--namespace acme").await?, "bob");
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_second_move_ends_anonymous_access_and_keeps_upgraded_hashes() -> Result<()> {
+    let (cluster, shell, ..) = start().await?;
+    let folder = tempfile::tempdir()?;
+    let at = folder.path().display();
+    let migrate = async |anonymous: bool| {
+        let config = format!("listener 1\nallow_anonymous {anonymous}\npassword_file {at}/passwd\n");
+        fs::write(folder.path().join("main.conf"), config)?;
+        shell
+            .text(&format!(
+                "migrate mosquitto {at}/main.conf --chain plant --out {at}/{anonymous}"
+            ))
+            .await?;
+        anyhow::Ok(format!("apply -f {at}/{anonymous} --sync"))
+    };
+    // The password is `pw`.
+    fs::write(
+        folder.path().join("passwd"),
+        "ada:$7$101$c2FsdHNhbHRzYWx0$LLKkEbEE6A0ZzBgDD1a8DxtZgwjUsWayIyP80udI8/oy/V5JrBisQZnPkSqa7DTcD2GFAT9Bqc/9Z8XDXv/2PA==\n",
+    )?;
+    shell.text(&migrate(true).await?).await?;
+    assert_eq!(
+        shell
+            .login("--listener plant --username ada --password-stdin <<< pw")
+            .await?,
+        "ALLOW"
+    );
+    wait_for("the stronger hash", async || {
+        Ok((shell.json("user get ada --chain plant").await?["hash"] == "argon2id").then_some(()))
+    })
+    .await?;
+
+    let sync = migrate(false).await?;
+    shell.refused(&sync, "0 replacements and 1 deletion").await?;
+    shell.text(&format!("{sync} --yes")).await?;
+    shell
+        .refused("authenticator get anonymous --chain plant", "anonymous")
+        .await?;
+    shell
+        .script("authenticator get password_based:built_in_database")
+        .await?;
     cluster.passed()
 }

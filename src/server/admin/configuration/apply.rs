@@ -217,7 +217,7 @@ impl Admin {
 impl Plan<'_> {
     fn chain(&mut self, path: &str, chain: DeclaredChain) -> Result<(), AdminError> {
         let name = &chain.name;
-        let has_others = !self.request.prune && self.after.iter().any(|record| record.key.chain == *name);
+        let has_others = !self.prunes(name) && self.after.iter().any(|record| record.key.chain == *name);
         let has_rules = chain.rules.is_some() || !chain.rule_sets.is_empty();
         let will_exist = !chain.authenticators.is_empty() || has_others || name == GLOBAL_CHAIN;
         if has_rules && !will_exist {

@@ -130,7 +130,7 @@ impl Plan<'_> {
         let mut present = Vec::new();
         let stored = self.admin.store.authenticators();
         for old in stored.into_iter().filter(|record| record.key.chain == chain) {
-            if self.request.prune && !declared.contains(&old.key.id) {
+            if self.prunes(&old.key.chain) && !declared.contains(&old.key.id) {
                 self.delete(old);
             } else {
                 present.push(old.key.id);

@@ -163,6 +163,10 @@ impl Plan<'_> {
             .extend(violations.into_iter().map(|violation| violation.within(path)));
     }
 
+    pub(super) fn prunes(&self, chain: &str) -> bool {
+        self.request.prune || self.request.prune_chains.iter().any(|name| name == chain)
+    }
+
     /// Collects the violations of a result, so that the caller learns of all at once. Other errors end the plan.
     pub(super) fn checked<T>(&mut self, path: &str, result: Result<T, AdminError>) -> Result<Option<T>, AdminError> {
         match result {

@@ -89,7 +89,7 @@ impl Plan<'_> {
             };
             self.rule_set(key, &path, acl.into_iter().map(Into::into).collect());
         }
-        if self.request.prune {
+        if self.prunes(chain) {
             for (key, _) in self.admin.declarable_sets(chain) {
                 if !seen.contains(&(key.namespace.clone(), key.name.clone())) {
                     self.rule_set(key, "", Vec::new());

@@ -265,7 +265,13 @@ impl ImportTask {
 
     /// The record that an import would compare with the stored user.
     async fn predicted_record(&self, user: &ImportedUser, stored: &UserRecord) -> Result<NewUser, AdminError> {
-        let mut record = command::with_upgraded_password(&user.record, stored).into_owned();
+        let mut record = user.record.clone();
+        if record.password != stored.password {
+            let name = self.options.owner.in_namespace(&user.namespace).user(&user.user_id);
+            if self.admin.store.has_upgraded(&name, stored, &record.password) {
+                record.password.clone_from(&stored.password);
+            }
+        }
         if self.options.compares_passwords
             && let Some(password) = &user.plain_password
         {
