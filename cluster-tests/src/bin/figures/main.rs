@@ -68,22 +68,51 @@ struct Arguments {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Section {
+    /// 100,000 users with SHA-256 hashes log in at one of three nodes, 64 at a time: on one connection, on eight, and
+    /// on a stream. All have logged in before, so the first row can include sled's delayed write of those logins. The
+    /// reference is the same gRPC service, which allows every login. It uses tonic's codec, which a node bypasses, so a
+    /// ratio near 1 does not mean that a login is free.
     Logins,
+    /// Logins of 100,000 users at one node: in one namespace, in 10,000, and with 100,000 bans.
     Namespaces,
+    /// The request of each broker and proxy for 100,000 users, 64 at a time. The node has verified their argon2id
+    /// hashes before. The reference responds without deciding.
     Adapters,
+    /// The first logins of 128 users with argon2id, at one node with all cores. The reference only hashes.
     Argon,
+    /// Whole exchanges of 100,000 users, with SHA-256 and SHA-512. The reference is two empty calls and the arithmetic.
     Scram,
+    /// The leader of three nodes creates users with a given hash. The reference is three processes of etcd 3.4.
     Writes,
+    /// Three nodes import `--users` hashed users and 128 plain ones; then their memory and start time. The references
+    /// are three sled stores and the hash function.
     Import,
+    /// An import of ten times `--users`, a snapshot on every node, and a restart. It counts elections, and needs more
+    /// than ten times the memory.
     Scale,
+    /// One token each for HS256, RS256, ES256 and EdDSA, which the node checks at every login. The reference is an
+    /// empty call and the signature check.
     Tokens,
+    /// Logins of 100,000 users on a stream, through 8 connections to PostgreSQL. The reference is a loop with the same
+    /// driver and hash.
     Sql,
+    /// The same as `sql`, with Redis.
     Redis,
+    /// Time and size of dashboard pages with `--users` users.
     Pages,
+    /// 10,000 returning devices connect to Mosquitto and disconnect, 64 at a time. The reference uses their
+    /// `password_file`, with the default hash of `mosquitto_passwd`.
     Mosquitto,
+    /// Mosquitto passes messages with QoS 0: 100,000 on one topic; from 500 devices with 20 topics each; 10,000
+    /// retained ones; 20 to 500 subscribers. Each pass has new topics. The reference uses an `acl_file`.
     Messages,
+    /// Logins of 100,000 users with salted SHA-256 hashes, 64 at a time. The reference is simple binds at OpenLDAP.
     Ldap,
+    /// 20,000 devices return after their node is killed, 512 at a time. Each 100 of them share an argon2id hash.
+    /// Meanwhile 400 attackers guess, each time from another network.
     Storm,
+    /// Topic checks of 100,000 users, with and without tickets. Then the node remembers the logins of `--users`
+    /// clients.
     Tickets,
 }
 
