@@ -13,6 +13,7 @@ pub mod disk;
 mod entry;
 mod error;
 pub mod format_0;
+mod group_index;
 mod handle;
 mod history;
 pub mod journal;
@@ -55,6 +56,7 @@ pub use self::command::{
 };
 pub use self::entry::{CommittedEntry, Envelope, Origin, Payload, WriteOptions};
 pub use self::error::StoreError;
+pub use self::group_index::UserSet;
 pub use self::handle::{JournalFacts, LoadedSnapshot, Settings, Store};
 pub use self::history::{ChangeRecord, ChangeSummary, Version, VersionContent, VersionedObject};
 pub use self::merge::{MERGE_VERSION, StatedFields, UserField};

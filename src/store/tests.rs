@@ -22,6 +22,7 @@ mod bootstraps;
 mod configuration;
 mod damage;
 mod deleted_users;
+mod groups;
 mod history;
 mod keys;
 mod merging;

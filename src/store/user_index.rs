@@ -1,13 +1,15 @@
-//! Two small sets of users, so that filters and samples need not read all users.
+//! Small sets of users, so that filters and samples need not read all users.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::RwLock;
+use portcullis_model::auth::{AclRule, Since};
 use serde::Deserialize;
 
 use super::blocks::BlockTables;
+use super::group_index::{GroupIndex, UserSet};
 use super::value;
 
 /// One of this many users is in [`UserIndex::sampled`].
@@ -46,22 +48,48 @@ pub(super) struct UserIndex {
     flagged: KeySet,
     /// The users that come first in a sample.
     sampled: KeySet,
+    pub groups: GroupIndex,
     version: AtomicU64,
 }
 
 /// The first fields of a `UserRecord`, because decoding a million whole records would slow the start down.
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 struct UserFlags<'a> {
     #[serde(borrow)]
     _password: &'a serde_bytes::Bytes,
     is_superuser: bool,
     disabled: bool,
     expires_at: Option<u64>,
+    #[serde(borrow)]
+    _attributes: BTreeMap<&'a str, &'a str>,
+    acl: Vec<AclRule>,
+    _revision: u64,
+    _updated_at: u64,
+    #[serde(default, with = "Since::<2>")]
+    _client_id: &'a str,
+    #[serde(borrow, default, with = "Since::<2>")]
+    groups: Vec<&'a str>,
 }
 
-fn is_flagged(user: &[u8]) -> bool {
-    value::decode_start::<UserFlags<'_>>(user)
-        .is_some_and(|user| user.is_superuser || user.disabled || user.expires_at.is_some())
+impl<'a> UserFlags<'a> {
+    /// A user that does not exist has no flags.
+    fn read(user: Option<&'a [u8]>) -> Self {
+        user.and_then(value::decode_start).unwrap_or_default()
+    }
+
+    fn is_flagged(&self) -> bool {
+        self.is_superuser || self.disabled || self.expires_at.is_some()
+    }
+
+    fn into_sets(mut self) -> Vec<UserSet<'a>> {
+        self.groups.sort_unstable();
+        self.groups.dedup();
+        let mut sets: Vec<_> = self.groups.into_iter().map(UserSet::Group).collect();
+        if !self.acl.is_empty() {
+            sets.push(UserSet::WithOwnRules);
+        }
+        sets
+    }
 }
 
 /// The place of a user in a sample.
@@ -83,10 +111,12 @@ fn rank(key: &[u8]) -> SampleRank {
 impl UserIndex {
     /// Follows the change of a user, who had the value `old`.
     pub(super) fn update(&self, key: &[u8], new: Option<&[u8]>, old: Option<&[u8]>) {
-        let is_now_flagged = new.is_some_and(is_flagged);
-        if is_now_flagged != old.is_some_and(is_flagged) {
-            self.flagged.set(key, is_now_flagged);
+        let after = UserFlags::read(new);
+        let before = UserFlags::read(old);
+        if after.is_flagged() != before.is_flagged() {
+            self.flagged.set(key, after.is_flagged());
         }
+        self.groups.update(key, &after.into_sets(), &before.into_sets());
         if new.is_some() != old.is_some() && rank(key).round == 0 {
             self.sampled.set(key, new.is_some());
         }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use portcullis_model::auth::{Reason, Timestamp, UserKey, UserOwner, UserRecord};
 
+use super::blocks::KeyValue;
 use super::error::StoreError;
+use super::group_index::{MemberNames, UserSet};
 use super::view::View;
 use super::{key, value};
 
@@ -25,6 +27,7 @@ pub struct UserQuery {
     pub blocked: Option<(Option<Reason>, Timestamp)>,
     /// Selects the members of this group.
     pub group: String,
+    pub has_own_rules: bool,
     /// Selects users that have not logged in since then.
     pub unused_since: Option<Timestamp>,
     /// Selects users that depend on their old password at this time.
@@ -41,9 +44,16 @@ impl UserQuery {
         self.contains.is_empty()
             && self.is_superuser.is_none()
             && self.blocked.is_none()
-            && self.group.is_empty()
+            && self.indexed_set().is_none()
             && self.unused_since.is_none()
             && self.with_old_password_at.is_none()
+    }
+
+    fn indexed_set(&self) -> Option<UserSet<'_>> {
+        if !self.group.is_empty() {
+            return Some(UserSet::Group(&self.group));
+        }
+        self.has_own_rules.then_some(UserSet::WithOwnRules)
     }
 
     /// Whether a user passes the filters on its fields.
@@ -51,6 +61,7 @@ impl UserQuery {
         self.is_superuser.is_none_or(|wanted| wanted == record.is_superuser)
             && self.blocked.is_none_or(|(reason, now)| record.blocked(now) == reason)
             && (self.group.is_empty() || record.groups.contains(&self.group))
+            && (!self.has_own_rules || !record.acl.is_empty())
             && self
                 .unused_since
                 .is_none_or(|since| record.used_until(logins_since) <= since)
@@ -83,17 +94,10 @@ pub(super) fn list_users(view: &View, query: &UserQuery) -> Result<UserPage, Sto
     let logins_since: Timestamp = view.get(&[key::LOGINS_SINCE])?.unwrap_or_default();
 
     let from = prefix.clone().max(key::page_start(&owner, &query.after));
-    let wants_flagged = query.is_superuser == Some(true) || matches!(query.blocked, Some((Some(_), _)));
-    let users: Box<dyn Iterator<Item = _>> = if wants_flagged {
-        let with_record = |key: Vec<u8>| view.read(&key, |user| user.map(<[u8]>::to_vec)).map(|user| (key, user));
-        Box::new(view.users.flagged_from(&from).filter_map(with_record))
-    } else {
-        Box::new(view.blocks.records_from(&owner, &from))
-    };
+    let users = candidates(view, query, &owner, from)
+        .take_while(|(key, _)| key.starts_with(&prefix))
+        .filter(|(_, bytes)| may_be_member(bytes, &query.group));
     for (read, (key, bytes)) in users.enumerate() {
-        if !key.starts_with(&prefix) {
-            break;
-        }
         if page.users.len() == query.limit || read == MAX_READ {
             page.more = true;
             break;
@@ -109,6 +113,45 @@ pub(super) fn list_users(view: &View, query: &UserQuery) -> Result<UserPage, Sto
         }
     }
     Ok(page)
+}
+
+/// The users from the key `from` on, without those that an index rules out.
+fn candidates<'a>(
+    view: &'a View,
+    query: &UserQuery,
+    owner: &'a [u8],
+    from: Vec<u8>,
+) -> Box<dyn Iterator<Item = KeyValue> + 'a> {
+    let with_record = move |key: Vec<u8>| view.read(&key, |user| user.map(<[u8]>::to_vec)).map(|user| (key, user));
+    let key_of = move |name: Box<[u8]>| [owner, &name].concat();
+    if query.is_superuser == Some(true) || matches!(query.blocked, Some((Some(_), _))) {
+        return Box::new(view.users.flagged_from(&from).filter_map(with_record));
+    }
+    let Some(set) = query.indexed_set() else {
+        return Box::new(view.blocks.records_from(owner, &from));
+    };
+    match view.users.groups.names(owner, set) {
+        MemberNames::Exactly(names) => {
+            let keys = names.into_iter().map(key_of).skip_while(move |key| *key < from);
+            Box::new(keys.filter_map(with_record))
+        }
+        MemberNames::Between { first, last } => {
+            let end = key_of(last);
+            let users = view.blocks.records_from(owner, &from.max(key_of(first)));
+            Box::new(users.take_while(move |(key, _)| *key <= end))
+        }
+    }
+}
+
+/// The record of a member contains the name of the group near its end. This search is much faster than decoding, so the users that
+/// it skips do not count towards [`MAX_READ`].
+fn may_be_member(record: &[u8], group: &str) -> bool {
+    let name = group.as_bytes();
+    name.is_empty()
+        || record
+            .windows(name.len())
+            .rev()
+            .any(|part| part.first() == name.first() && part == name)
 }
 
 /// The last count of a prefix. Clients that page through a list request the same count with each page.
