@@ -69,6 +69,7 @@ impl ListEdits {
                 authenticator: sent.authenticator.clone(),
                 namespace: sent.namespace.clone(),
                 user_id: sent.user_id.clone(),
+                with_rules: false,
             };
             let before = users.get(key).await?.into_inner();
             self.apply(&before, sent);

@@ -35,6 +35,7 @@ async fn namesakes(client: &Client, user: &User) -> Vec<User> {
             authenticator: id,
             namespace: user.namespace.clone(),
             user_id: user.user_id.clone(),
+            with_rules: false,
         };
         if let Ok(namesake) = client.users().get(request).await {
             found.push(namesake.into_inner());

@@ -86,6 +86,7 @@ pub(super) async fn run(mut options: RotateOptions, global: &GlobalOptions) -> a
         authenticator: SCRAM_DATABASE.to_owned(),
         user_id: options.name.clone(),
         namespace: namespace.name,
+        with_rules: false,
     };
     let request = RotateUserRequest {
         chain,

@@ -1,6 +1,7 @@
 //! All administrative operations, for every interface: users, authenticators, operators, nodes, diagnosis.
 
 mod access;
+mod applied_rules;
 mod audit;
 mod authenticators;
 mod bans;
@@ -29,6 +30,7 @@ mod view;
 #[cfg(test)]
 pub(crate) use self::access::OPERATIONS;
 pub use self::access::{AccessError, Call, ChainName, Listener, Operation, Policy, Target, WholeCluster, op};
+pub use self::applied_rules::{AppliedRule, AppliedRules, CheckedClient, RuleContent, TopicPart, topic_parts};
 pub use self::audit::{audit_authenticator, audit_object};
 pub use self::authenticators::chains::{EffectiveChain, chain_or_global, effective_chain};
 pub use self::authenticators::create::{AuthenticatorDraft, DEFAULT_TIMEOUT};

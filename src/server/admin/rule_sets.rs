@@ -60,6 +60,27 @@ impl Admin {
         })
     }
 
+    /// The first sets for whole namespaces that the caller may see, each behind the name of its namespace.
+    pub fn list_namespace_rule_sets(&self, call: &Call<op::ListRuleSets>, limit: usize) -> RuleSetList {
+        let mut keys = self.store.rule_set_tables();
+        keys.retain(|key| {
+            key.kind == RuleSetKind::Namespace
+                && key.chain == call.target.name()
+                && call.scope.allows_namespace(&key.namespace)
+        });
+        let items = keys.iter().take(limit).filter_map(|key| {
+            let set = self.store.rule_set(&key.chain, &key.namespace, key.kind, "")?;
+            Some((key.namespace.clone(), set))
+        });
+        RuleSetList {
+            page: ListPage {
+                items: items.collect(),
+                next_page_token: String::new(),
+            },
+            total_size: keys.len() as u64,
+        }
+    }
+
     /// Returns a set as this node has it.
     pub fn get_rule_set(
         &self,

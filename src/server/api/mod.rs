@@ -1,5 +1,6 @@
 //! The gRPC interface for clients and operators: one file for each service.
 
+mod applied_rules;
 mod audit;
 mod authenticators;
 mod backend_status;

@@ -14,10 +14,10 @@ use super::convert::{
     or_collect, required, revision_from, timestamp, with_caller,
 };
 use super::mask::UpdateMask;
-use super::user_files;
+use super::{applied_rules, user_files};
 use crate::admin::{
-    Admin, AdminError, ListPage, NewPassword, User, UserDraft, UserListRequest, UserPatch, UserRotation, WholeCluster,
-    op,
+    Admin, AdminError, CheckedClient, ListPage, NewPassword, User, UserDraft, UserListRequest, UserPatch, UserRotation,
+    WholeCluster, op,
 };
 
 const UPDATABLE: [&str; 9] = [
@@ -44,6 +44,7 @@ impl Users for Admin {
             is_superuser: request.is_superuser,
             page_size: request.page_size,
             group: request.group,
+            has_own_rules: false,
             unused_for: optional_duration(request.unused_for, "unused_for").map_err(AdminError::from)?,
             uses_old_password: request.uses_old_password,
             page_token: request.page_token,
@@ -62,7 +63,19 @@ impl Users for Admin {
         let (caller, request) = with_caller(request)?;
         let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
         let call = self.call(op::GetUser, caller, owner)?;
-        Ok(message(self.get_user(&call, &request.user_id).await?).into())
+        let user = self.get_user(&call, &request.user_id).await?;
+        let mut applied_rules = None;
+        if request.with_rules {
+            let applied = self
+                .rules_of_user(&call, &user.key, CheckedClient::default(), None)
+                .await?;
+            applied_rules = Some(applied_rules::message(applied));
+        }
+        Ok(pb::User {
+            applied_rules,
+            ..message(user)
+        }
+        .into())
     }
 
     async fn create(&self, request: Request<pb::CreateUserRequest>) -> RpcResult<pb::User> {
@@ -233,6 +246,7 @@ fn message(user: User) -> pb::User {
         expires_at: user.expires_at.map(timestamp),
         attributes: user.attributes,
         acl: user.acl.into_iter().map(Into::into).collect(),
+        applied_rules: None,
         hash: user.hash,
         revision: user.revision,
         updated_at: known_timestamp(user.updated_at),

@@ -3,6 +3,7 @@
 //! A login yields a [`Client`]. A later question finds it again by its ticket, or else by its names (`find.rs`). Then `cut_off.rs` and
 //! `rules.rs` decide, from that client and the store alone.
 
+mod assumed;
 mod client;
 mod client_ids;
 mod cut_off;
@@ -22,6 +23,7 @@ mod rules;
 mod table;
 mod ticket;
 
+pub(crate) use self::assumed::{assumed_rules_of_user, assumed_rules_without_user};
 pub(crate) use self::client::{AllowedLogin, StoreView};
 pub use self::client::{Client, Source};
 pub(crate) use self::client_ids::{Separator, Tenant};

@@ -98,6 +98,7 @@ pub struct UserListRequest {
     /// Why the users cannot log in; `Some(None)` selects those that can.
     pub blocked: Option<Option<Reason>>,
     pub group: String,
+    pub has_own_rules: bool,
     /// Selects users without a login for this long.
     pub unused_for: Option<Duration>,
     pub uses_old_password: bool,
@@ -153,6 +154,7 @@ impl Admin {
         let unused_since = request.unused_for.map(|time| earlier_by(now, time));
         let query = UserQuery {
             group: request.group,
+            has_own_rules: request.has_own_rules,
             unused_since,
             with_old_password_at: request.uses_old_password.then_some(now),
             owner: request.owner.clone(),

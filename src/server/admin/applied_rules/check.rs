@@ -1,0 +1,284 @@
+//! Finds the client that an operator means, and decides about a topic as if that client had just logged in.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use portcullis_backends::{ParsedSettings, Reconciler, user_source};
+use portcullis_model::auth::{
+    Access, BoxFuture, Chain, ClientRules, Credentials, Link, LoginTrace, NameKind, Patience, Reason,
+    RequestedNamespace, SourceCall, SourcePurpose, SourceStep, UserDirectory as _, UserKey, UserOwner, parse_address,
+};
+use portcullis_store::Role;
+
+use super::rows::{AppliedRule, Visibility, rows_of};
+use crate::admin::access::{Call, ChainName, Operation, op};
+use crate::admin::error::AdminError;
+use crate::admin::handle::Admin;
+use crate::permissions::{StoreView, assumed_rules_of_user, assumed_rules_without_user};
+
+/// A page or a command waits this long for the rule sources.
+const SOURCE_WAIT: Duration = Duration::from_secs(3);
+const MAX_NAME_BYTES: usize = 1024;
+
+/// What an operator knows about a client. Each part can be empty.
+#[derive(Clone, Debug, Default)]
+pub struct CheckedClient {
+    pub namespace: String,
+    pub username: String,
+    pub client_id: String,
+    pub peer_host: String,
+}
+
+#[derive(Clone, Debug)]
+pub struct AppliedRules {
+    /// The built-in user that the client is taken for.
+    pub user: Option<UserKey>,
+    pub namespace: String,
+    /// The name that the clients of that user send. It can begin with the namespace.
+    pub login_name: String,
+    /// The only client ID with which that user can log in; empty if any works.
+    pub required_client_id: String,
+    /// Why the client may use no topic, whatever its rules say.
+    pub blocked: Option<Reason>,
+    pub is_superuser: bool,
+    /// A token or a backend can admit a client with these names, and give it other rules.
+    pub may_bring_rules: bool,
+    pub rows: Vec<AppliedRule>,
+    /// The decision, if a topic was checked.
+    pub verdict: Option<Result<(), Reason>>,
+}
+
+/// A client before its rule sources are asked.
+struct AssumedClient {
+    chain: String,
+    sent: Credentials,
+    rules: ClientRules,
+    user: Option<UserKey>,
+    login_name: String,
+    required_client_id: String,
+}
+
+impl Admin {
+    /// The rules of a built-in user as this node has them. `client` supplies the names that the user does not fix.
+    pub fn rules_of_user<'a>(
+        &'a self,
+        call: &'a Call<op::GetUser>,
+        user: &'a UserKey,
+        client: CheckedClient,
+        access: Option<&'a Access>,
+    ) -> BoxFuture<'a, Result<AppliedRules, AdminError>> {
+        Box::pin(async move {
+            call.require_within(&user.owner())?;
+            check_input(&client, access)?;
+            let sent = self.credentials_of(client, RequestedNamespace::default());
+            let assumed = self.assume_user(user, sent)?;
+            Ok(self.apply_rules(assumed, access, visibility(call, &user.chain)).await)
+        })
+    }
+
+    /// Decides about a topic for the first built-in user with these names, or else for a client without rules of its own.
+    pub fn check_topic<'a>(
+        &'a self,
+        call: &'a Call<op::ListRuleSets>,
+        client: CheckedClient,
+        access: &'a Access,
+    ) -> BoxFuture<'a, Result<AppliedRules, AdminError>> {
+        Box::pin(async move {
+            check_input(&client, Some(access))?;
+            let namespace = RequestedNamespace {
+                name: call.namespace(&client.namespace)?,
+                is_from_key: call.scope.namespace.is_some(),
+            };
+            let sent = self.credentials_of(client, namespace);
+            let reconciler = self.running_chains()?;
+            let name = call.target.name();
+            let chain = reconciler.chains().named(name).unwrap_or_else(|| {
+                Arc::new(Chain {
+                    name: name.to_owned(),
+                    ..Chain::default()
+                })
+            });
+
+            let assumed = match self.first_user(&chain, &sent) {
+                Some(user) => self.assume_user(&user, sent)?,
+                None => AssumedClient {
+                    chain: chain.name.clone(),
+                    rules: assumed_rules_without_user(&chain, reconciler.chains(), self.store_view(&sent)),
+                    sent,
+                    user: None,
+                    login_name: String::new(),
+                    required_client_id: String::new(),
+                },
+            };
+            let mut applied = self.apply_rules(assumed, Some(access), visibility(call, name)).await;
+            applied.may_bring_rules = chain.links.iter().any(can_bring_rules);
+            Ok(applied)
+        })
+    }
+
+    fn running_chains(&self) -> Result<Arc<Reconciler>, AdminError> {
+        self.reconciler
+            .upgrade()
+            .ok_or_else(|| AdminError::Internal("this node is stopping".to_owned()))
+    }
+
+    fn store_view<'a>(&'a self, sent: &'a Credentials) -> StoreView<'a> {
+        StoreView {
+            store: &self.store,
+            sent,
+            now: self.clock.now(),
+        }
+    }
+
+    fn credentials_of(&self, client: CheckedClient, namespace: RequestedNamespace) -> Credentials {
+        Credentials {
+            username: client.username,
+            client_id: client.client_id,
+            peer_host: client.peer_host,
+            namespace,
+            // The metrics of a rule source leave out the questions that are traced.
+            trace: LoginTrace::recording(Arc::clone(&self.clock)),
+            ..Credentials::default()
+        }
+    }
+
+    /// The user of a disabled authenticator comes last. It is found, because its clients are cut off.
+    fn first_user(&self, chain: &Chain, sent: &Credentials) -> Option<UserKey> {
+        let mut links: Vec<_> = chain.links.iter().collect();
+        links.sort_by_key(|link| !link.enabled);
+        links.into_iter().find_map(|link| {
+            let users = link.users?;
+            let sent_name = users.id_type.pick(sent.names());
+            let name = users.locate(&self.store, &chain.name, &link.id, &sent.namespace, sent_name);
+            name.find(&self.store, &chain.name, &link.id)?;
+            Some(UserOwner::from_stored(&chain.name, &name.owner(&link.id)).user(name.user_id))
+        })
+    }
+
+    fn assume_user(&self, user: &UserKey, mut sent: Credentials) -> Result<AssumedClient, AdminError> {
+        let owner = user.owner();
+        let authenticator = self.authenticator_record(&owner.authenticator())?;
+        let users = user_source(&authenticator).unwrap_or_default();
+        let record = self.store.user(&user.chain, &user.authenticator, &user.user_id);
+        let record = record.ok_or_else(|| AdminError::not_found("user", &user.user_id))?;
+
+        let login_name = match users.separator {
+            Some(sign) if !owner.namespace().is_empty() => format!("{}{sign}{}", owner.namespace(), user.user_id),
+            _ => user.user_id.clone(),
+        };
+        let mut required_client_id = record.client_id.clone();
+        if required_client_id.is_empty() && ParsedSettings::stored(&authenticator).ties_client_ids() {
+            required_client_id.clone_from(&login_name);
+        }
+        if sent.client_id.is_empty() {
+            sent.client_id.clone_from(&required_client_id);
+        }
+        if users.id_type == NameKind::Username {
+            sent.username.clone_from(&login_name);
+        }
+
+        let reconciler = self.running_chains()?;
+        Ok(AssumedClient {
+            chain: user.chain.clone(),
+            rules: assumed_rules_of_user(user, users, reconciler.chains(), self.store_view(&sent)),
+            sent,
+            user: Some(user.clone()),
+            login_name,
+            required_client_id,
+        })
+    }
+
+    async fn apply_rules(
+        &self,
+        client: AssumedClient,
+        access: Option<&Access>,
+        visibility: Visibility,
+    ) -> AppliedRules {
+        let mut rules = client.rules;
+        let names = client.sent.names();
+        let source_call = || SourceCall {
+            sent: &client.sent,
+            patience: Patience {
+                deadline: Instant::now() + SOURCE_WAIT,
+                blocks_broker: false,
+            },
+            clock: &*self.clock,
+        };
+        if visibility.chain {
+            rules.sources = list_each_source(&rules, source_call()).await;
+        }
+        let mut rows = rows_of(&rules, &client.chain, names, visibility);
+
+        let mut verdict = None;
+        if let Some(access) = access {
+            rules.ask_sources(access, source_call()).await;
+            let permission = rules.decide(access, names);
+            let is_by_rule = rules.blocked.is_none() && !rules.is_superuser;
+            if is_by_rule && let Some(row) = rows.iter_mut().find(|row| row.gives(&permission)) {
+                row.decides = true;
+            }
+            verdict = Some(permission.denial.map_or(Ok(()), Err));
+        }
+        AppliedRules {
+            user: client.user,
+            namespace: rules.namespace,
+            login_name: client.login_name,
+            required_client_id: client.required_client_id,
+            blocked: rules.blocked,
+            is_superuser: rules.is_superuser,
+            may_bring_rules: false,
+            rows,
+            verdict,
+        }
+    }
+}
+
+/// A broker needs no rules behind a source that answers for each topic, and none for a blocked client. An operator wants to see them.
+async fn list_each_source(rules: &ClientRules, call: SourceCall<'_>) -> Vec<SourceStep> {
+    let mut lookups = Vec::new();
+    for step in &rules.sources {
+        let mut alone = ClientRules {
+            sources: vec![step.clone()],
+            namespace: rules.namespace.clone(),
+            attributes: rules.attributes.clone(),
+            ..ClientRules::default()
+        };
+        lookups.push(async move {
+            alone.list_sources(SourcePurpose::Lease, call).await;
+            alone.sources
+        });
+    }
+    join_all(lookups).await.concat()
+}
+
+fn can_bring_rules(link: &Link) -> bool {
+    link.enabled && link.anonymous.is_none() && link.users.is_none_or(|users| users.is_optional)
+}
+
+fn visibility<O: Operation>(call: &Call<O>, chain: &str) -> Visibility {
+    let sees_whole_chain = call.require_within(&ChainName(chain.to_owned())).is_ok();
+    Visibility {
+        attributes: call.role >= Role::Editor,
+        rule_sets: sees_whole_chain,
+        chain: sees_whole_chain && call.scope.namespace.is_none(),
+    }
+}
+
+fn check_input(client: &CheckedClient, access: Option<&Access>) -> Result<(), AdminError> {
+    for (field, name) in [("username", &client.username), ("client_id", &client.client_id)] {
+        if name.len() > MAX_NAME_BYTES {
+            return Err(AdminError::invalid(
+                field,
+                format!("must have at most {MAX_NAME_BYTES} bytes"),
+            ));
+        }
+    }
+    if !client.peer_host.is_empty() && parse_address(&client.peer_host).is_none() {
+        return Err(AdminError::invalid("peer_host", "must be an IP address"));
+    }
+    if let Some(access) = access {
+        access.check().map_err(|(field, why)| AdminError::invalid(field, why))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,52 @@
+//! The rules that a client would have if it logged in now. They answer the questions of operators, and never those of a broker.
+
+use portcullis_model::auth::{Chain, ClientRules, LiveChains, NameProof, UserKey, UserName, UserSource};
+
+use super::client::{BackendRights, Client, Source, StoreView};
+use super::cut_off::cut_off;
+use super::proof::LoginProof;
+use super::rules::rules_of;
+
+pub(crate) fn assumed_rules_of_user(
+    user: &UserKey,
+    users: UserSource,
+    chains: &LiveChains,
+    view: StoreView<'_>,
+) -> ClientRules {
+    let owner = user.owner();
+    let name = UserName {
+        namespace: owner.namespace(),
+        user_id: &user.user_id,
+    };
+    let client = Client::of_user(owner.chain(), owner.authenticator_id(), users, name);
+    rules_with_status(&client, chains, view)
+}
+
+/// The client is taken to have proved its name. A client without a name is anonymous, if the chain admits such clients.
+pub(crate) fn assumed_rules_without_user(chain: &Chain, chains: &LiveChains, view: StoreView<'_>) -> ClientRules {
+    let mut client = Client::without_login(&chain.name, &view.sent.namespace.name);
+    client.subject.clone_from(&view.sent.username);
+    let anonymous = chain.links.iter().find(|link| link.enabled && link.anonymous.is_some());
+    if let Some(link) = anonymous
+        && view.sent.username.is_empty()
+    {
+        client.authenticator.clone_from(&link.id);
+        client.source = Source::Backend(BackendRights {
+            proof: LoginProof {
+                name: NameProof::Anonymous,
+                lacks_subject: false,
+            },
+            ..BackendRights::default()
+        });
+    }
+    rules_with_status(&client, chains, view)
+}
+
+fn rules_with_status(client: &Client, chains: &LiveChains, view: StoreView<'_>) -> ClientRules {
+    let user = client.user(view.store);
+    let blocked = cut_off(client, user.as_ref(), view);
+    ClientRules {
+        blocked,
+        ..rules_of(client, user, chains, view)
+    }
+}
