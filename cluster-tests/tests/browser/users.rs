@@ -272,10 +272,10 @@ async fn import_templates_can_be_uploaded_unchanged(test: &mut BrowserTest) -> R
         })
         .await?;
         upload(test, &file, content, "Check only").await?;
-        browser.wait_for_text("2 rows can be stored, 0 cannot.").await?;
+        browser.wait_for_text("2 rows can be stored.").await?;
         upload(test, &file, content, "Import users").await?;
         browser.wait_for_text("The import is done.").await?;
-        browser.wait_for_text("· 0 rejected").await?;
+        expect_counters(test, "Rejected 0").await?;
         fs::remove_file(file)?;
     }
     Ok(())
@@ -307,7 +307,7 @@ async fn an_upload_is_checked_first_and_errors_are_listed_without_passwords(test
     browser
         .wait_for_text("Nothing was stored: 9 invalid rows rejected.")
         .await?;
-    browser.wait_for_text("5,000 rows · 0 added").await?;
+    expect_counters(test, "Added 0 Changed 0 Rejected 9 Valid, not stored 4,991").await?;
     // The header is line 1.
     let first = browser.text_of("section table tbody tr:first-child").await?;
     ensure!(first.starts_with("220"), "the first bad row is {first}");
@@ -322,9 +322,7 @@ async fn an_upload_is_checked_first_and_errors_are_listed_without_passwords(test
     browser
         .wait_for_text("The import is done. 9 invalid rows rejected.")
         .await?;
-    browser
-        .wait_for_text("5,000 rows · 4,991 added · 0 replaced · 0 unchanged · 0 skipped · 9 rejected")
-        .await?;
+    expect_counters(test, "Added 4,991 Changed 0 Rejected 9").await?;
     ensure!(
         is_allowed(&client, "device-4999", "a password to hide").await?,
         "an imported user cannot log in"
@@ -396,6 +394,15 @@ async fn start_import(test: &BrowserTest, count: usize) -> Result<tempfile::Temp
     Ok(folder)
 }
 
+async fn expect_counters(test: &BrowserTest, expected: &str) -> Result<()> {
+    wait_for_page(expected, async || {
+        let shown = test.browser.text_of("#import .figures").await?;
+        let words: Vec<_> = shown.split_whitespace().collect();
+        Ok(words.join(" ").contains(expected).then_some(()))
+    })
+    .await
+}
+
 /// Number of finished rows on the page.
 async fn finished_rows(test: &BrowserTest) -> Result<u64> {
     let shown = test.browser.text_of("#import p").await?;
@@ -435,7 +442,7 @@ async fn an_import_in_the_dashboard_survives_a_leader_change() -> Result<()> {
             Ok(test.browser.text().await?.contains("The import is done.").then_some(()))
         })
         .await?;
-        test.browser.wait_for_text("600 rows · 600 added").await?;
+        expect_counters(test, "Added 600").await?;
         let users = calls::list_users(&test.admin_client().await?, v1::ListUsersRequest::default()).await?;
         ensure!(users.len() == 600, "there are {} users", users.len());
         Ok(())

@@ -5,7 +5,8 @@ use portcullis_client::pb::v1::user::Status;
 use portcullis_client::pb::v1::{ListUsersResponse, User};
 
 use super::lock;
-use crate::cli::output::{Column, brief, date, details, list, pairs, time, yes_no};
+use crate::cli::layout::screen;
+use crate::cli::output::{Column, brief, date, details, list, pairs, time, without, yes_no};
 use crate::cli::rules::rule_table;
 
 const COLUMNS: &[Column<User>] = &[
@@ -20,14 +21,17 @@ const COLUMNS: &[Column<User>] = &[
 const OPTIONAL_COLUMNS: &[Column<User>] = &[
     STATUS,
     ("BAN", ban),
-    ("CLIENT ID", |user| user.client_id.clone()),
+    CLIENT_ID,
     ("NAMESPACE", |user| user.namespace.clone()),
-    ("GROUPS", |user| user.groups.join(", ")),
+    GROUPS,
     ("CERTIFICATE", |user| user.certificate_sha256.clone()),
     LAST_LOGIN,
 ];
 const OLD_PASSWORD: Column<User> = ("OLD PASSWORD", overlap);
 const OLD_CERTIFICATE: Column<User> = ("OLD CERTIFICATE", overlap);
+const CLIENT_ID: Column<User> = ("CLIENT ID", |user| user.client_id.clone());
+const GROUPS: Column<User> = ("GROUPS", |user| user.groups.join(", "));
+const CREDENTIAL: Column<User> = ("CREDENTIAL", credential);
 const STATUS: Column<User> = ("STATUS", status);
 const LAST_LOGIN: Column<User> = ("LAST LOGIN", |user| date(user.last_login.as_ref()));
 
@@ -77,14 +81,48 @@ fn overlap(user: &User) -> String {
     format!("works until {}; {usage}", time(Some(until)))
 }
 
-pub(super) fn user_list(found: &ListUsersResponse, with_last_login: bool) -> String {
-    let mut columns = brief(COLUMNS, &["DISABLED", "ATTRIBUTES", "REVISION"]);
+fn has_certificate(user: &User) -> bool {
+    user.hash == "certificate"
+}
+
+fn credential(user: &User) -> String {
+    if user.certificate_sha256.is_empty() {
+        return "any certificate of the CA with this name".to_owned();
+    }
+    "pinned certificate".to_owned()
+}
+
+/// The layout leaves out the columns that no user has a value for.
+fn terminal_columns(users: &[User], with_last_login: bool) -> Vec<Column<User>> {
+    let mut columns = without(COLUMNS, &["DISABLED", "EXPIRES", "HASH", "ATTRIBUTES", "REVISION"]);
+    if !users.iter().any(|user| user.is_superuser) {
+        columns = without(&columns, &["SUPERUSER"]);
+    }
+    columns.insert(1, STATUS);
     if with_last_login {
-        columns = brief(&columns, &["EXPIRES", "HASH", "SUPERUSER"]);
+        columns.push(LAST_LOGIN);
+    } else {
+        columns.push(("EXPIRES", |user| date(user.expires_at.as_ref())));
+    }
+    columns.extend([CLIENT_ID, GROUPS]);
+    columns
+}
+
+/// Scripts rely on the positions of the columns, so a new one goes to the end.
+fn all_columns(with_last_login: bool) -> Vec<Column<User>> {
+    let mut columns = COLUMNS.to_vec();
+    if with_last_login {
         columns.push(LAST_LOGIN);
     }
-    // Scripts rely on the positions of the other columns.
-    columns.push(STATUS);
+    columns.extend([STATUS, CLIENT_ID, GROUPS]);
+    columns
+}
+
+pub(super) fn user_list(found: &ListUsersResponse, with_last_login: bool) -> String {
+    let columns = match screen().stdout {
+        Some(_) => terminal_columns(&found.users, with_last_login),
+        None => all_columns(with_last_login),
+    };
     let mut text = list(&columns, &found.users);
     if found.total_size > 0 {
         text += &format!("\n{} of {} users", found.users.len(), found.total_size);
@@ -103,7 +141,13 @@ pub(super) fn user_details(user: &User) -> String {
         optional.push(OLD_CERTIFICATE);
     }
     optional.retain(|(_, cell)| !cell(user).is_empty());
-    let mut columns = [COLUMNS, &optional, DETAIL_COLUMNS].concat();
+    let mut columns = COLUMNS.to_vec();
+    if has_certificate(user) {
+        columns = brief(&columns, &["HASH"]);
+        optional.insert(1, CREDENTIAL);
+    }
+    columns.extend(optional);
+    columns.extend(DETAIL_COLUMNS);
     if user.lock.is_some() {
         columns.extend_from_slice(lock::COLUMNS);
     }

@@ -1,37 +1,26 @@
 //! The first rows of a file as the import has read them, and what existing users lose.
 
 use maud::{Markup, html};
-use portcullis_client::pb::v1::ImportPreview;
+use portcullis_client::pb::v1::{ImportPreview, PreviewRow};
 use portcullis_cluster::ImportReport;
 
 use super::choices::describe;
-use crate::ui::format::count;
+use crate::ui::format::count_of;
 use crate::ui::{Tone, banner, table, with_code};
 
-const COLUMNS: [&str; 8] = [
-    "Line",
-    "User",
-    "Password",
-    "Superuser",
-    "Disabled",
-    "Expires",
-    ">Attributes",
-    ">Rules",
-];
+const COLUMNS: [&str; 6] = ["Line", "User", "Credential", "Groups", "Client ID", "Other fields"];
 
 pub(super) fn first_rows(preview: &ImportPreview) -> Markup {
     if preview.rows.is_empty() {
         return html! {};
     }
-    let yes_no = |flag: bool| html! { @if flag { "Yes" } @else { span.muted { "No" } } };
-    let number = |number: u32| html! { td.num.muted[number == 0] { (count(number.into())) } };
     let algorithm = if preview.bare_hash_length > 0 {
         describe(&preview.algorithm)
     } else {
         None
     };
     html! {
-        div.stack id="preview" {
+        section.tight.folding id="preview" {
             h2 { "First rows" }
             p.muted {
                 "Format: " (with_code(&preview.format)) "."
@@ -40,19 +29,48 @@ pub(super) fn first_rows(preview: &ImportPreview) -> Markup {
             (table("First rows", &COLUMNS, &html! {
                 @for row in &preview.rows {
                     tr {
-                        td { (row.line) }
-                        td { (row.user_id) }
-                        td { @if row.hash.is_empty() { "Plain text" } @else { "Hash (" (row.hash) ")" } }
-                        td { (yes_no(row.is_superuser)) }
-                        td { (yes_no(row.disabled)) }
-                        td { @if row.expires_at.is_empty() { span.muted { "Never" } } @else { (row.expires_at.replace('T', "\u{a0}").replace('Z', "\u{a0}UTC")) } }
-                        (number(row.attributes))
-                        (number(row.rules))
+                        td.muted data-label="Line" { (row.line) }
+                        th scope="row" { (row.user_id) @if !row.namespace.is_empty() { span.muted { " in " (row.namespace) } } }
+                        td { (credential(row)) }
+                        td data-label="Groups" { @if row.groups.is_empty() { span.muted { "None" } } @else { (row.groups.join(", ")) } }
+                        td data-label="Client ID" { @if row.client_id.is_empty() { span.muted { "Any" } } @else { code { (row.client_id) } } }
+                        td { (other_fields(row)) }
                     }
                 }
             }))
         }
     }
+}
+
+fn credential(row: &PreviewRow) -> String {
+    match row.hash.as_str() {
+        "" => "Password, stored as a hash".to_owned(),
+        "certificate" => "Certificate".to_owned(),
+        algorithm => format!("Hash ({algorithm})"),
+    }
+}
+
+/// The fields that most users do not have.
+fn other_fields(row: &PreviewRow) -> String {
+    let mut parts = Vec::new();
+    if row.is_superuser {
+        parts.push("Superuser".to_owned());
+    }
+    if row.disabled {
+        parts.push("Disabled".to_owned());
+    }
+    if !row.expires_at.is_empty() {
+        parts.push(format!(
+            "Expires {}",
+            row.expires_at.replace('T', " ").replace('Z', " UTC")
+        ));
+    }
+    for (number, noun) in [(row.attributes, "attribute"), (row.rules, "rule")] {
+        if number > 0 {
+            parts.push(count_of(number.into(), noun));
+        }
+    }
+    parts.join(" · ")
 }
 
 pub(super) fn losses(report: &ImportReport) -> Markup {

@@ -139,10 +139,12 @@ async fn result_page(
         @if !is_running {
             @if let Some(preview) = &report.preview { (preview::first_rows(preview)) }
         }
+        (rejected_rows(owner, &report.id, &rows))
         @if is_running {
             form.actions method="post" action=(import_url(owner, &report.id, "/stop")) { (Button::new("Stop import").disabled(why_disabled)) }
         } @else if is_kept(session, import) {
             form.form method="post" action=(import_url(owner, &report.id, "")) {
+                h2 { "Import this file" }
                 @if bare_hashes(import).is_some() { (choices::algorithm_fields(&options.algorithm, errors)) }
                 @if report.failed > 0 || options.password_type.is_some() { (choices::password_field(options)) }
                 (choices::conflict_fields(options, file_rows))
@@ -153,12 +155,11 @@ async fn result_page(
                 }
             }
         } @else {
-            p {
-                (link(&urls::of_owner(owner, "/users"), "Users")) " "
+            div.actions {
+                (link(&urls::of_owner(owner, "/users"), "Users"))
                 (link(&urls::of_owner(owner, "/users/import"), "Import a file"))
             }
         }
-        (rejected_rows(owner, &report.id, &rows))
     };
     let title = format!(
         "{} of {}",
@@ -186,9 +187,11 @@ fn final_result(report: &ImportReport, valid_rows: u64) -> StatusText {
     if report.dry_run {
         let valid = count_of(valid_rows, "row");
         let failed = count(report.failed);
-        let tone = if report.failed == 0 { Tone::Ok } else { Tone::Warn };
+        if report.failed == 0 {
+            return StatusText::new(Tone::Ok, format!("{valid} can be stored. Nothing was stored yet."));
+        }
         return StatusText::new(
-            tone,
+            Tone::Warn,
             format!("{valid} can be stored, {failed} cannot. Nothing was stored."),
         );
     }
@@ -226,19 +229,31 @@ fn progress(import: &NodeImport) -> Markup {
                 }
                 ImportState::Failed => (banner(Tone::Error, &html! { "The import failed: " (with_code(&report.error)) "." }, None)),
             }
-            @if total > 0 || report.state() != ImportState::Failed { p {
-                (count(total)) @if report.state() == ImportState::Running { " of about " (count(expected)) } " rows · "
-                (count(report.created)) (if report.dry_run { " to add · " } else { " added · " }) (count(report.replaced)) (if report.dry_run { " to replace · " } else { " replaced · " })
-                (count(report.unchanged)) " unchanged · " (count(report.skipped)) " skipped · "
-                (count(report.failed)) " rejected"
-                @if report.withheld > 0 { " · " (count(report.withheld)) " valid but not stored" }
-            } }
+            @if matches!(report.state(), ImportState::Running | ImportState::Stopped) { p { (count(total)) " of about " (count(expected)) " rows" } }
+            @if total > 0 || report.state() == ImportState::Running { (counters(report)) }
             (preview::losses(report))
             @if report.duplicates > 0 {
                 (banner(Tone::Warn, &html! { (count_of(report.duplicates, "row")) " replaced by a later row for the same user." }, None))
             }
             @for warning in &report.warnings { (banner(Tone::Warn, &with_code(&capitalized(&format!("{}.", warning.trim_end_matches('.')))), None)) }
         }
+    }
+}
+
+fn counters(report: &ImportReport) -> Markup {
+    let mut counters = vec![
+        (if report.dry_run { "To add" } else { "Added" }, report.created),
+        (if report.dry_run { "To change" } else { "Changed" }, report.replaced),
+        ("Rejected", report.failed),
+    ];
+    let rare = [
+        ("Unchanged", report.unchanged),
+        ("Skipped", report.skipped),
+        ("Valid, not stored", report.withheld),
+    ];
+    counters.extend(rare.into_iter().filter(|(_, rows)| *rows > 0));
+    html! {
+        dl.figures { @for (label, rows) in counters { div { dt { (label) } dd.muted[rows == 0] { (count(rows)) } } } }
     }
 }
 

@@ -23,7 +23,7 @@ pub(super) fn rejected_rows(owner: &UserOwner, import: &str, rows: &[u8]) -> Mar
         return html! {};
     }
     html! {
-        section.stack {
+        section.tight id="rejected" {
             h2 { "Rejected and replaced rows" }
             p { a href=(import_url(owner, import, "/rejected.csv")) { "Download all rows" } " (without passwords)" }
             (table("Rejected and replaced rows", &["Line", "User", "Column", "Reason"], &html! {

@@ -9,8 +9,9 @@ use portcullis_client::pb::v1::{BadRow, ImportUsersHeader, ImportUsersProgress, 
 use portcullis_model::text::printable;
 use portcullis_server::admin::as_spreadsheet_text;
 
+use crate::cli::layout::screen;
 use crate::cli::options::GlobalOptions;
-use crate::cli::output::{Column, OutputFormat, fields, list, note, warn, yes_no};
+use crate::cli::output::{Column, OutputFormat, brief, count, fields, list, note, warn, yes_no};
 
 /// Bad rows that are printed. The file of `--rejects` has all of them.
 const PRINTED_BAD_ROWS: usize = 1000;
@@ -22,6 +23,9 @@ const PREVIEW_COLUMNS: &[Column<PreviewRow>] = &[
     ("SUPERUSER", |row| yes_no(row.is_superuser)),
     ("DISABLED", |row| yes_no(row.disabled)),
     ("EXPIRES", |row| row.expires_at.clone()),
+    ("NAMESPACE", |row| row.namespace.clone()),
+    ("CLIENT ID", |row| row.client_id.clone()),
+    ("GROUPS", |row| row.groups.join(", ")),
 ];
 
 pub(super) struct ImportSummary {
@@ -124,13 +128,16 @@ impl ImportSummary {
             }
             if let Some(preview) = total.preview.as_ref().filter(|preview| !preview.rows.is_empty()) {
                 note(&format!("Format: {}. The first rows:", preview.format));
-                note(&list(PREVIEW_COLUMNS, &preview.rows));
+                note(&preview_table(&preview.rows));
             }
             if header.dry_run || (header.all_or_nothing && total.failed > 0) {
                 note("Nothing was stored");
             }
         }
-        global.show(total, table)
+        global.show(total, |total| match screen().stdout {
+            Some(_) => sentence(total, header.dry_run),
+            None => table(total),
+        })
     }
 }
 
@@ -160,6 +167,49 @@ fn write_rejects(rejects: &mut csv::Writer<File>, rows: &[BadRow]) -> anyhow::Re
         rejects.write_record(cells.map(|cell| as_spreadsheet_text(cell).into_owned()))?;
     }
     Ok(rejects.flush()?)
+}
+
+fn preview_table(rows: &[PreviewRow]) -> String {
+    let mut unused = Vec::new();
+    if !rows.iter().any(|row| row.is_superuser) {
+        unused.push("SUPERUSER");
+    }
+    if !rows.iter().any(|row| row.disabled) {
+        unused.push("DISABLED");
+    }
+    list(&brief(PREVIEW_COLUMNS, &unused), rows)
+}
+
+/// The result for people, without the counters that are zero.
+fn sentence(total: &ImportUsersProgress, is_dry_run: bool) -> String {
+    let counters = [
+        (total.created, if is_dry_run { "to create" } else { "created" }),
+        (total.replaced, if is_dry_run { "to change" } else { "changed" }),
+        (total.unchanged, "unchanged"),
+        (total.skipped, "skipped"),
+        (total.failed, "rejected"),
+        (total.withheld, "valid but not stored"),
+    ];
+    let mut parts = Vec::new();
+    for (number, result) in counters {
+        if number > 0 {
+            parts.push(format!("{number} {result}"));
+        }
+    }
+    if parts.is_empty() {
+        return "The file has no rows to import".to_owned();
+    }
+    let mut text = format!("{}: {}", count(total.total, "row"), parts.join(", "));
+    if total.revision > 0 && !is_dry_run {
+        text += &format!(" (revision {})", total.revision);
+    }
+    if total.duplicates > 0 {
+        text += &format!(
+            "\n{} replaced by a later row for the same user",
+            count(total.duplicates, "row")
+        );
+    }
+    text
 }
 
 fn table(total: &ImportUsersProgress) -> String {

@@ -78,6 +78,8 @@ pub(super) fn with_fields(row: PreviewRow, user: &NewUser) -> PreviewRow {
         expires_at: user.expires_at.map(time).unwrap_or_default(),
         attributes: user.attributes.len() as u32,
         rules: user.acl.len() as u32,
+        groups: user.groups.clone(),
+        client_id: first_chars(&user.client_id, MAX_SHOWN_CHARS),
         ..row
     }
 }
@@ -286,6 +288,7 @@ impl<'a> BatchReader<'a> {
                 Some(_) => String::new(),
                 None => portcullis_hash::algorithm_name(record.password.expose()).to_owned(),
             },
+            namespace: self.options.owner.in_namespace(&user.namespace).namespace().to_owned(),
             ..PreviewRow::default()
         };
         preview.rows.push(with_fields(row, record));
