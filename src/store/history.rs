@@ -5,6 +5,7 @@ use portcullis_model::auth::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::changed_values::ChangedValue;
 use super::entry::Origin;
 use super::handle::Store;
 use super::key;
@@ -26,6 +27,9 @@ pub struct ChangeRecord {
     /// The names of the objects that `apply` has changed.
     #[serde(default, skip_serializing_if = "is_unset", with = "Since::<3>")]
     pub objects: Vec<String>,
+    /// The old and new values of users and rule sets.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<3>")]
+    pub values: Vec<ChangedValue>,
 }
 
 /// What a command changes.
@@ -134,6 +138,23 @@ impl Store {
     pub fn changes(&self) -> impl Iterator<Item = ChangeRecord> {
         let numbers = (1..=self.view().last_number(key::CHANGES)).rev();
         numbers.map_while(|number| self.change(number))
+    }
+
+    /// The changes that can contain one of these texts, newest first. The others are not decoded, which makes a search quick.
+    pub fn changes_containing(&self, texts: &[&str]) -> impl Iterator<Item = ChangeRecord> {
+        let numbers = (1..=self.change_count()).rev();
+        let searched = numbers.map_while(|number| Some((number, self.change_contains(number, texts)?)));
+        searched
+            .filter(|(_, is_found)| *is_found)
+            .filter_map(|(number, _)| self.change(number))
+    }
+
+    /// Every format stores a text as its UTF-8 bytes. Returns `None` if the change is no longer kept.
+    fn change_contains(&self, number: u64, texts: &[&str]) -> Option<bool> {
+        self.view().read(&key::numbered(key::CHANGES, &[number]), |bytes| {
+            let record = String::from_utf8_lossy(bytes?);
+            Some(texts.iter().any(|text| record.contains(text)))
+        })
     }
 
     /// The iterator of [`Self::changes`] is compiled in the crate of its caller. This function keeps the decoder here.

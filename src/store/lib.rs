@@ -5,6 +5,7 @@ mod applied;
 mod apply;
 mod bans;
 mod blocks;
+mod changed_values;
 mod cipher;
 pub mod command;
 mod data_dir;
@@ -50,6 +51,7 @@ pub use portcullis_model::auth::{NewUser, UserChange};
 
 pub use self::actor::Actor;
 pub use self::bans::BannedNames;
+pub use self::changed_values::ChangedValue;
 pub use self::cipher::{ClusterKeys, OpenKeys, WrappedKeys};
 pub use self::command::{
     AuthenticatorChange, Command, ImportCounts, OnConflict, PasswordUpgrade, Position, SettingsChange,

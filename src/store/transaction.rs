@@ -111,6 +111,16 @@ impl<'a> Transaction<'a> {
         self.read(key, |bytes| bytes.map(value::decode).transpose())
     }
 
+    /// A record as it was before this command.
+    pub(super) fn get_before<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>, StoreError> {
+        let decode = |bytes: Option<&[u8]>| bytes.map(value::decode).transpose();
+        match self.replaced.iter().find(|(written, _)| written == key) {
+            Some((_, Some(earlier_in_run))) => decode(earlier_in_run.as_deref()),
+            Some((_, None)) => self.view.read(key, decode),
+            None => self.get(key),
+        }
+    }
+
     /// An API key. Each command reads that of its author, so it is decoded only if the run has changed it.
     pub(super) fn operator(&self, id: &str) -> Result<Option<Arc<OperatorRecord>>, StoreError> {
         match self.changes.get(&key::operator(id)) {

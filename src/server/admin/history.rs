@@ -4,16 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use portcullis_client::pb::timestamp;
 use portcullis_client::pb::v1::ObjectVersion;
-use portcullis_model::auth::{AuthenticatorRecord, ChainRules, ClusterSettings, Timestamp};
+use portcullis_model::auth::{AuthenticatorRecord, ChainRules, ClusterSettings, Timestamp, UserOwner};
 use portcullis_model::fields::is_empty;
-use portcullis_store::{ChangeRecord, Role, Version, VersionContent, VersionedObject, command};
+use portcullis_store::{ChangeRecord, ChangedValue, Role, Version, VersionContent, VersionedObject, command};
 use serde_json::{Value, json};
 
+use super::access::{Call, op};
 use super::authenticators::secrets::{hide, schema_of};
 use super::configuration::object_name;
 use super::differences::{RULE_SEPARATOR, field_differences};
 use super::error::AdminError;
 use super::handle::Admin;
+use super::users::file::time;
 use crate::audit::{AuditEvent, AuditFilter, AuditOutcome, Difference};
 use crate::cluster_settings::compared_values;
 
@@ -39,16 +41,44 @@ impl Admin {
             .filter(|event| filter.matches(event))
             .take(filter.max_events());
         events
-            .map(|event| AuditEvent {
-                differences: self.differences_at(event.revision, role),
-                ..event
+            .map(|mut event| {
+                event.differences.extend(self.differences_at(event.revision, role));
+                event
             })
             .collect()
     }
 
-    /// All recorded changes without their differences, newest first.
+    /// All recorded changes, newest first. They lack the differences of objects that have versions.
     pub(crate) fn change_events(&self, role: Role) -> impl Iterator<Item = AuditEvent> {
         self.store.changes().map(move |change| self.change_event(change, role))
+    }
+
+    /// The changes that can contain one of these texts, newest first. They lack the differences of objects that have versions.
+    pub fn changes_containing(&self, call: &Call<op::ListChanges>, texts: &[&str]) -> impl Iterator<Item = AuditEvent> {
+        self.store
+            .changes_containing(texts)
+            .map(|change| self.change_event(change, call.role))
+    }
+
+    fn recorded_difference(&self, owner: &UserOwner, value: ChangedValue) -> Difference {
+        let ChangedValue {
+            mut field,
+            mut before,
+            mut after,
+        } = value;
+        if field == ChangedValue::EXPIRY {
+            for text in [&mut before, &mut after] {
+                *text = text.parse().map(Timestamp).map(time).unwrap_or_default();
+            }
+        }
+        // The store keeps the pin of a certificate as the user's password.
+        if field == "password"
+            && let Some(record) = self.store.authenticator(&owner.authenticator())
+            && record.mechanism == "certificate"
+        {
+            field = record.mechanism;
+        }
+        Difference { field, before, after }
     }
 
     fn change_event(&self, change: ChangeRecord, role: Role) -> AuditEvent {
@@ -61,6 +91,7 @@ impl Admin {
             summary,
             users,
             mut objects,
+            values,
         } = change;
         if objects.is_empty() && summary.action == command::ApplyConfiguration::ACTION {
             objects = self.names_before_version_3(revision, &summary.detail);
@@ -86,6 +117,10 @@ impl Admin {
             request_id,
             revision,
             count: users,
+            differences: values
+                .into_iter()
+                .map(|value| self.recorded_difference(&summary.owner, value))
+                .collect(),
             objects,
             ..AuditEvent::default()
         }

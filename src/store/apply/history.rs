@@ -10,7 +10,7 @@ use crate::history::{ChangeRecord, ChangeSummary, Version, VersionContent, Versi
 use crate::reply::Reply;
 use crate::requests::import_of;
 use crate::transaction::Transaction;
-use crate::{key, value};
+use crate::{changed_values, key, value};
 
 const MAX_CHANGES: u64 = 10_000;
 /// A batch is added to the record of its import, which is searched among this many of the newest changes.
@@ -74,6 +74,7 @@ fn record_change(tx: &mut Transaction<'_>, command: &Command, users: u64) -> Res
         summary,
         users,
         objects,
+        values: changed_values::of_command(tx, command)?,
     };
     let last = tx.last_number(key::CHANGES);
     tx.set(change_key(last + 1), Some(value::encode_unhashed(tx.version, &change)?));

@@ -123,3 +123,75 @@ fn changes_and_versions_are_bounded() {
         assert_eq!(count("10"), expected);
     }
 }
+
+fn values_of(change: &ChangeRecord) -> Vec<String> {
+    let text = |value: &ChangedValue| format!("{}: {} > {}", value.field, value.before, value.after);
+    change.values.iter().map(text).collect()
+}
+
+fn join_group(user_id: &str, group: &str) -> Command {
+    let change = UserChange {
+        groups: Some(vec![group.to_owned()]),
+        ..UserChange::default()
+    };
+    update_user(user_id, change)
+}
+
+#[test]
+fn each_change_of_one_run_records_the_value_before_it() {
+    let (_dir, store) = finalised_store();
+    apply_all(&store, [create_user("jürgen"), create_user("bob")]);
+    apply_all(
+        &store,
+        [
+            join_group("jürgen", "a"),
+            join_group("bob", "c"),
+            join_group("jürgen", "b"),
+        ],
+    );
+    let values: Vec<_> = store
+        .changes_containing(&["jürgen"])
+        .flat_map(|change| values_of(&change))
+        .collect();
+    assert_eq!(values, ["groups: a > b", "groups:  > a"]);
+}
+
+#[test]
+fn a_cluster_that_can_have_older_nodes_records_no_values() {
+    let (_dir, store) = new_store();
+    accept(&store, command::SetClusterVersion(2));
+    apply_all(&store, [create_authenticator(BUILT_IN), create_user("ann")]);
+    accept(&store, join_group("ann", "a"));
+    assert_eq!(store.changes().next().unwrap().values, []);
+}
+
+#[test]
+fn recorded_values_have_a_limit_and_no_secrets() {
+    let (_dir, store) = finalised_store();
+    accept(&store, create_user("ann"));
+    let rule = format!("allow all {}", "€".repeat(300)).parse().unwrap();
+    let change = UserChange {
+        password: Some(new_user("hidden").password),
+        attributes: Some([("token".to_owned(), "hidden".to_owned())].into()),
+        groups: Some(vec!["€".repeat(20); 32]),
+        acl: Some(vec![rule; 10]),
+        ..UserChange::default()
+    };
+    accept(&store, update_user("ann", change));
+    let values = store.changes().next().unwrap().values;
+    let fields: Vec<_> = values.iter().map(|value| value.field.as_str()).collect();
+    assert_eq!(
+        fields,
+        [
+            "password",
+            "groups",
+            "attributes",
+            "rule 1",
+            "rule 2",
+            "rule 3",
+            "omitted"
+        ]
+    );
+    assert!(values[1].after.ends_with('…'));
+    assert_eq!(store.changes_containing(&["hidden"]).count(), 0);
+}
