@@ -11,10 +11,10 @@ use portcullis_client::pb::v1::{AuditEvent, AuditFilter, AuditVerification, Veri
 use portcullis_model::auth::{Clock as _, GLOBAL_CHAIN, SystemClock, Timestamp};
 use portcullis_model::text::{TimeError, parse_time};
 use portcullis_server::words;
-use portcullis_server::words::changes::describe_call;
+use portcullis_server::words::changes::{ValueChange, describe_call, sentence, summary, value_changes};
 
 use super::history::changed_fields;
-use super::layout::screen;
+use super::layout::{hanging, screen};
 use super::names::{resolve_authenticator, resolve_with_versions};
 use super::options::{GlobalOptions, duration};
 use super::output::{
@@ -33,6 +33,8 @@ const COLUMNS: &[Column<AuditEvent>] = &[
     ("OUTCOME", |event| join(" ", &[&event.outcome, &event.reason])),
     ("DETAIL", detail),
 ];
+
+const VALUES: Column<AuditEvent> = ("VALUES", values);
 
 const VERIFICATION_COLUMNS: &[Column<AuditVerification>] = &[
     ("NODE", |node| node.node.to_string()),
@@ -73,7 +75,43 @@ fn detail(event: &AuditEvent) -> String {
     } else {
         String::new()
     };
+    // The detail of a user names its fields already.
+    if event.action.ends_with(" user") {
+        return event.detail.clone();
+    }
     join(", ", &[&count, &event.detail, &changed_fields(&event.differences)])
+}
+
+fn values(event: &AuditEvent) -> String {
+    let lines: Vec<_> = value_changes(&event.differences)
+        .iter()
+        .map(ValueChange::line)
+        .collect();
+    lines.join("; ")
+}
+
+/// A terminal gets a sentence for each change, with its values below it.
+fn change_list(events: &[AuditEvent]) -> String {
+    let Some(width) = screen().stdout else {
+        return list(&[COLUMNS, &[VALUES]].concat(), events);
+    };
+    if events.is_empty() {
+        return "Nothing found.".to_owned();
+    }
+    let mut lines = Vec::new();
+    for event in events {
+        let name = match event.detail.rsplit_once(", role ") {
+            Some((key_name, _)) if event.action == "created API key" => key_name,
+            _ => &event.name,
+        };
+        let text = printable(&format!("{} {}", event.actor, sentence(event, name)));
+        lines.push(hanging(&format!("{}  ", time(event.time.as_ref())), &text, width));
+        let details = summary(event, name);
+        if !details.is_empty() {
+            lines.push(hanging("  ", &printable(&details.join("; ")), width));
+        }
+    }
+    lines.join("\n")
 }
 
 #[derive(Debug, Subcommand)]
@@ -220,11 +258,10 @@ async fn show_events(
         }
     }
 
-    let wide: &[_] = match source {
-        EventSource::StoredChanges => &["FROM", "OUTCOME"],
-        EventSource::AuditFiles => &["FROM"],
-    };
-    global.show(&found, |found| list(&brief(COLUMNS, wide), &found.events))?;
+    global.show(&found, |found| match source {
+        EventSource::StoredChanges => change_list(&found.events),
+        EventSource::AuditFiles => list(&brief(COLUMNS, &["FROM"]), &found.events),
+    })?;
     for (node, error) in &found.silent_nodes {
         warn_silent(*node, error);
     }

@@ -265,9 +265,12 @@ fn last_changes(app: &AppState) -> Markup {
         ul.rows id="changes" role="list" data-pause {
             @for (event, more) in series.take(MAX_CHANGES) {
                 li {
-                    a.quiet.cut href={ "/changes/" (event.revision) } { strong { (event.actor) } " " (words::changes::describe(&app.admin, event)) }
+                    a.quiet href={ "/changes/" (event.revision) } { strong { (event.actor) } " " (words::changes::describe(&app.admin, event)) }
                     span.small.muted { (format::ago(app.clock.now(), event.at())) }
-                    span.small.muted.cut { (words::changes::details(&app.admin, event)) @if !more.is_empty() { " · and " (more.len()) " more" } }
+                    span.small.muted {
+                        (words::changes::details(&app.admin, event))
+                        @if !more.is_empty() { " · and " (format::count_of(more.len() as u64, "similar change")) }
+                    }
                 }
             }
         }
@@ -277,6 +280,7 @@ fn last_changes(app: &AppState) -> Markup {
 fn is_same_series(one: &AuditEvent, next: &AuditEvent) -> bool {
     one.action.ends_with(" user")
         && one.action == next.action
+        && one.detail == next.detail
         && one.actor == next.actor
         && one.authenticator == next.authenticator
 }

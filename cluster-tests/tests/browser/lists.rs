@@ -74,7 +74,7 @@ pub(crate) async fn changes_are_found_by_time_and_by_the_names_they_show(test: &
         ("/changes", "My-broker", false),
         (
             "/changes/events?object=Built-in%20database",
-            "created Built-in database",
+            "created authenticator Built-in database",
             true,
         ),
         ("/changes/events", ">POST /", false),

@@ -70,7 +70,7 @@ async fn the_overview_leads_from_an_outage_to_a_denied_client_and_to_the_repair(
         test.open(1, "/").await?;
         let change = text_on_one_line(browser, "#changes li").await?;
         ensure!(
-            change.starts_with("edgar changed remote") && change.contains("While down"),
+            change.starts_with("edgar changed authenticator remote") && change.contains("While down"),
             "{change}"
         );
 

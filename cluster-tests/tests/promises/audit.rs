@@ -159,7 +159,12 @@ async fn a_restore_brings_back_a_secret_together_with_its_server() -> Result<()>
         let web = WebClient::new(format!("http://{}", cluster.node(1)?.http))?
             .sign_in(name, PASSWORD)
             .await?;
-        assert!(web.get("/changes?object=web").await?.body.contains("deleted web"));
+        assert!(
+            web.get("/changes?object=web")
+                .await?
+                .body
+                .contains("deleted authenticator web")
+        );
         let page = web.get(&format!("/changes/{first}")).await?.body;
         assert!(page.contains("Restore this version") && !page.contains("first-secret"));
         assert!(web.get("/changes/events").await?.status == 403);

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use portcullis_model::auth::{AuthenticatorKey, Timestamp, default_id};
 use portcullis_server::admin::{Call, ClusterView, WholeCluster, op};
 use portcullis_server::audit::{AuditEvent, AuditFilter, AuditOutcome};
-use portcullis_server::words::changes::{describe, details, object_name};
+use portcullis_server::words::changes::{describe, detail_lines, object_name};
 use portcullis_server::{audit, words};
 use serde::Deserialize;
 
@@ -61,6 +61,11 @@ impl ChangeQuery {
         let has_names_in_detail = ["created API key", "deleted users"].contains(&event.action.as_str());
         if has_names_in_detail {
             names.push(&event.detail);
+        }
+        for difference in &event.differences {
+            if difference.field == "groups" {
+                names.extend([difference.before.as_str(), difference.after.as_str()]);
+            }
         }
         if names.iter().any(|name| contains_in_any_case(name, wanted)) {
             return true;
@@ -229,7 +234,10 @@ fn change_table(session: &Session, query: &ChangeQuery, limits: TimeLimits) -> L
                 td.muted { (format::moment(session.now(), event.at())) }
                 td { (event.actor) }
                 th scope="row" { a href={ "/changes/" (event.revision) } { (describe(admin, &event)) } }
-                td.muted { (details(admin, &event)) @if is_import { " · can include " (name) } }
+                td.muted.values {
+                    @for line in detail_lines(admin, &event) { div { (line) } }
+                    @if is_import { div { "It can include " (name) "." } }
+                }
             }
         }
     };

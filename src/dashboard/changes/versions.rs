@@ -4,9 +4,12 @@ use axum::extract::{Path, Query};
 use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_client::pb::v1::ChainPart;
+use portcullis_model::auth::UserOwner;
 use portcullis_server::admin::{Policy, WholeCluster, op};
 use portcullis_server::audit::Difference;
-use portcullis_server::words::changes::{describe, details, field_names, object_title};
+use portcullis_server::words::changes::{
+    describe, field_names, object_name, object_title, stored_detail, value_changes,
+};
 use portcullis_server::{audit, words};
 use portcullis_store::VersionedObject;
 use serde::Deserialize;
@@ -24,8 +27,14 @@ use crate::web::request::Session;
 
 pub(crate) fn difference_table(differences: &[Difference]) -> Markup {
     let rows = html! {
-        @for Difference { field, before, after } in differences {
-            tr { th scope="row" { (words::field(field)) } td.muted { code { (before) } } td { code { (after) } } }
+        @for value in value_changes(differences) {
+            tr {
+                th scope="row" { (value.label()) }
+                @if let Some(remark) = value.remark() { td {} td { (remark) } } @else {
+                    td.muted { code { (value.shown(&value.before)) } }
+                    td { code { (value.shown(&value.after)) } }
+                }
+            }
         }
     };
     html! { @if !differences.is_empty() { (table("Differences", &["Setting", "Before", "After"], &rows)) } }
@@ -98,15 +107,17 @@ pub(crate) async fn show(
     };
     let body = html! {
         @if let Some(event) = &event {
-            @let detail = if is_apply { details(admin, event) } else { event.detail.clone() };
+            @let detail = stored_detail(event, &object_name(admin, event));
+            @let owner = UserOwner::from_stored(&event.chain, &event.authenticator);
             dl.pairs {
                 @for (name, value) in [
-                    ("Time", &*format::date_time(event.at())), ("Authenticator", words::authenticator(&event.authenticator)),
+                    ("Time", &*format::date_time(event.at())), ("Authenticator", words::authenticator(owner.authenticator_id())),
                     ("Details", &detail), ("API key", &event.key_id), ("Address", &event.address), ("Interface", &event.interface),
                 ] {
                     @if !value.is_empty() { dt { (name) } dd { (value) } }
                 }
             }
+            (difference_table(&event.differences))
         }
         @if is_apply && !objects.is_empty() {
             nav.tabs aria-label="Changed objects" {

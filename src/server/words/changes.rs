@@ -1,8 +1,11 @@
 //! The words for changes and audit events.
 
-use portcullis_model::auth::GLOBAL_CHAIN;
+mod values;
+
+use portcullis_model::auth::{GLOBAL_CHAIN, UserOwner};
 use portcullis_store::VersionedObject;
 
+pub use self::values::{ValueChange, value_changes};
 use crate::admin::ClusterView;
 use crate::audit::{AuditEvent, Difference};
 use crate::words;
@@ -12,7 +15,7 @@ const CALLS: &[(&str, &str)] = &[
     ("Login/Authenticate|Login/AuthenticateStream", "asked for a login"),
     ("Login/Authorize|Login/AuthorizeStream", "asked about topics"),
     ("Login/Explain|POST /try", "tried a login"),
-    ("Denials/List", "listed the denials"),
+    ("Denials/List|Denials/ListTopics", "listed the denials"),
     ("Login/WatchRevocations|Login/CheckClients", "asked for revocations"),
     (
         "Users/Rotate|POST /authenticators/*/users/*/rotate",
@@ -206,17 +209,27 @@ pub fn object_name(view: &ClusterView, event: &AuditEvent) -> String {
 
 /// What follows the actor in a sentence: `imported 1,200 users`.
 pub fn describe(view: &ClusterView, event: &AuditEvent) -> String {
-    let authenticator = words::authenticator(&event.authenticator);
+    sentence(event, &object_name(view, event))
+}
+
+/// Like [`describe`], for callers that have only the event. `name` is that of its user, operator or node.
+pub fn sentence(event: &AuditEvent, name: &str) -> String {
+    let owner = UserOwner::from_stored(&event.chain, &event.authenticator);
+    let authenticator = words::authenticator(owner.authenticator_id());
+    let mut namespace = owner.namespace();
     let text = match event.action.split_once(' ') {
-        Some((verb, "authenticator")) => format!("{verb} {authenticator}"),
-        Some((verb, "users")) if event.count > 0 => format!("{verb} {}", words::count_of(event.count, "user")),
-        Some(_) => {
-            let name = object_name(view, event);
-            match event.authenticator.split_once('/') {
-                Some((_, namespace)) => format!("{} {name} in {namespace}", event.action),
-                None => format!("{} {name}", event.action),
-            }
+        Some(("changed", "permissions")) => return format!("changed permissions of chain {}", event.chain),
+        Some(("reordered", "chain")) => return format!("reordered chain {}", event.chain),
+        Some(("changed", "permissions of namespace")) => format!("{} {}", event.action, std::mem::take(&mut namespace)),
+        Some((verb, "authenticator")) if event.authenticator.starts_with("rules:") => {
+            format!("{verb} rule source {authenticator}")
         }
+        Some((verb, "authenticator")) => format!("{verb} authenticator {authenticator}"),
+        Some((verb, "users")) if event.count > 0 => format!("{verb} {}", words::count_of(event.count, "user")),
+        Some(("changed", "user")) if is_switch(event) => format!("{} user {name}", event.detail),
+        Some(("rotated", "user")) => format!("rotated the {} of user {name}", credential(event)),
+        Some(("unbanned", kind)) => format!("lifted the ban of {kind} {name}"),
+        Some(_) => format!("{} {name}", event.action),
         None => {
             let call = describe_call(&event.method);
             let mut parts = vec![call.as_str(), authenticator, event.name.as_str()];
@@ -224,32 +237,97 @@ pub fn describe(view: &ClusterView, event: &AuditEvent) -> String {
             parts.join(" · ")
         }
     };
+    let mut text = text.trim_end().to_owned();
+    if !namespace.is_empty() {
+        text += &format!(" in {namespace}");
+    }
     match event.chain.as_str() {
-        "" | GLOBAL_CHAIN => text.trim_end().to_owned(),
-        chain => format!("{} (chain {chain})", text.trim_end()),
+        "" | GLOBAL_CHAIN => text,
+        chain => format!("{text} (chain {chain})"),
     }
 }
 
-/// A few words about what has changed.
+/// Whether the change has only enabled or disabled a user. Its detail is then the verb.
+pub fn is_switch(event: &AuditEvent) -> bool {
+    event.action == "changed user" && ["enabled", "disabled"].contains(&event.detail.as_str())
+}
+
+/// What a rotation has replaced. Only events with values tell a password from a certificate.
+pub fn credential(event: &AuditEvent) -> &str {
+    event.differences.first().map_or("credential", |first| &first.field)
+}
+
+/// A few words about what has changed, with old and new values.
 pub fn details(view: &ClusterView, event: &AuditEvent) -> String {
+    detail_lines(view, event).join(" · ")
+}
+
+/// The parts of [`details`].
+pub fn detail_lines(view: &ClusterView, event: &AuditEvent) -> Vec<String> {
+    let mut event = event.clone();
+    if shows_values(&event) {
+        event.differences.extend(view.differences_at(event.revision));
+    }
+    let lines = summary(&event, &object_name(view, &event));
+    if lines.is_empty() && matches!(event.action.split_once(' '), Some((_, "user" | "users"))) {
+        let owner = UserOwner::from_stored(&event.chain, &event.authenticator);
+        return vec![words::authenticator(owner.authenticator_id()).to_owned()];
+    }
+    lines
+}
+
+/// The values are left out where the sentence says everything.
+fn shows_values(event: &AuditEvent) -> bool {
+    match event.action.split_once(' ') {
+        Some((verb, "authenticator")) => ["changed", "moved"].contains(&verb),
+        _ => !is_switch(event),
+    }
+}
+
+/// Like [`detail_lines`], for an event that has all its differences. `name` is as in [`sentence`].
+pub fn summary(event: &AuditEvent, name: &str) -> Vec<String> {
+    const MAX_VALUES: usize = 3;
+
+    if !shows_values(event) {
+        return Vec::new();
+    }
+    let mut values = value_changes(&event.differences);
+    if event.action == "rotated user" {
+        values.retain(|value| value.field == "overlap");
+    }
+    let mut lines = Vec::new();
+    // The detail of a changed user only lists its fields.
+    if !event.detail.is_empty() && (event.action != "changed user" || values.is_empty()) {
+        lines.push(stored_detail(event, name));
+    }
+    for value in values.iter().take(MAX_VALUES) {
+        if event.action == "created user" {
+            lines.push(value.new_value());
+        } else {
+            lines.push(value.line());
+        }
+    }
+    if values.len() > MAX_VALUES {
+        let bound = if values.iter().any(ValueChange::is_omission) {
+            "at least "
+        } else {
+            ""
+        };
+        lines.push(format!("and {bound}{} more", values.len() - MAX_VALUES));
+    }
+    lines
+}
+
+/// The text that was stored with a change, with the names that pages use.
+pub fn stored_detail(event: &AuditEvent, name: &str) -> String {
     match event.action.split_once(' ') {
         // These details begin with a name, which keeps its letter case.
         Some(("created", "API key") | ("deleted", "users")) => {
-            let rest = event.detail.strip_prefix(&format!("{}, ", object_name(view, event)));
+            let rest = event.detail.strip_prefix(&format!("{name}, "));
             rest.map_or_else(|| event.detail.clone(), words::capitalized)
         }
-        Some(("applied", "configuration")) => {
-            let mut text = event.detail.clone();
-            for id in &event.objects {
-                let title = format!("authenticator {}", words::authenticator(id));
-                text = text.replace(&format!("authenticator `{id}`"), &title);
-            }
-            words::capitalized(&text.replace('`', ""))
-        }
-        _ if !event.detail.is_empty() => words::capitalized(&event.detail),
-        Some((_, "user" | "users")) => words::authenticator(&event.authenticator).to_owned(),
-        Some(("changed", _)) => field_names(&view.differences_at(event.revision)),
-        _ => String::new(),
+        Some(("applied", "configuration")) => words::capitalized(&values::without_backticks(&event.detail)),
+        _ => words::capitalized(&event.detail),
     }
 }
 
