@@ -227,6 +227,14 @@ pub(super) fn join(separator: &str, parts: &[impl AsRef<str>]) -> String {
     parts.collect::<Vec<_>>().join(separator)
 }
 
+/// The author of a change. A terminal shows the name of an API key, and scripts get its ID.
+pub(super) fn author(id: &str, key_name: &str) -> String {
+    if key_name.is_empty() || screen().stdout.is_none() {
+        return id.to_owned();
+    }
+    key_name.to_owned()
+}
+
 pub(super) fn yes_no(value: bool) -> String {
     if value { "yes" } else { "no" }.to_owned()
 }

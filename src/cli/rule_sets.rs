@@ -9,7 +9,7 @@ use portcullis_client::pb::v1::{
 
 use super::options::{GlobalOptions, MAX_PAGE_SIZE, NamespaceOption};
 use super::output;
-use super::output::{Column, fields, time, warn};
+use super::output::{Column, author, fields, time, warn};
 use super::rules::rule_table;
 
 pub(super) const KINDS: [Kind; 4] = [Kind::ClientId, Kind::Username, Kind::Group, Kind::Namespace];
@@ -78,7 +78,7 @@ pub(super) async fn get(key: GetRuleSetRequest, global: &GlobalOptions) -> anyho
             (noun(set.kind()), name),
             ("revision".into(), set.revision.to_string()),
             ("updated".into(), time(set.updated_at.as_ref())),
-            ("updated by".into(), set.updated_by.clone()),
+            ("updated by".into(), author(&set.updated_by, &set.updated_by_name)),
         ]) + &rule_table(&set.acl)
     })
 }

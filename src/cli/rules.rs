@@ -15,7 +15,7 @@ use super::confirmation::Confirmation;
 use super::history::{HistoryCommand, HistoryObject, HistoryTarget};
 use super::input::read_text;
 use super::options::{GlobalOptions, IfRevision, NamespaceOption, one_of};
-use super::output::{fields, note, table, time};
+use super::output::{author, fields, note, table, time};
 use super::rule_sets;
 use super::rule_sets::RuleOwnerArgs;
 
@@ -161,7 +161,7 @@ fn details(rules: &ChainRules) -> String {
     }
     lines.push(("revision", rules.revision.to_string()));
     lines.push(("updated", time(rules.updated_at.as_ref())));
-    lines.push(("updated by", rules.updated_by.clone()));
+    lines.push(("updated by", author(&rules.updated_by, &rules.updated_by_name)));
     fields(lines) + &rule_table(&rules.acl)
 }
 

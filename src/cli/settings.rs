@@ -12,7 +12,7 @@ use portcullis_server::cluster_settings::{SETTINGS, Setting, SettingKind};
 use super::confirmation::{Confirmation, RiskyChange};
 use super::history::{HistoryCommand, HistoryObject, HistoryTarget};
 use super::options::{GlobalOptions, IfRevision, duration, one_of};
-use super::output::{fields, span, time, warn, yes_no};
+use super::output::{author, fields, span, time, warn, yes_no};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SettingsCommand {
@@ -101,7 +101,7 @@ fn details(settings: &ClusterSettings) -> String {
     }
     lines.push(("revision", settings.revision.to_string()));
     lines.push(("updated", time(settings.updated_at.as_ref())));
-    lines.push(("updated by", settings.updated_by.clone()));
+    lines.push(("updated by", author(&settings.updated_by, &settings.updated_by_name)));
     fields(lines)
 }
 

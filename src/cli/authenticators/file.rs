@@ -82,7 +82,8 @@ impl AuthenticatorFile {
                 self.changes.push("timeout".to_owned());
             }
             // `authenticator get --output json` prints these fields, but they cannot be changed.
-            "revision" | "updated_at" | "updatedAt" | "updated_by" | "updatedBy" | "warnings" | "authorities" => {}
+            "revision" | "updated_at" | "updatedAt" | "updated_by" | "updatedBy" | "updated_by_name"
+            | "updatedByName" | "warnings" | "authorities" => {}
             "settings" => {
                 let Value::Object(fields) = value else {
                     return Err("must be an object".to_owned());
@@ -244,6 +245,7 @@ mod tests {
         let printed = Authenticator {
             revision: 12,
             updated_by: "ann".into(),
+            updated_by_name: "deploy".into(),
             warnings: vec!["unwise".into()],
             ..authenticator.clone()
         };

@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::patch::child;
 use crate::cli::layout::screen;
 use crate::cli::options::GlobalOptions;
-use crate::cli::output::{Column, brief, details, fields, list, normalize, span, time, warn, yes_no};
+use crate::cli::output::{Column, author, brief, details, fields, list, normalize, span, time, warn, yes_no};
 
 const COLUMNS: &[Column<Authenticator>] = &[
     ("CHAIN", |authenticator| authenticator.chain.clone()),
@@ -28,7 +28,9 @@ const DETAIL_COLUMNS: &[Column<Authenticator>] = &[
     ("MECHANISM", |authenticator| authenticator.mechanism.clone()),
     ("BACKEND", |authenticator| authenticator.backend.clone()),
     ("UPDATED", |authenticator| time(authenticator.updated_at.as_ref())),
-    ("UPDATED BY", |authenticator| authenticator.updated_by.clone()),
+    ("UPDATED BY", |authenticator| {
+        author(&authenticator.updated_by, &authenticator.updated_by_name)
+    }),
 ];
 const AUTHORITY_COLUMNS: &[Column<TrustedAuthority>] = &[
     ("TRUSTED CA", |authority| authority.subject.clone()),

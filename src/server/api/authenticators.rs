@@ -31,13 +31,13 @@ impl Authenticators for Admin {
         let call = self.call(op::ListAuthenticators, caller, ChainName(request.chain))?;
         let views = self.list_authenticators(&call).await?;
         let page = ListPage::new(views, request.page_size, &request.page_token)?;
-        Ok(list(page.items, page.next_page_token).into())
+        Ok(list(self, page.items, page.next_page_token).into())
     }
 
     async fn get(&self, request: Request<pb::GetAuthenticatorRequest>) -> RpcResult<pb::Authenticator> {
         let (caller, request) = with_caller(request)?;
         let call = call_by_id(self, op::GetAuthenticator, caller, &request.chain, &request.id)?;
-        Ok(authenticator(self.get_authenticator(&call).await?).into())
+        Ok(with_author(self, self.get_authenticator(&call).await?).into())
     }
 
     async fn create(&self, request: Request<pb::CreateAuthenticatorRequest>) -> RpcResult<pb::Authenticator> {
@@ -45,7 +45,7 @@ impl Authenticators for Admin {
         let call = self.call(op::CreateAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
         let call = call.request_id(request.request_id);
         let draft = draft(required(request.authenticator, "authenticator").map_err(AdminError::from)?);
-        Ok(authenticator(self.create_authenticator(&call, draft).await?).into())
+        Ok(with_author(self, self.create_authenticator(&call, draft).await?).into())
     }
 
     async fn update(&self, request: Request<pb::UpdateAuthenticatorRequest>) -> RpcResult<pb::Authenticator> {
@@ -57,7 +57,7 @@ impl Authenticators for Admin {
         let sent = required(request.authenticator, "authenticator").map_err(AdminError::from)?;
         authenticator_key(&sent.chain, &sent.id)?;
         let patch = patch(sent, &request.update_mask.unwrap_or_default().paths);
-        Ok(authenticator(self.update_authenticator(&call, patch).await?).into())
+        Ok(with_author(self, self.update_authenticator(&call, patch).await?).into())
     }
 
     async fn delete(
@@ -100,7 +100,7 @@ impl Authenticators for Admin {
         let call = self.call(op::GetRules, caller, ChainName(chain_or_global(&request.chain)))?;
         let rules = self.get_rules(&call).await?;
         let ChainName(chain) = call.target();
-        Ok(chain_rules(&rules, chain.clone()).into())
+        Ok(rules_with_author(self, &rules, chain.clone()).into())
     }
 
     async fn update_rules(&self, request: Request<pb::UpdateRulesRequest>) -> RpcResult<pb::ChainRules> {
@@ -114,7 +114,7 @@ impl Authenticators for Admin {
         let patch = rules_patch(sent, &request.update_mask.unwrap_or_default().paths)?;
         let rules = self.update_chain_rules(&call, patch).await?;
         let ChainName(chain) = call.target();
-        Ok(chain_rules(&rules, chain.clone()).into())
+        Ok(rules_with_author(self, &rules, chain.clone()).into())
     }
 
     async fn set_enabled(&self, request: Request<pb::SetEnabledRequest>) -> RpcResult<pb::Authenticator> {
@@ -123,7 +123,7 @@ impl Authenticators for Admin {
         let call = call
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
-        Ok(authenticator(self.set_authenticator_enabled(&call, request.enabled).await?).into())
+        Ok(with_author(self, self.set_authenticator_enabled(&call, request.enabled).await?).into())
     }
 
     async fn r#move(
@@ -135,7 +135,12 @@ impl Authenticators for Admin {
         let call = call.request_id(request.request_id);
         let key = authenticator_key(&request.chain, &request.id)?;
         let position = position(request.position).map_err(AdminError::from)?;
-        Ok(list(self.move_authenticator(&call, &key.id, position).await?, String::new()).into())
+        Ok(list(
+            self,
+            self.move_authenticator(&call, &key.id, position).await?,
+            String::new(),
+        )
+        .into())
     }
 
     async fn reorder(
@@ -146,7 +151,7 @@ impl Authenticators for Admin {
         let call = self.call(op::ReorderChain, caller, ChainName(chain_or_global(&request.chain)))?;
         let call = call.request_id(request.request_id);
         let chain = self.reorder_authenticators(&call, None, request.ids).await?;
-        Ok(list(chain, String::new()).into())
+        Ok(list(self, chain, String::new()).into())
     }
 
     async fn test(&self, request: Request<pb::TestAuthenticatorRequest>) -> RpcResult<pb::TestAuthenticatorResponse> {
@@ -194,10 +199,17 @@ impl Authenticators for Admin {
     }
 }
 
-fn list(views: Vec<AuthenticatorView>, next_page_token: String) -> pb::ListAuthenticatorsResponse {
+fn list(admin: &Admin, views: Vec<AuthenticatorView>, next_page_token: String) -> pb::ListAuthenticatorsResponse {
     pb::ListAuthenticatorsResponse {
-        authenticators: views.into_iter().map(authenticator).collect(),
+        authenticators: views.into_iter().map(|view| with_author(admin, view)).collect(),
         next_page_token,
+    }
+}
+
+fn with_author(admin: &Admin, view: AuthenticatorView) -> pb::Authenticator {
+    pb::Authenticator {
+        updated_by_name: admin.key_name(&view.record.updated_by),
+        ..authenticator(view)
     }
 }
 
@@ -227,6 +239,7 @@ pub(super) fn authenticator(view: AuthenticatorView) -> pb::Authenticator {
         revision: record.revision,
         updated_at: known_timestamp(record.updated_at),
         updated_by: record.updated_by,
+        updated_by_name: String::new(),
         warnings,
         authorities: authorities.into_iter().map(authority).collect(),
     }
@@ -335,6 +348,13 @@ fn every_node(nodes: Vec<NodeResult<()>>) -> pb::EveryNodeResponse {
     }
 }
 
+fn rules_with_author(admin: &Admin, rules: &ChainRules, chain: String) -> pb::ChainRules {
+    pb::ChainRules {
+        updated_by_name: admin.key_name(&rules.updated_by),
+        ..chain_rules(rules, chain)
+    }
+}
+
 pub(super) fn chain_rules(rules: &ChainRules, chain: String) -> pb::ChainRules {
     let no_match = if rules.allows_no_match {
         pb::Decision::Allow
@@ -348,6 +368,7 @@ pub(super) fn chain_rules(rules: &ChainRules, chain: String) -> pb::ChainRules {
         revision: rules.revision,
         updated_at: known_timestamp(rules.updated_at),
         updated_by: rules.updated_by.clone(),
+        updated_by_name: String::new(),
         deny_forgotten: rules.denies_forgotten.then_some(true),
         client_id_prefix: non_empty(rules.client_id_prefix.clone()),
     }

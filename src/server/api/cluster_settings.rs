@@ -8,8 +8,15 @@ use portcullis_store::SettingsChange;
 
 use super::convert::{duration_from, known_timestamp};
 use super::mask::UpdateMask;
-use crate::admin::SettingsView;
+use crate::admin::{Admin, SettingsView};
 use crate::cluster_settings::{SETTINGS, Setting, SettingKind, durations_last, read_networks};
+
+pub(super) fn with_author(admin: &Admin, view: SettingsView) -> pb::ClusterSettings {
+    pb::ClusterSettings {
+        updated_by_name: admin.key_name(&view.settings.updated_by),
+        ..message(view)
+    }
+}
 
 pub(super) fn message(view: SettingsView) -> pb::ClusterSettings {
     let SettingsView { settings, warnings } = view;

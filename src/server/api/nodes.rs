@@ -153,7 +153,7 @@ impl Nodes for Admin {
     async fn get_settings(&self, request: Request<pb::GetSettingsRequest>) -> RpcResult<pb::ClusterSettings> {
         let (caller, _) = with_caller(request)?;
         let call = self.call(op::GetSettings, caller, WholeCluster)?;
-        Ok(cluster_settings::message(self.get_settings(&call).await?).into())
+        Ok(cluster_settings::with_author(self, self.get_settings(&call).await?).into())
     }
 
     async fn update_settings(&self, request: Request<pb::UpdateSettingsRequest>) -> RpcResult<pb::ClusterSettings> {
@@ -166,7 +166,7 @@ impl Nodes for Admin {
             &required(request.settings, "settings").map_err(AdminError::from)?,
             &request.update_mask,
         );
-        Ok(cluster_settings::message(self.update_settings(&call, change, violations).await?).into())
+        Ok(cluster_settings::with_author(self, self.update_settings(&call, change, violations).await?).into())
     }
 }
 

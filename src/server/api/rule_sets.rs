@@ -22,7 +22,7 @@ impl RuleSets for Admin {
         let sets = page
             .items
             .into_iter()
-            .map(|(name, set)| message(kind, name, set))
+            .map(|(name, set)| with_author(self, kind, name, set))
             .collect();
         let response = pb::ListRuleSetsResponse {
             sets,
@@ -38,7 +38,7 @@ impl RuleSets for Admin {
         let kind = kind_from(request.kind)?;
         self.ensure_linearizable().await?;
         let set = self.get_rule_set(&call, &request.namespace, kind, &request.name)?;
-        Ok(message(kind, request.name, set).into())
+        Ok(with_author(self, kind, request.name, set).into())
     }
 
     async fn set(&self, request: Request<pb::SetRuleSetsRequest>) -> RpcResult<pb::SetRuleSetsResponse> {
@@ -77,6 +77,13 @@ fn kind_from(sent: i32) -> Result<RuleSetKind, AdminError> {
     }
 }
 
+fn with_author(admin: &Admin, kind: RuleSetKind, name: String, set: RuleSet) -> pb::RuleSet {
+    pb::RuleSet {
+        updated_by_name: admin.key_name(&set.updated_by),
+        ..message(kind, name, set)
+    }
+}
+
 pub(super) fn message(kind: RuleSetKind, name: String, set: RuleSet) -> pb::RuleSet {
     let kind = match kind {
         RuleSetKind::ClientId => Kind::ClientId,
@@ -91,5 +98,6 @@ pub(super) fn message(kind: RuleSetKind, name: String, set: RuleSet) -> pb::Rule
         revision: set.revision,
         updated_at: known_timestamp(set.updated_at),
         updated_by: set.updated_by,
+        updated_by_name: String::new(),
     }
 }

@@ -176,7 +176,7 @@ mod tests {
 
     use super::*;
 
-    const NOT_SETTINGS: [&str; 4] = ["revision", "updated_at", "updated_by", "warnings"];
+    const NOT_SETTINGS: [&str; 5] = ["revision", "updated_at", "updated_by", "updated_by_name", "warnings"];
 
     fn descriptor() -> MessageDescriptor {
         let pool = DescriptorPool::decode(DESCRIPTORS).unwrap();
