@@ -185,7 +185,7 @@ impl Inner {
         // A caller may first wait for the end of an earlier request. The limit covers both.
         match tokio::time::timeout(READ_INDEX_TIMEOUT, index).await {
             Ok(index) => index.map_err(|_| stopped())?,
-            Err(_) => Err("no quorum confirmed an index in time".to_owned()),
+            Err(_) => Err("too few nodes answered in time".to_owned()),
         }
     }
 

@@ -139,6 +139,7 @@ async fn a_stale_node_gives_operators_only_its_status_and_a_backup(cluster: &Clu
     let client = cluster.client(id).await?;
     let refused = join_token(&client).await.expect_err("there is no quorum");
     assert!(refused.to_string().contains("no quorum"), "{refused}");
+    assert!(!refused.to_string().contains("no quorum: no quorum"), "{refused}");
     let refused = client
         .audit()
         .list(v1::AuditFilter::default())

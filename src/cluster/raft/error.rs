@@ -14,7 +14,7 @@ pub enum ProposeError {
     #[error("not the leader")]
     NotLeader { leader: Option<u64> },
     /// A proposal may still be applied later.
-    #[error("no quorum answered in time")]
+    #[error("too few nodes answered in time")]
     NoQuorum,
     #[error("the proposal has {bytes} bytes, the limit is {limit}")]
     TooLarge { bytes: usize, limit: usize },
