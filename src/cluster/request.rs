@@ -127,6 +127,10 @@ impl NodeRequest {
             Self::ResetMetrics(request) => Request::ResetMetrics(authenticator(request.key)),
             Self::PurgeCache(request) => Request::PurgeCache(authenticator(request.key)),
             Self::TestAuthenticator(request) => Request::TestAuthenticator(encode(&request.record)?),
+            // An older node refuses this request. It must not test the login without its certificate.
+            Self::TestLogin(TestLogin { login }) if !login.cert_pem.is_empty() => {
+                Request::TestCertificateLogin(encode(&(&login, &login.cert_pem))?)
+            }
             Self::TestLogin(request) => Request::TestLogin(encode(&request.login)?),
             Self::StopImport(request) => Request::StopImport(request.id),
             Self::ImportBadRows(request) => Request::ImportBadRows(request.id),
@@ -152,6 +156,11 @@ impl NodeRequest {
             Request::PurgeCache(sent) => PurgeCache { key: key(sent) }.into(),
             Request::TestAuthenticator(sent) => decode(&sent).map(|record| TestAuthenticator { record })?.into(),
             Request::TestLogin(sent) => decode(&sent).map(|login| TestLogin { login })?.into(),
+            Request::TestCertificateLogin(sent) => {
+                let (login, cert_pem) = decode(&sent)?;
+                let login = Box::new(LoginTest { cert_pem, ..login });
+                TestLogin { login }.into()
+            }
             Request::StopImport(id) => StopImport { id }.into(),
             Request::ImportBadRows(id) => ImportBadRows { id }.into(),
             Request::RepeatImport(sent) => RepeatImport {
@@ -271,6 +280,16 @@ mod tests {
         let cursor = CacheCursor::default();
         let pages = serde_json::from_value(pages).unwrap();
         check(ReadCaches { cursor }, pages, Old::Caches);
+    }
+
+    #[test]
+    fn the_certificate_of_a_tested_login_reaches_other_nodes() {
+        let login = Box::new(LoginTest {
+            cert_pem: b"pem".to_vec(),
+            ..LoginTest::default()
+        });
+        let request = NodeRequest::from(TestLogin { login });
+        assert_eq!(NodeRequest::decode(request.clone().encode().unwrap()).unwrap(), request);
     }
 
     #[test]

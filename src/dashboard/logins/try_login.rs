@@ -6,8 +6,9 @@ use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 use portcullis_model::auth::{
     Access, Action, AuthenticatorKey, GLOBAL_CHAIN, LoginTest, LoginTestResult, Permission, PermissionSource, Reason,
-    default_id,
+    default_id, without_token,
 };
+use portcullis_model::text::{PemKind, repair_pem};
 use portcullis_server::admin::{AdminError, AuthenticatorView, NodeLoginTest, WholeCluster, op};
 use portcullis_server::words;
 
@@ -18,7 +19,7 @@ use crate::form::{FormData, read_named_lines};
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
 use crate::ui::{
-    Button, Field, FormErrors, Tone, banner, folded, hidden, node_name, password, pill, select, text, textarea,
+    Button, Field, FormErrors, Tone, banner, folded, hidden, link, node_name, password, pill, select, text, textarea,
 };
 use crate::urls;
 use crate::web::page_error::PageError;
@@ -49,11 +50,27 @@ fn listener(form: &FormData) -> &str {
         .unwrap_or_default()
 }
 
+/// The pasted certificates as strict PEM. The page shows only this text again, so it never repeats a key.
+fn read_certificate(input: &FormData) -> Result<String, String> {
+    let pasted = input.text("certificate");
+    if pasted.trim().is_empty() {
+        return Ok(String::new());
+    }
+    if pasted.contains("PRIVATE KEY") {
+        return Err("contains a private key. Paste only the certificate: the test needs no key".to_owned());
+    }
+    match repair_pem(pasted.as_bytes(), PemKind::Certificates) {
+        Ok(pem) => Ok(pem.to_string()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
 fn read_test(input: &FormData, errors: &mut FormErrors) -> LoginTest {
     let text = |name| input.text(name).to_owned();
     let password = input.text("password");
     let has_password = !password.is_empty() || input.has("empty_password");
-    LoginTest {
+    let certificate = errors.check("certificate", read_certificate(input));
+    let mut test = LoginTest {
         listener: listener(input).to_owned(),
         username: text("username"),
         client_id: text("client_id"),
@@ -64,7 +81,14 @@ fn read_test(input: &FormData, errors: &mut FormErrors) -> LoginTest {
         cert_subject: text("cert_subject"),
         client_attrs: read_named_lines(input.text("client_attrs"), "client_attrs", errors),
         draft: None,
-    }
+        cert_pem: certificate.unwrap_or_default().into_bytes(),
+    };
+    // As in a login, preconditions and queries get the names in the certificate.
+    let mut client = test.credentials();
+    portcullis_backends::fill_certificate_names(&mut client);
+    test.cert_common_name = client.cert_common_name;
+    test.cert_subject = client.cert_subject;
+    test
 }
 
 fn read_access(input: &FormData) -> Option<Access> {
@@ -105,7 +129,7 @@ fn open_form(session: &Session, query: &FormData) -> Response {
         .into_response()
 }
 
-/// `POST /try`. The login is not logged or counted, and the response does not contain the password.
+/// `POST /try`. Only a wrong password is counted, and the response does not contain the password.
 pub(crate) async fn submit(session: Session, input: FormData) -> Result<Response, PageError> {
     let sealed = input.text("draft");
     if !sealed.is_empty() {
@@ -115,7 +139,7 @@ pub(crate) async fn submit(session: Session, input: FormData) -> Result<Response
     let draft = session.open_draft(sealed);
     let mut errors = FormErrors::default();
     let test = read_test(&input, &mut errors);
-    if test.password.is_some() || !test.mechanism.is_empty() {
+    if test.password.is_some() || !test.mechanism.is_empty() || !test.cert_pem.is_empty() {
         session.require(op::TestPassword)?;
     }
     if let Some(Err((field, why))) = read_access(&input).map(|access| access.check()) {
@@ -200,7 +224,7 @@ fn test_page(
     results: &[NodeLoginTest],
     permission: Option<Markup>,
 ) -> Response {
-    let main_fields = ["username", "client_id", "password", "topic"];
+    let main_fields = ["username", "client_id", "password", "certificate", "topic"];
     let fields: Vec<_> = main_fields
         .into_iter()
         .chain(MORE_FIELDS)
@@ -233,6 +257,7 @@ fn test_page(
             form.form.stacked method="post" action="/try" data-swap="answer" {
                 (text(field("username", "Username")))
                 (password(field("password", "Password or token").disabled(why_no_password.is_some()).help(why_no_password.unwrap_or_default())))
+                (certificate_field(session, form, draft, errors))
                 (text(field("client_id", "Client ID").placeholder("Optional")))
                 div.pair {
                     (text(field("topic", "Topic").placeholder("Optional")))
@@ -244,11 +269,12 @@ fn test_page(
                     (select(field("chain", "Chain").value(chain), &chains.iter().map(|name| (&**name, &**name)).collect::<Vec<_>>()))
                 }
                 (node_choice(session, form.text("node")))
-                (folded("More", "SCRAM, address, certificate", has_more, &more))
+                (folded("More", "SCRAM, address, attributes", has_more, &more))
                 div { (Button::primary("Try login").value("action", "test")) }
             }
             div.stack id="answer" {
                 (errors.summary())
+                @if permission.is_none() && !results.is_empty() { (topic_check_offer(form, chain)) }
                 @if lacks_password(form, results) {
                     (banner(Tone::Info, &html! { "This test had no password. The steps that need one were skipped, and may know the user." }, None))
                     (login_result::render(&without_password(session, form, &steps, results), &steps))
@@ -266,13 +292,64 @@ fn test_page(
     )
 }
 
+fn certificate_field(session: &Session, form: &FormData, draft: Option<&Draft>, errors: &FormErrors) -> Markup {
+    let pem = read_certificate(form).unwrap_or_default();
+    let may_test = session.may(op::TestPassword);
+    let help = if may_test {
+        "Without its private key. The username can stay empty."
+    } else {
+        "Only editors and admins can test certificates."
+    };
+    let field = Field::new("certificate", "Certificate as PEM")
+        .value(&pem)
+        .placeholder("-----BEGIN CERTIFICATE-----")
+        .help(help)
+        .secret()
+        .disabled(!may_test)
+        .errors(errors);
+    let is_open = form.text("with") == "certificate"
+        || form.filled("certificate").is_some()
+        || draft.is_some_and(|draft| draft.wanted.mechanism == "certificate");
+    folded("Client certificate", "", is_open, &textarea(field))
+}
+
+/// A link to the check of the form's topic that needs no login.
+fn topic_check_offer(form: &FormData, chain: &str) -> Markup {
+    let Some(access) = read_access(form) else {
+        return html! {};
+    };
+    let client = read_test(form, &mut FormErrors::default()).credentials();
+    let name = form.filled("username").unwrap_or(&client.cert_common_name);
+    let action = if access.action == Action::Publish {
+        "publish"
+    } else {
+        "subscribe"
+    };
+    let query = [
+        ("namespace", client.namespace.name.as_str()),
+        // A token must not get into the address of a page.
+        ("username", without_token(name)),
+        ("clientid", &client.client_id),
+        ("peerhost", &client.peer_host),
+        ("action", action),
+        ("topic", &access.topic),
+    ];
+    html! {
+        div.offer {
+            p { "The topic was not checked, because the login was not allowed." }
+            (link(&urls::with(&urls::permissions(chain), &query), "Check the topic without a password"))
+        }
+    }
+}
+
 /// Whether the login was denied after a step was skipped for the missing password.
 fn lacks_password(form: &FormData, results: &[NodeLoginTest]) -> bool {
     let denied = results.iter().filter_map(|test| test.result.as_ref().ok());
     let mut steps = denied
         .filter(|result| result.outcome.is_err())
         .flat_map(|result| &result.steps);
-    form.text("password").is_empty() && steps.any(|step| step.reason == Some(Reason::MissingCredential))
+    let has_credential = !form.text("password").is_empty() || !form.text("certificate").trim().is_empty();
+    !has_credential && steps.any(|step| step.reason == Some(Reason::MissingCredential))
 }
 
 /// The results of a test without a password. They call no user unknown that a skipped step may know, and say which built-in databases have it.
@@ -348,18 +425,10 @@ async fn render_permission(
         .permission_after_test(&key, &client, identity, &access)
         .await?;
 
-    let shared = |kind| format!("Rule of the {kind} {}: ", permission.source_name);
     let why = match permission.source {
-        PermissionSource::UserStatus => "The user is disabled or has expired.",
-        PermissionSource::Superuser => "The client is a superuser.",
-        PermissionSource::ClientRule => "Rule of the client: ",
-        PermissionSource::ChainRule => "Rule of the chain: ",
-        PermissionSource::NoMatch => "No rule matches.",
-        PermissionSource::GroupRule => &shared("group"),
-        PermissionSource::NameRule => &shared("name"),
-        PermissionSource::NamespaceRule => &shared("namespace"),
-        PermissionSource::Ban => "The client is banned.",
-        PermissionSource::RuleSource => &source_sentence(&permission),
+        PermissionSource::RuleSource => source_sentence(&permission),
+        _ if permission.rule.is_some() => format!("{}: ", words::decided_by(&permission.origin(), chain)),
+        _ => format!("{}.", words::decided_by(&permission.origin(), chain)),
     };
     Some(html! {
         section.tight aria-label="Permission" {

@@ -28,6 +28,9 @@ pub struct LoginTest {
     pub client_attrs: BTreeMap<String, String>,
     /// An unsaved authenticator. It replaces the one with the same id, or is asked last.
     pub draft: Option<AuthenticatorRecord>,
+    /// Nodes of release 0.2.0 cannot read this field, so a request of its own carries it.
+    #[serde(skip)]
+    pub cert_pem: Vec<u8>,
 }
 
 /// Hides the password and the settings of the draft.
@@ -56,6 +59,7 @@ impl LoginTest {
             peer_host: self.peer_host.clone(),
             cert_common_name: self.cert_common_name.clone(),
             cert_subject: self.cert_subject.clone(),
+            cert_pem: self.cert_pem.clone(),
             client_attrs: self.client_attrs.clone(),
             namespace: RequestedNamespace {
                 name: self.client_attrs.get(NAMESPACE_ATTRIBUTE).cloned().unwrap_or_default(),

@@ -15,6 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_NAME_BYTES: usize = 1024;
 /// User names and passwords can be tokens.
 const MAX_TOKEN_BYTES: usize = 16 << 10;
+const MAX_CERTIFICATE_BYTES: usize = 64 << 10;
 
 /// The result of a test login on one node.
 pub type NodeLoginTest = NodeResult<LoginTestResult>;
@@ -32,7 +33,7 @@ impl Admin {
         if draft.is_some() {
             self.require_also(call, op::TestAuthenticator)?;
         }
-        if login.password.is_some() || !login.mechanism.is_empty() {
+        if login.password.is_some() || !login.mechanism.is_empty() || !login.cert_pem.is_empty() {
             self.require_also(call, op::TestPassword)?;
         }
         let operator = call.options.by.name();
@@ -64,6 +65,7 @@ fn check_lengths(login: &LoginTest) -> Result<(), AdminError> {
         ("listener", login.listener.len(), MAX_NAME_BYTES),
         ("peer_host", login.peer_host.len(), MAX_NAME_BYTES),
         ("cert_common_name", login.cert_common_name.len(), MAX_NAME_BYTES),
+        ("certificate", login.cert_pem.len(), MAX_CERTIFICATE_BYTES),
         ("cert_subject", login.cert_subject.len(), MAX_NAME_BYTES),
     ];
     let too_long = sizes.into_iter().filter(|(_, bytes, max)| bytes > max);
