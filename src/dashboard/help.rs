@@ -1,5 +1,7 @@
 //! Help pages with examples: chains, placeholders, preconditions, permissions, and the settings of each backend.
 
+mod guides;
+
 use axum::extract::Path;
 use axum::response::Response;
 use maud::{Markup, html};
@@ -46,6 +48,10 @@ static PRECONDITIONS: &[(&str, &str)] = &[
     ("clientid.startsWith('car-') && zone == 'eu'", "Both must be true"),
 ];
 
+const RULE_ORDER: &str = "Rules (the ACL) say which topics a client may use. The first match decides, in this order: the client's own rules, \
+    those of its client ID, username, groups and namespace, the rule sources, and the rules of the chain. \
+    If none matches, the topic is denied, unless the chain is set to allow it. Superusers skip all rules.";
+
 static RULES: &[(&str, &str)] = &[
     (
         "allow publish devices/${username}/#",
@@ -65,7 +71,7 @@ static VALUES: &[(&str, &str)] = &[
     ),
     (
         "file:db-password",
-        "A secret from this file in the folder `backends.secrets_dir` of each node",
+        "A secret from this file on each node, in `secrets/` of its data folder or in `backends.secrets_dir`",
     ),
     (
         "env:PORTCULLIS_SECRET_DB",
@@ -106,8 +112,10 @@ pub(crate) async fn page(session: Session) -> Response {
                 a href="/connect" { "Connect a broker" } " makes both."
             }
         }
+        (topic("rules", "Permission rules", RULE_ORDER, RULES))
+        (guides::sections())
         section.types {
-            div { h2 { "Authenticator settings" } p.small.muted { "Each with an example." } }
+            div { h2 id="types" { "Authenticator settings" } p.small.muted { "Each with an example." } }
             div { @for kind in portcullis_backends::kinds() {
                 a href=(url(kind)) {
                     (backend_icon(kind.mechanism, kind.backend))
@@ -118,11 +126,14 @@ pub(crate) async fn page(session: Session) -> Response {
         }
         (topic("placeholders", "Placeholders", "For queries, filters, URLs and bodies: `WHERE name = ${username}`. Values are always escaped or sent separately. In SQL they need no quotes.", PLACEHOLDERS))
         (topic("preconditions", "Preconditions", "A step with a precondition checks only the clients that match it. Use the names above without `${}`. If it cannot be evaluated, the step fails.", PRECONDITIONS))
-        (topic("rules", "Permission rules", "One per line. The first match decides: the client's own rules, then those of its chain.", RULES))
         (topic("values", "Durations and secrets", "", VALUES))
         (topic("keys", "Keyboard shortcuts", "Single-letter shortcuts are off while you type.", SHORTCUTS))
     };
-    session.page(DashboardPage::new(Section::Help, "Help", html! { div { (body) } }))
+    session.page(DashboardPage::new(
+        Section::Help,
+        "Help",
+        html! { (guides::contents()) div { (body) } },
+    ))
 }
 
 fn topic(id: &str, title: &str, text: &str, examples: &[(&str, &str)]) -> Markup {
@@ -135,8 +146,11 @@ fn definitions(pairs: &[(&str, &str)]) -> Markup {
     html! { dl.terms { @for (term, definition) in pairs { dt { code { (term) } } dd { (with_code(definition)) } } } }
 }
 
-/// The columns or the response that a backend must return, if it has any.
+/// The columns or the response that a backend must return, if it has any. Certificates need steps outside of the form instead.
 pub(crate) fn expected(kind: &BackendInfo) -> Markup {
+    if kind.mechanism == "certificate" {
+        return guides::certificate_needs();
+    }
     let title = kind.schema.pointer("/x-expects/title").and_then(Value::as_str);
     let names = kind.schema.pointer("/x-expects/names").and_then(Value::as_array);
     let pairs: Vec<_> = names

@@ -61,6 +61,7 @@ mod node_identity;
 mod other_programs;
 mod overload;
 mod page_access;
+mod page_details;
 mod partition;
 mod peer_port;
 mod preconditions;

@@ -47,7 +47,7 @@ pub(crate) struct CertificateSettings {
     /// How long a revocation list admits clients after its update was due. Default: `365d`.
     #[serde(skip_serializing_if = "Option::is_none")]
     crl_grace_period: Option<BoundedDuration<0, { 100 * YEAR_MILLIS }>>,
-    /// # Name
+    /// # Username from
     /// The part of the certificate that names the user.
     pub(super) name_from: NameSource,
     /// # Require a user

@@ -92,12 +92,19 @@ fn render_field(field: &FormField, parent: &str, value: FieldValue<'_>, values: 
     let control = format!("{parent}.{}", field.name);
     let current = value.current.unwrap_or(&field.default);
     let invalid = values.errors.invalid_input(&control).map(str::to_owned);
-    let shown = invalid.unwrap_or_else(|| shown_text(current, &field.kind));
+    let mut shown = invalid.unwrap_or_else(|| shown_text(current, &field.kind));
+    // A private key that was pasted in place of a certificate does not return to the browser.
+    if values.errors.affects(&control) && shown.contains("PRIVATE KEY-----") {
+        shown.clear();
+    }
     let help = help(field, &shown);
     let base = Field {
         error: values.errors.field(&control),
         disabled: values.is_read_only,
-        ..Field::new(&control, &field.title).help(&help).value(&shown)
+        ..Field::new(&control, &field.title)
+            .help(&help)
+            .value(&shown)
+            .placeholder(placeholder(&field.name))
     };
     match &field.kind {
         FieldKind::Text | FieldKind::Number | FieldKind::Duration => text(base),
@@ -127,6 +134,16 @@ fn render_field(field: &FormField, parent: &str, value: FieldValue<'_>, values: 
             folded(&field.title, &field.help, values.errors.affects(&control), &content)
         }
         FieldKind::OneOf(alternatives) => one_of(base, alternatives, current, values),
+    }
+}
+
+/// The form of a value, for the settings whose label does not show it.
+fn placeholder(setting: &str) -> &'static str {
+    match setting {
+        "server" => "host:port",
+        "url" | "endpoint" => "https://host/path",
+        "cacertfile" => "-----BEGIN CERTIFICATE-----",
+        _ => "",
     }
 }
 
