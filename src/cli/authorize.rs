@@ -1,14 +1,20 @@
 //! `portcullis authorize`
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use clap::Args;
-use portcullis_client::pb::v1::{Access, Action, AssumedClient, AuthorizeRequest, Permission, Reason};
+use portcullis_client::Client;
+use portcullis_client::pb::v1::ban::Kind;
+use portcullis_client::pb::v1::{
+    Access, Action, AssumedClient, AuthorizeRequest, Ban, ListBansRequest, Permission, Reason,
+};
 use portcullis_model::text::printable;
 use portcullis_server::words;
 
 use super::login::{permission_table, permissions_exit_code};
-use super::options::{GlobalOptions, NamespaceOption, one_of};
+use super::options::{GlobalOptions, MAX_PAGE_SIZE, NamespaceOption, one_of};
+use super::output::{OutputFormat, time};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -62,13 +68,26 @@ pub(super) async fn run(options: AuthorizeOptions, global: &GlobalOptions) -> an
         client_id: options.client_id,
         ticket: options.ticket,
         accesses: accesses.clone(),
+        is_check: true,
         ..AuthorizeRequest::default()
     };
-    let response = client.login().authorize(request).await?.into_inner();
+    let response = client.login().authorize(request.clone()).await?.into_inner();
+    let is_banned = response
+        .permissions
+        .iter()
+        .any(|permission| permission.reason() == Reason::Banned);
+    let mut ban_note = None;
+    if is_banned && global.output == OutputFormat::Table {
+        ban_note = Some(match find_ban(&client, &request, &response.assumed).await {
+            Some(ban) => format!("\n{}", printable(&ban_sentence(&ban))),
+            None => "\n`portcullis ban list` shows the bans.".to_owned(),
+        });
+    }
     global.show(&response, |response| {
         // One client can have logged in at several brokers.
         let mut notes: Vec<_> = response.assumed.iter().map(assumption).collect();
         notes.dedup();
+        notes.extend(ban_note);
         let is_ticket_invalid = |permission: &Permission| permission.reason() == Reason::TicketInvalid;
         if response.permissions.iter().any(is_ticket_invalid) {
             notes.push("\nA ticket works only with the --username and --client-id of its login.".to_owned());
@@ -76,6 +95,50 @@ pub(super) async fn run(options: AuthorizeOptions, global: &GlobalOptions) -> an
         permission_table(&accesses, &response.permissions) + &notes.concat()
     })?;
     Ok(permissions_exit_code(&response.permissions))
+}
+
+/// Looks for a ban of the client's names. The response lacks the ban, because the keys of brokers may not read bans.
+async fn find_ban(client: &Client, sent: &AuthorizeRequest, assumed: &[AssumedClient]) -> Option<Ban> {
+    let mut namespaces = vec!["", &sent.namespace];
+    let mut names = BTreeSet::from([(Kind::Username, &sent.username), (Kind::ClientId, &sent.client_id)]);
+    for one in assumed {
+        namespaces.push(&one.namespace);
+        names.extend([(Kind::Username, &one.user_id), (Kind::Username, &one.subject)]);
+    }
+    names.retain(|(_, name)| !name.is_empty());
+    for (kind, name) in names {
+        let request = ListBansRequest {
+            kind: kind.into(),
+            contains: name.clone(),
+            page_size: MAX_PAGE_SIZE,
+            ..ListBansRequest::default()
+        };
+        for ban in client.bans().list(request).await.ok()?.into_inner().bans {
+            if ban.value == *name && namespaces.contains(&ban.namespace.as_str()) {
+                return Some(ban);
+            }
+        }
+    }
+    None
+}
+
+fn ban_sentence(ban: &Ban) -> String {
+    let kind = if ban.kind() == Kind::ClientId {
+        "client ID"
+    } else {
+        "user name"
+    };
+    let mut text = format!("The {kind} `{}` is banned", ban.value);
+    if !ban.namespace.is_empty() {
+        text += &format!(" in `{}`", ban.namespace);
+    }
+    if let Some(end) = &ban.until {
+        text += &format!(" until {}", time(Some(end)));
+    }
+    if !ban.reason.is_empty() {
+        text += &format!(" ({})", ban.reason);
+    }
+    text + "."
 }
 
 /// A line that says whom the node has taken the client for.

@@ -1,5 +1,6 @@
 //! Adds to an error what to do: the name that was probably meant, or how to reach the cluster.
 
+use clap::error::ContextKind;
 use portcullis_client::pb::v1::{Authenticator, ListUsersRequest};
 use portcullis_client::{Client, ClientError};
 use tonic::{Code, Status};
@@ -16,6 +17,24 @@ use super::users::found_elsewhere;
 
 /// A misspelt name is compared with this many users for each prefix.
 const COMPARED_USERS: i32 = 200;
+
+const GROUP_COMMANDS: &str = "\
+A group has rules and members. These commands show and change them:
+  portcullis rules list
+  portcullis rules get --group NAME
+  portcullis rules set --group NAME RULE...
+  portcullis user list --group NAME
+  portcullis user update USER --add-group NAME";
+
+/// The commands for a noun that has no command of its own.
+pub(super) fn unknown_command(error: &clap::Error) -> Option<&'static str> {
+    match error.get(ContextKind::InvalidSubcommand)?.to_string().as_str() {
+        "group" | "groups" => Some(GROUP_COMMANDS),
+        "acl" | "permission" | "permissions" => Some("`portcullis rules` shows and changes topic permissions."),
+        "tenant" | "tenants" => Some("A tenant is a namespace. See `portcullis namespace`."),
+        _ => None,
+    }
+}
 
 /// `database` is where the command has looked for users.
 pub(super) async fn with_hint(

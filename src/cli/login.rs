@@ -31,6 +31,7 @@ Exit codes: 0 allowed, 1 denied, 2 not decided, as when a backend is down
 Examples:
   portcullis login --username ann
   portcullis login --username ann --explain
+  portcullis login --username ann --publish sensors/1
   portcullis login --username ann --scram sha256 --password-stdin <password.txt")]
 pub(super) struct LoginOptions {
     /// User name of the client
@@ -71,11 +72,11 @@ pub(super) struct LoginOptions {
     /// Show the result of each authenticator; metrics leave the login out, but a wrong password is a guess
     #[arg(long)]
     explain: bool,
-    /// Also explain whether the client may publish to this topic; repeat for more
-    #[arg(long, value_name = "TOPIC", requires = "explain")]
+    /// Explain the login, and whether the client may publish to this topic; repeat for more
+    #[arg(long, value_name = "TOPIC", conflicts_with = "scram")]
     publish: Vec<String>,
-    /// Also explain whether the client may subscribe to this filter; repeat for more
-    #[arg(long, value_name = "FILTER", requires = "explain")]
+    /// Explain the login, and whether the client may subscribe to this filter; repeat for more
+    #[arg(long, value_name = "FILTER", conflicts_with = "scram")]
     subscribe: Vec<String>,
 }
 
@@ -118,7 +119,7 @@ pub(super) async fn run(mut options: LoginOptions, global: &GlobalOptions) -> an
         ..AuthenticateRequest::default()
     };
 
-    if options.explain {
+    if options.explain || !request.accesses.is_empty() {
         return explain(&client, request, global).await;
     }
     let response = match options.scram {
@@ -250,7 +251,11 @@ fn shown_reason(permission: &Permission) -> String {
     }
 }
 
+/// A terminal shows the name that the rule has on every page. Scripts keep the names of the API.
 fn decided_by(permission: &Permission) -> String {
+    if screen().stdout.is_some() && !permission.decided_by.is_empty() {
+        return permission.decided_by.clone();
+    }
     if permission.source() == Source::RuleSource {
         return match permission.source_row {
             0 => permission.source_name.clone(),

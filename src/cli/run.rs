@@ -19,7 +19,7 @@ use super::contexts::{self, ContextCommand};
 use super::denials::{self, DenialOptions};
 use super::dev::{self, DevOptions};
 use super::error::{UsageError, report};
-use super::hints::with_hint;
+use super::hints::{unknown_command, with_hint};
 use super::local::{self, ConfigFile};
 use super::login::{self, LoginOptions};
 use super::nodes::{self, ClusterCommand};
@@ -131,7 +131,7 @@ Exit codes: 0 stopped by a signal, 1 cannot start, 70 failed while running, 78 i
     Migrate(migrate::MigrateCommand),
     /// Test the login of a client
     Login(LoginOptions),
-    /// List the clients that were denied recently, and why
+    /// List the logins and topics that were denied recently, and why
     Denials(DenialOptions),
     /// Test whether a client may publish or subscribe
     Authorize(AuthorizeOptions),
@@ -211,6 +211,8 @@ fn refuse(error: &clap::Error, arguments: &[OsString]) -> ExitCode {
         };
         let words: Vec<_> = cause.trim_start_matches("error: ").split_whitespace().collect();
         report(&UsageError(words.join(" ")).into(), OutputFormat::Json);
+    } else if let Some(hint) = unknown_command(error) {
+        note(&format!("{}\n\n{hint}", text.lines().next().unwrap_or_default()));
     } else {
         note(text.trim_end());
     }

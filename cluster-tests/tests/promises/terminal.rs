@@ -99,6 +99,7 @@ async fn commands_work_beside_dev_fit_the_terminal_and_ask_before_harm() -> Resu
     deletions_count_every_kind_of_user(&shell).await?;
     an_update_is_tested_first_on_a_terminal(&shell).await?;
     a_ban_that_may_match_no_client_is_questioned(&shell).await?;
+    lists_and_results_show_what_people_need(&shell).await?;
 
     let link = std::fs::read_dir(home.path().join("portcullis/dev"))?.next();
     let link = link.context("`dev` has no link")??.path();
@@ -443,5 +444,64 @@ async fn a_ban_that_may_match_no_client_is_questioned(shell: &Shell<'_>) -> Resu
         .terminal("ban add --username ada --namespace north", "", 0)
         .await?;
     has(&usual, "Banned the user name `ada` in `north`");
+    Ok(())
+}
+
+async fn lists_and_results_show_what_people_need(shell: &Shell<'_>) -> Result<()> {
+    std::fs::write(shell.0.join("farm.json"), DATABASE)?;
+    std::fs::write(
+        shell.0.join("farm.csv"),
+        "user_id,password,groups,client_id\nsilo,pw,barn,silo-1\n",
+    )?;
+    for (line, code, part) in [
+        ("authenticator create -f farm.json --chain farm", 0, "Created `"),
+        // A file as standard error keeps the progress bar off the terminal.
+        (
+            "user import farm.csv --chain farm --dry-run 2>notes && cat notes",
+            0,
+            "silo-1     barn",
+        ),
+        (
+            "user import farm.csv --chain farm 2>notes",
+            0,
+            "1 row: 1 created (revision",
+        ),
+        ("user list --chain farm", 0, "silo  active  silo-1     barn"),
+        ("user update silo --chain farm --add-group yard", 0, "barn, yard"),
+        (
+            "audit changes --limit 1",
+            0,
+            "user silo (chain farm)\n  Groups: barn → barn, yard\n",
+        ),
+        ("rules set --chain farm 'allow all grain'", 0, "updated by  admin"),
+        (
+            "user get valve --chain plant --namespace north --authenticator certificate",
+            0,
+            "pinned certificate",
+        ),
+        ("authenticator example certificate", 0, "file:devices-ca.pem"),
+        ("group list", 2, "portcullis user list --group NAME"),
+    ] {
+        has(&shell.terminal(line, "", code).await?, part);
+    }
+    let piped = shell.script("user list --chain farm", "", 0).await?;
+    let headings: Vec<_> = piped.split_whitespace().take(11).collect();
+    assert_eq!(
+        headings.join(" "),
+        "USER SUPERUSER DISABLED EXPIRES HASH ATTRIBUTES REVISION STATUS CLIENT ID GROUPS"
+    );
+
+    let client = "--listener farm --username silo --client-id silo-1";
+    let login = format!("login {client} --password-stdin --publish grain");
+    has(&shell.script(&login, "pw", 0).await?, "allow all grain");
+    shell
+        .script("ban add --client-id silo-1 --reason stolen", "", 0)
+        .await?;
+    has(
+        &shell
+            .terminal(&format!("authorize {client} publish grain"), "", 1)
+            .await?,
+        "The client ID `silo-1` is banned (stolen).",
+    );
     Ok(())
 }

@@ -14,8 +14,9 @@ use portcullis_client::pb::v1::{
 use portcullis_model::auth::GLOBAL_CHAIN;
 
 use super::file::{AuthenticatorFile, require_match};
-use super::tables::{show, test_results};
+use super::tables::{authenticator_details, test_results};
 use crate::cli::confirmation::{Confirmation, RiskyChange};
+use crate::cli::layout::screen;
 use crate::cli::options::{GlobalOptions, IfRevision};
 use crate::cli::output::{exit_code, warn};
 
@@ -81,7 +82,18 @@ pub(super) async fn create(
         authenticator: Some(authenticator),
         request_id: global.request_id(),
     };
-    show(client.authenticators().create(request).await?.get_ref(), global)
+    let created = client.authenticators().create(request).await?.into_inner();
+    warn(&created.warnings);
+    global.show(&created, |created| {
+        if screen().stdout.is_none() {
+            return authenticator_details(created);
+        }
+        let state = if created.enabled() { "" } else { ", disabled" };
+        format!(
+            "Created `{}` in the chain `{}`{state} (revision {})",
+            created.id, created.chain, created.revision
+        )
+    })
 }
 
 /// Returns a line for each node on which the authenticator does not work. Nodes that did not run the test are ignored.

@@ -112,10 +112,12 @@ Examples:
     },
     /// Reset the metrics of an authenticator on each node
     ResetMetrics(AuthenticatorId),
-    /// Clear the cache of an authenticator on each node
+    /// Clear the cache of an authenticator, and cut off its clients that are no built-in users
     ///
-    /// Connected clients that got rules or superuser rights from its tokens or its
-    /// backend are denied every topic until they log in again.
+    /// Every connected client that it has admitted by a token, a backend or a
+    /// certificate without a user is denied all topics until it logs in again.
+    /// Brokers that follow revocations disconnect these clients. Built-in users
+    /// are not affected. For a rule source, this only clears the cached rules.
     PurgeCache(AuthenticatorId),
     #[command(flatten)]
     Versions(HistoryCommand<AuthenticatorId>),

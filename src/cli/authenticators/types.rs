@@ -137,6 +137,9 @@ pub(super) fn show_example(name: &str) -> anyhow::Result<()> {
             "Edit it in a file, then run `portcullis authenticator create -f FILE`. \
              `portcullis authenticator schema {name}` explains all settings."
         ));
+        if id == "certificate" {
+            note("`cacertfile` is PEM text, or `file:NAME` for a file in `secrets/` of each node's data folder.");
+        }
     }
     Ok(())
 }
@@ -164,6 +167,9 @@ fn example(kind: &BackendInfo) -> Value {
         (_, "http") => json!({"url": "http://localhost:8080/auth"}),
         // With a fixed secret, anyone could sign tokens for an example that was created unchanged.
         ("jwt", _) => json!({"secret": format!("{}{}", uuid::Uuid::new_v4().simple(), uuid::Uuid::new_v4().simple())}),
+        ("certificate", _) => {
+            json!({"cacertfile": "file:devices-ca.pem", "name_from": "common_name", "require_user": true})
+        }
         _ => json!({}),
     };
     let mut settings = placeholders.as_object().cloned().unwrap_or_default();
