@@ -1,10 +1,18 @@
 //! Reads the pages of the manual, for the tests of its commands, examples and links.
 
+mod comparison;
+mod console;
+mod terminal;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use pulldown_cmark::{CodeBlockKind, Event, HeadingLevel, Options, Parser, Tag, TagEnd};
+
+pub use self::comparison::{OMISSION, OutputComparer};
+pub use self::console::ConsoleStep;
+pub use self::terminal::{Terminal, TerminalOutput};
 
 /// The pages outside `docs`.
 const OTHER_PAGES: [&str; 3] = ["README.md", "CHANGELOG.md", "src/README.md"];
@@ -19,6 +27,7 @@ pub fn in_repository(path: &str) -> PathBuf {
 pub struct Page {
     /// Relative to the repository.
     pub path: String,
+    pub markdown: String,
     pub blocks: Vec<CodeBlock>,
     /// Code in running text.
     pub spans: Vec<String>,
@@ -33,6 +42,8 @@ pub struct Page {
 pub struct CodeBlock {
     /// The last `##` heading before it.
     pub section: String,
+    /// The line of its first fence, counted from 1.
+    pub line: usize,
     pub language: String,
     pub text: String,
 }
@@ -50,13 +61,18 @@ impl Page {
 
     pub fn read(path: &str) -> Result<Self> {
         let markdown = fs::read_to_string(in_repository(path)).with_context(|| format!("cannot read `{path}`"))?;
+        Ok(Self::parse(path, &markdown))
+    }
+
+    pub fn parse(path: &str, markdown: &str) -> Self {
         let mut page = Self {
             path: path.to_owned(),
+            markdown: markdown.to_owned(),
             ..Self::default()
         };
         // `text` starts again with each heading and each code block.
         let (mut section, mut language, mut text) = (String::new(), String::new(), String::new());
-        for event in Parser::new_ext(&markdown, Options::ENABLE_TABLES) {
+        for (event, bytes) in Parser::new_ext(markdown, Options::ENABLE_TABLES).into_offset_iter() {
             match event {
                 Event::Start(Tag::Heading { .. }) => text.clear(),
                 Event::Start(Tag::CodeBlock(kind)) => {
@@ -81,13 +97,14 @@ impl Page {
                 }
                 Event::End(TagEnd::CodeBlock) => page.blocks.push(CodeBlock {
                     section: section.clone(),
+                    line: markdown[..bytes.start].matches('\n').count() + 1,
                     language: language.clone(),
                     text: text.clone(),
                 }),
                 _ => {}
             }
         }
-        Ok(page)
+        page
     }
 
     /// All code of a section in one language.
