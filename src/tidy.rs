@@ -26,7 +26,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("server/permissions", ""),
     ("server/login", "permissions telemetry"),
     ("server/admin", "audit cluster_settings login permissions"),
-    ("server/api", "admin audit cluster_settings login permissions"),
+    ("server/api", "admin audit cluster_settings login permissions words"),
     ("server/adapters", "admin login permissions"),
     ("server/cluster_settings", ""),
     ("server/words", "admin audit"),

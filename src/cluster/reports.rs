@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use portcullis_client::pb::peer::v1::{FailedTask, NodeReport, ReportRequest};
-use portcullis_model::auth::{AuthenticatorReport, BoxFuture, Instant, LoginActivity, Timestamp};
+use portcullis_model::auth::{AuthenticatorReport, BoxFuture, Instant, LoginActivity, Timestamp, TopicDenial};
 use portcullis_model::tasks;
 use portcullis_model::tasks::TaskFailure;
 use portcullis_store::NEWEST_VERSION;
@@ -55,6 +55,14 @@ impl NodeStatus {
         let mut activity: LoginActivity = decode(&report.activity).unwrap_or_default();
         activity.add_details(decode(&report.login_details).unwrap_or_default());
         activity
+    }
+
+    /// The topics that the node has denied in the last seconds. A node of release 0.2.0 or earlier reports none.
+    pub fn denied_topics(&self) -> Vec<TopicDenial> {
+        let Some(report) = &self.report else {
+            return Vec::new();
+        };
+        decode(&report.denied_topics).unwrap_or_default()
     }
 }
 
@@ -273,6 +281,7 @@ impl Inner {
             imports: self.services.imports(),
             activity: encode(&activity).unwrap_or_default(),
             login_details: encode(&activity.details()).unwrap_or_default(),
+            denied_topics: encode(&activity.topics).unwrap_or_default(),
             adapters_url: Some(self.services.adapters_url()),
             audit: Some(self.services.audit()),
             stores_root_key: self.keys.root_file.exists(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{AuthenticatorKey, LoginOutcome, LoginStep, Reason, Timestamp};
+use super::{AuthenticatorKey, LoginOutcome, LoginStep, Reason, Timestamp, TopicDenial};
 
 const MAX_CHAINS: usize = 256;
 const MAX_DENIALS: usize = 50;
@@ -32,6 +32,9 @@ pub struct LoginActivity {
     /// Each broker has one entry, and the newest comes first.
     #[serde(skip)]
     pub first_logins: VecDeque<FirstLogin>,
+    /// These have their own field in a report, and only the reporting node has them here.
+    #[serde(skip)]
+    pub topics: Vec<TopicDenial>,
 }
 
 /// The first login from a broker or proxy that this node has allowed, or until then the last one that it has denied.

@@ -8,6 +8,7 @@ mod cause;
 mod chain;
 mod clock;
 mod deadline;
+mod denied_topics;
 pub mod encoding;
 mod grant;
 mod guess;
@@ -50,6 +51,7 @@ pub use self::cause::FailureCause;
 pub use self::chain::{Chain, Decision, Link, LiveChains, LoginOutcome, LoginStep, StepVerdict};
 pub use self::clock::{Clock, Instant, Moment, SystemClock, Timestamp};
 pub use self::deadline::{Deadline, StepLimit};
+pub use self::denied_topics::{DeniedTopic, TopicDenial, TopicRowKey, TopicRows};
 pub use self::encoding::{Since, is_unset};
 pub use self::grant::Grant;
 pub use self::guess::{
@@ -63,7 +65,9 @@ pub use self::namespace::{
 };
 pub use self::owner::UserOwner;
 pub use self::password_record::{PasswordRecord, SEALED_PREFIX};
-pub use self::permissions::{ChainRules, ClientRules, Permission, PermissionSource, client_id_prefix_error};
+pub use self::permissions::{
+    ChainRules, ClientRules, Permission, PermissionOrigin, PermissionSource, client_id_prefix_error,
+};
 pub use self::provider::{
     BoxFuture, Challenge, ClientIdentity, Credentials, FailureScope, NameProof, Provider, ProviderError, Rejection,
     UserMatch, Verdict,

@@ -92,6 +92,10 @@ pub struct Permission {
     pub rule: Option<AclRule>,
     /// The group, name, namespace or rule source that has this rule.
     pub source_name: String,
+    /// The kind of the rule set that has this rule.
+    pub rule_set: Option<RuleSetKind>,
+    /// The place of a stored rule in its list, counted from 1; otherwise 0.
+    pub rule_number: usize,
     /// The row of the rule source that has this rule; otherwise 0.
     pub source_row: u32,
     /// Why a rule source has failed. Only operators see this text.
@@ -110,6 +114,8 @@ impl Permission {
             source,
             rule: None,
             source_name: String::new(),
+            rule_set: None,
+            rule_number: 0,
             source_row: 0,
             detail: String::new(),
         }
@@ -119,6 +125,25 @@ impl Permission {
         Self {
             rule: Some(rule.clone()),
             ..Self::new(rule.allows(), source)
+        }
+    }
+
+    /// The decision of the first rule of a list that matches.
+    fn by_list(acl: &[AclRule], source: PermissionSource, access: &Access, values: Placeholders<'_>) -> Option<Self> {
+        let (index, rule) = acl.iter().enumerate().find(|(_, rule)| rule.matches(access, values))?;
+        Some(Self {
+            rule_number: index + 1,
+            ..Self::by_rule(rule, source)
+        })
+    }
+
+    pub fn origin(&self) -> PermissionOrigin {
+        PermissionOrigin {
+            source: self.source,
+            name: self.source_name.clone(),
+            rule_set: self.rule_set,
+            rule_number: self.rule_number,
+            denial: self.denial,
         }
     }
 
@@ -134,8 +159,19 @@ impl Permission {
     }
 }
 
-/// What has decided about an access.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The parts of a [`Permission`] that name what has decided.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PermissionOrigin {
+    pub source: PermissionSource,
+    /// The group, name, namespace or rule source.
+    pub name: String,
+    pub rule_set: Option<RuleSetKind>,
+    pub rule_number: usize,
+    pub denial: Option<Reason>,
+}
+
+/// What has decided about an access. Nodes send the variants by their position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PermissionSource {
     UserStatus,
     Superuser,
@@ -230,10 +266,8 @@ impl ClientRules {
         if let Some(permission) = self.sources.iter().find_map(|step| step.decide(access, values)) {
             return permission;
         }
-        if let Some(rule) = self.chain.acl.iter().find(|rule| rule.matches(access, values)) {
-            return Permission::by_rule(rule, PermissionSource::ChainRule);
-        }
-        Permission::new(self.chain.allows_no_match, PermissionSource::NoMatch)
+        Permission::by_list(&self.chain.acl, PermissionSource::ChainRule, access, values)
+            .unwrap_or_else(|| Permission::new(self.chain.allows_no_match, PermissionSource::NoMatch))
     }
 
     pub(super) fn decide_before_sources(&self, access: &Access, names: ClientNames<'_>) -> Option<Permission> {
@@ -245,24 +279,22 @@ impl ClientRules {
         }
 
         let values = self.placeholders(names);
-        let matches = |rule: &&AclRule| rule.matches(access, values);
-        if let Some(rule) = self.own.iter().find(matches) {
-            return Some(Permission::by_rule(rule, PermissionSource::ClientRule));
+        if let Some(permission) = Permission::by_list(&self.own, PermissionSource::ClientRule, access, values) {
+            return Some(permission);
         }
         for (key, acl) in &self.shared {
-            if let Some(rule) = acl.iter().find(matches) {
+            if let Some(permission) = Permission::by_list(acl, key.kind.into(), access, values) {
                 return Some(Permission {
                     source_name: key.subject().to_owned(),
-                    ..Permission::by_rule(rule, key.kind.into())
+                    rule_set: Some(key.kind),
+                    ..permission
                 });
             }
         }
         // A rule source is not asked about a right that every client has.
         if access.amqp.as_ref().is_some_and(|right| right.is_given_by_default) {
-            return Some(match self.chain.acl.iter().find(matches) {
-                Some(rule) => Permission::by_rule(rule, PermissionSource::ChainRule),
-                None => Permission::new(true, PermissionSource::NoMatch),
-            });
+            let by_chain = Permission::by_list(&self.chain.acl, PermissionSource::ChainRule, access, values);
+            return Some(by_chain.unwrap_or_else(|| Permission::new(true, PermissionSource::NoMatch)));
         }
         None
     }

@@ -178,7 +178,11 @@ impl Login for LoginApi {
         let response = v1::ExplainResponse {
             decision: Some(response(id, &self.node, explanation.response)),
             steps: explanation.steps.into_iter().map(step).collect(),
-            permissions: explanation.permissions.into_iter().map(explained_permission).collect(),
+            permissions: explanation
+                .permissions
+                .into_iter()
+                .map(|decided| explained_permission(decided, &explanation.chain))
+                .collect(),
         };
         Ok(response.into())
     }

@@ -17,6 +17,7 @@ use super::convert::timestamp;
 use crate::admin::Caller;
 use crate::login::{Authorization, CallSpan, LoginError, LoginRequest, LoginResponse};
 use crate::permissions::{Asker, Basis, Client, LaterQuestions, PastLogin, Source};
+use crate::words;
 
 /// A login ends at most this long before the caller's timeout.
 const MAX_TIMEOUT_MARGIN: Duration = Duration::from_millis(20);
@@ -48,6 +49,7 @@ pub(super) fn login_request(request: v1::AuthenticateRequest, timeout: Duration,
         later: LaterQuestions::ByTicketOrNames,
         keeps_client_id: false,
         asker: Asker::Service,
+        is_check: false,
         operator: Default::default(),
         credentials: Credentials {
             listener: request.listener,
@@ -124,6 +126,7 @@ pub(super) fn authorize_request(sent: v1::AuthorizeRequest, timeout: Duration) -
         request.violations.push(Violation::new("accesses", "must not be empty"));
     }
     request.login.ticket = sent.ticket;
+    request.is_check = sent.is_check;
     request
 }
 
@@ -142,12 +145,21 @@ pub(super) fn authorize_response(
             permissions,
             client,
             freshness,
+            is_check,
         }) => {
+            let chain = client.clients.first().map_or("", |first| &first.chain);
+            response.permissions = if is_check {
+                permissions
+                    .into_iter()
+                    .map(|decided| named_permission(decided, chain))
+                    .collect()
+            } else {
+                permissions.into_iter().map(permission).collect()
+            };
             if client.basis != Basis::Ticket {
                 let assumed = client.clients.into_iter().map(|one| assumed_client(one, client.basis));
                 response.assumed = assumed.collect();
             }
-            response.permissions = permissions.into_iter().map(permission).collect();
             response.revision = freshness.revision;
             response.staleness = freshness.staleness.map(Into::into);
         }
@@ -290,6 +302,7 @@ pub(super) fn permission(permission: Permission) -> v1::Permission {
         source_name: permission.source_name,
         source_row: permission.source_row,
         detail: String::new(),
+        decided_by: String::new(),
         rule: permission.rule.map(|rule| rule.to_string()).unwrap_or_default(),
         source: v1::permission::Source::from_str_name(permission.source.name())
             .unwrap_or_default()
@@ -297,12 +310,20 @@ pub(super) fn permission(permission: Permission) -> v1::Permission {
     }
 }
 
+/// A permission with the name of its rule, which brokers do not need.
+fn named_permission(decided: Permission, chain: &str) -> v1::Permission {
+    v1::Permission {
+        decided_by: words::decided_by(&decided.origin(), chain),
+        ..permission(decided)
+    }
+}
+
 /// A permission with the details that only operators may see.
-pub(super) fn explained_permission(mut decided: Permission) -> v1::Permission {
+pub(super) fn explained_permission(mut decided: Permission, chain: &str) -> v1::Permission {
     let detail = std::mem::take(&mut decided.detail);
     v1::Permission {
         detail,
-        ..permission(decided)
+        ..named_permission(decided, chain)
     }
 }
 

@@ -25,6 +25,8 @@ pub struct Authorization {
     pub permissions: Vec<Permission>,
     pub client: ClientPermissions,
     pub freshness: Freshness,
+    /// Whether this answers the check of an operator.
+    pub is_check: bool,
 }
 
 impl Authorization {
@@ -42,6 +44,9 @@ impl LoginService {
         checks: BrokerChecks,
     ) -> Result<Authorization, LoginError> {
         let answer = self.answer(&mut request, checks).await;
+        if request.is_check {
+            return answer;
+        }
         // During an outage, the questions of all connected clients would push every denied login out of the list.
         if let Err(error) = &answer
             && request.asker == Asker::Broker
@@ -56,6 +61,9 @@ impl LoginService {
                 let basis = authorization.client.basis;
                 self.log
                     .record_denied_access(&request.credentials, access, permission, basis, self.clock.instant());
+                let clients = &authorization.client.clients;
+                let denied = self.log.denied_topic(&request.credentials, clients, access, permission);
+                self.log.topics.add(denied, self.clock.now());
             } else {
                 self.authorizations.allowed.fetch_add(1, Ordering::Relaxed);
             }
@@ -108,6 +116,7 @@ impl LoginService {
             permissions,
             client,
             freshness,
+            is_check: request.is_check,
         }
     }
 }

@@ -15,12 +15,13 @@ use portcullis_model::auth::{
 use portcullis_model::text::{first_chars, non_empty};
 use serde::{Deserialize, Serialize};
 
+use super::denied_topics::TopicLog;
 use crate::permissions::Basis;
 
 /// Longer topics are cut off in the log.
-const MAX_TOPIC_CHARS: usize = 256;
+pub(super) const MAX_TOPIC_CHARS: usize = 256;
 /// Longer names are cut off in reports to other nodes.
-const MAX_REPORTED_CHARS: usize = 128;
+pub(super) const MAX_REPORTED_CHARS: usize = 128;
 /// A longer detail of a step is cut off.
 const MAX_DETAIL_CHARS: usize = 256;
 /// Steps that a denial keeps.
@@ -28,7 +29,7 @@ const MAX_STEPS: usize = 32;
 /// If more brokers have had a login, all count as new again.
 const MAX_BROKERS: usize = 4096;
 /// Several reports contain a denial, because one can be lost.
-const REPORTED_FOR: Duration = Duration::from_secs(10);
+pub(super) const REPORTED_FOR: Duration = Duration::from_secs(10);
 
 /// How the log shows the names of users and clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,7 +43,7 @@ pub enum LoggedNames {
 }
 
 pub struct LoginLog {
-    names: LoggedNames,
+    pub(super) names: LoggedNames,
     /// The key of the name hashes.
     key: Key,
     /// The value 0 turns the limit off.
@@ -51,6 +52,7 @@ pub struct LoginLog {
     /// Whether the last login was allowed because no authenticator is enabled.
     is_open: AtomicBool,
     activity: Mutex<Activity>,
+    pub(super) topics: TopicLog,
 }
 
 #[derive(Default)]
@@ -88,6 +90,16 @@ fn claimed_namespace<'a>(chain: &Chain, client: &'a Credentials) -> &'a str {
         .unwrap_or(&client.namespace.name)
 }
 
+/// The ID that the client has sent. For a client without one, Mosquitto invents `auto-` and a new UUID at each attempt.
+pub(super) fn own_client_id(client: &Credentials) -> &str {
+    let uuid = client.client_id.strip_prefix("auto-").unwrap_or_default();
+    let is_invented = uuid.split('-').map(str::len).eq([8, 4, 4, 4, 12])
+        && uuid
+            .bytes()
+            .all(|byte| matches!(byte, b'0'..=b'9' | b'A'..=b'F' | b'-'));
+    if is_invented { "" } else { &client.client_id }
+}
+
 /// If a chain has more than [`MAX_STEPS`], a denial keeps the steps up to the last one that was asked.
 fn recorded_steps(steps: &[LoginStep]) -> Arc<[LoginStep]> {
     let last_asked = steps.iter().rposition(|step| step.verdict.was_asked()).unwrap_or(0);
@@ -121,6 +133,7 @@ impl LoginLog {
             current: Mutex::default(),
             is_open: AtomicBool::default(),
             activity: Mutex::default(),
+            topics: TopicLog::new(),
         }
     }
 
@@ -193,13 +206,14 @@ impl LoginLog {
         };
         let sent_name = in_certificate.as_ref().unwrap_or(&client.username);
         let username = short(&self.name(sent_name));
-        let client_id = short(&self.name(&client.client_id));
+        let sent_id = own_client_id(client);
+        let client_id = short(&self.name(sent_id));
         let step = decision
             .steps
             .iter()
             .rfind(|step| matches!(step.verdict, StepVerdict::Denied | StepVerdict::Failed));
         DeniedLogin {
-            has_real_names: username == *sent_name && client_id == client.client_id,
+            has_real_names: username == *sent_name && client_id == sent_id,
             username,
             client_id,
             listener: short(&client.listener),
@@ -215,6 +229,7 @@ impl LoginLog {
 
     /// The activity for the report of this node.
     pub fn activity(&self, now: Timestamp) -> LoginActivity {
+        let topics = self.topics.report(now);
         let activity = &self.activity.lock().report;
         let recent = activity
             .denials
@@ -224,6 +239,7 @@ impl LoginLog {
             chains: activity.chains.clone(),
             denials: recent.cloned().collect(),
             first_logins: activity.first_logins.clone(),
+            topics,
         }
     }
 
@@ -327,7 +343,7 @@ impl LoginLog {
         Some(std::mem::take(&mut current.omitted))
     }
 
-    fn name(&self, name: &str) -> String {
+    pub(super) fn name(&self, name: &str) -> String {
         match self.names {
             LoggedNames::Off => String::new(),
             _ if name.is_empty() => String::new(),

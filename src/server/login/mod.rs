@@ -5,6 +5,7 @@ mod bans;
 mod caches;
 mod chain;
 mod decider;
+mod denied_topics;
 mod guesses;
 mod last_logins;
 mod leases;

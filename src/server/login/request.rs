@@ -42,6 +42,8 @@ pub struct LoginRequest {
     /// The caller of a login cannot give the client the ID that a token or a backend returns.
     pub keeps_client_id: bool,
     pub asker: Asker,
+    /// An operator asks about a topic, and no client has tried it. The answer is not counted, logged or listed.
+    pub is_check: bool,
     /// The id of the caller's API key, or `nats`.
     pub operator: Arc<str>,
     pub credentials: Credentials,

@@ -60,6 +60,8 @@ pub struct Explanation {
     pub steps: Vec<LoginStep>,
     /// Each access of the request has one permission, if the login is allowed.
     pub permissions: Vec<Permission>,
+    /// The chain whose rules apply.
+    pub chain: String,
 }
 
 /// Why there is no decision. An error is never a denial.
@@ -122,6 +124,7 @@ impl LoginService {
             response: response.unless_undecided(),
             steps,
             permissions,
+            chain: self.authenticators.chain(&request.credentials.listener).name.clone(),
         })
     }
 

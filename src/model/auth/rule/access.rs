@@ -1,10 +1,12 @@
 //! An action on a topic that a client asks for.
 
+use serde::{Deserialize, Serialize};
+
 use super::AmqpRight;
 use crate::auth::topic;
 
 /// What a client does with a topic.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Action {
     Publish,
     Subscribe,
