@@ -1,27 +1,34 @@
 //! `portcullis denials`
 
+mod topics;
+
+use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-use portcullis_client::pb::v1::{Denial, ListDenialsRequest, Reason};
+use portcullis_client::pb::v1::{
+    Denial, ListDenialsRequest, ListDenialsResponse, ListTopicDenialsRequest, ListTopicDenialsResponse, Reason,
+    TopicDenial,
+};
 use portcullis_client::pb::{millis, timestamp};
 use portcullis_model::auth;
 use portcullis_model::auth::{Clock as _, SystemClock, Timestamp};
 use portcullis_model::fields::unknown;
 use portcullis_server::words;
+use serde::Serialize;
 use tonic_types::StatusExt as _;
 
 use super::audit::moment;
 use super::login_result::{reason_at, reason_name, step_list};
 use super::options::{GlobalOptions, NamespaceOption};
-use super::output::{Column, brief, details, join, list, note, span, time};
+use super::output::{Column, OutputFormat, brief, details, join, list, note, span, time};
 
 const COLUMNS: &[Column<Denial>] = &[
     ("ID", |denial| denial.id.clone()),
     ("TIME", |denial| time(denial.time.as_ref())),
-    ("AGO", age),
+    ("AGO", |denial| age(denial.time)),
     ("USER", |denial| match denial.username.as_str() {
         "" => denial.client_id.clone(),
         name => name.to_owned(),
@@ -59,13 +66,24 @@ const WIDE: &[&str] = &[
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Equal denials of one client are one row. The nodes keep them in memory only.
+A terminal shows logins, then topics. A pipe gets topics only with --topics.
 
 Examples:
   portcullis denials --since 1h --client ann
+  portcullis denials --topics --client meter-014
   portcullis denials --reason 'wrong password' --authenticator postgresql")]
 pub(super) struct DenialOptions {
     /// Show this denial with the result of each authenticator
     id: Option<String>,
+    /// Show denied logins
+    #[arg(long)]
+    logins: bool,
+    /// Show denied topics
+    #[arg(long, conflicts_with_all = ["id", "reason", "authenticator"])]
+    topics: bool,
+    /// A part of the topic; implies --topics
+    #[arg(long, value_name = "TEXT", conflicts_with_all = ["id", "reason", "authenticator"])]
+    topic: Option<String>,
     /// Only denials since then: an age such as 1h, or a time
     #[arg(long, value_name = "WHEN", value_parser = moment)]
     since: Option<Timestamp>,
@@ -91,7 +109,18 @@ pub(super) struct DenialOptions {
     limit: i32,
 }
 
+/// The JSON of both lists is that of the logins with one more field.
+#[derive(Serialize)]
+struct BothLists<'a> {
+    #[serde(flatten)]
+    logins: &'a ListDenialsResponse,
+    topics: &'a [TopicDenial],
+}
+
 pub(super) async fn run(options: DenialOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+    let asks_for_topics = options.topics || options.topic.is_some();
+    let asks_for_logins =
+        options.logins || options.id.is_some() || options.reason.is_some() || options.authenticator.is_some();
     let client = global.connect().await?;
     let request = ListDenialsRequest {
         namespace: options.namespace.checked(&client).await?,
@@ -105,6 +134,31 @@ pub(super) async fn run(options: DenialOptions, global: &GlobalOptions) -> anyho
         page_size: options.limit,
         ..ListDenialsRequest::default()
     };
+    let topic_request = ListTopicDenialsRequest {
+        since: request.since,
+        until: request.until,
+        client: request.client.clone(),
+        topic: options.topic.unwrap_or_default(),
+        chain: request.chain.clone(),
+        namespace: request.namespace.clone(),
+        page_size: request.page_size,
+        page_token: String::new(),
+    };
+    let mut denied_topics = ListTopicDenialsResponse::default();
+    if asks_for_topics || !asks_for_logins {
+        match client.denials().list_topics(topic_request).await {
+            Ok(response) => denied_topics = response.into_inner(),
+            Err(status) if !is_unknown_method(&status) => return Err(status.into()),
+            Err(_) if asks_for_topics => bail!("this node is too old to list denied topics. Upgrade it."),
+            Err(_) => {}
+        }
+    }
+    if asks_for_topics && !asks_for_logins {
+        global.show(&denied_topics, |found| topics::table(&found.topics))?;
+        topics::note_older(&denied_topics);
+        return Ok(ExitCode::SUCCESS);
+    }
+
     let found = match client.denials().list(request).await {
         Err(status) if is_unknown_method(&status) => {
             bail!("this node is too old to list denials. Upgrade it, or use its dashboard.")
@@ -121,7 +175,33 @@ pub(super) async fn run(options: DenialOptions, global: &GlobalOptions) -> anyho
         })?;
         return Ok(ExitCode::SUCCESS);
     }
-    global.show(&found, |found| list(&brief(COLUMNS, WIDE), &found.denials))?;
+    let both = BothLists {
+        logins: &found,
+        topics: &denied_topics.topics,
+    };
+    // A script that reads the table of logins must not meet rows with other columns.
+    let shows_topics = asks_for_topics || io::stdout().is_terminal() || global.output == OutputFormat::Json;
+    global.show(&both, |both| {
+        let logins = list(&brief(COLUMNS, WIDE), &both.logins.denials);
+        if both.topics.is_empty() || !shows_topics {
+            return logins;
+        }
+        let topics = topics::table(both.topics);
+        if both.logins.denials.is_empty() {
+            return format!("No denied logins.\n\nDenied topics\n{topics}");
+        }
+        format!("Denied logins\n{}\n\nDenied topics\n{topics}", logins.trim_end())
+    })?;
+    note_about_logins(&found);
+    if shows_topics {
+        topics::note_older(&denied_topics);
+    } else if !denied_topics.topics.is_empty() {
+        note("Topics were denied too. `portcullis denials --topics` lists them.");
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn note_about_logins(found: &ListDenialsResponse) {
     if !found.next_page_token.is_empty() {
         note("There are older denials. Use --limit or --until.");
     } else if found.denials.is_empty() && found.known_since.is_some() {
@@ -132,12 +212,11 @@ pub(super) async fn run(options: DenialOptions, global: &GlobalOptions) -> anyho
     } else {
         note("`portcullis denials ID` shows the client and the steps of a denial.");
     }
-    Ok(ExitCode::SUCCESS)
 }
 
 /// The time since the denial in whole seconds, and at least one.
-fn age(denial: &Denial) -> String {
-    let Timestamp(denied_at) = denial.time.map(millis).unwrap_or_default();
+fn age(time: Option<pbjson_types::Timestamp>) -> String {
+    let Timestamp(denied_at) = time.map(millis).unwrap_or_default();
     let age = SystemClock
         .since_epoch()
         .saturating_sub(Duration::from_millis(denied_at));

@@ -110,7 +110,7 @@ async fn every_method_checks_role_and_scope(cluster: &Cluster) -> Result<()> {
     const CONSTANTS: &str = "Users/GetImportTemplate Authenticators/ListBackends Users/GetReceipt";
     const READS: &str = "Login/Explain Users/List Users/Get Authenticators/List Authenticators/Get Authenticators/GetStatus \
         Authenticators/GetRules Nodes/ListNodes Nodes/GetNodeStatus Nodes/Diagnose Nodes/GetSettings \
-        Authenticators/ListVersions Nodes/ListSettingsVersions Audit/ListChanges Denials/List \
+        Authenticators/ListVersions Nodes/ListSettingsVersions Audit/ListChanges Denials/List Denials/ListTopics \
         Users/ListNamespaces RuleSets/List RuleSets/Get Bans/List Configuration/Dump Denials/ListLimitedAddresses";
     const WRITES: &str = "Users/Create Users/Update Users/Delete Users/BatchDelete Users/Import Authenticators/Create \
         Authenticators/Update Authenticators/Delete Authenticators/SetEnabled Authenticators/Move Authenticators/Reorder \

@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 
 use super::audit::audit_object;
 use crate::admin::diagnosis::denials::RecentDenials;
+use crate::admin::diagnosis::denied_topics::RecentTopics;
 use crate::admin::error::AdminError;
 use crate::admin::nodes::first_admin::FirstAdmin;
 use crate::admin::operators::rate_limit::RateLimit;
@@ -105,6 +106,7 @@ pub struct Admin {
     /// The database that was used last, with its algorithm. So a series of writes parses the settings once.
     pub(crate) last_algorithm: Arc<ArcSwapOption<CachedAlgorithm>>,
     pub(crate) recent_denials: Arc<Mutex<RecentDenials>>,
+    pub(crate) recent_topics: Arc<Mutex<RecentTopics>>,
     dashboard_url: Arc<str>,
     /// The longest time for a decision that a broker or proxy asks for. `None` without adapters.
     pub(crate) adapter_timeout: Option<Duration>,
@@ -144,6 +146,7 @@ impl Admin {
             store,
             hasher,
             recent_denials: Arc::new(Mutex::new(RecentDenials::new(clock.now()))),
+            recent_topics: Arc::new(Mutex::new(RecentTopics::new(clock.now()))),
             clock,
             imports,
             exports: Arc::new(Semaphore::new(MAX_EXPORTS)),

@@ -7,8 +7,8 @@ use std::time::Instant;
 use portcullis_backends::user_source;
 use portcullis_client::pb::v1::{Finding, ImportTemplate, ObjectVersion};
 use portcullis_model::auth::{
-    Access, AuthenticatorKey, ChainRules, ClientIdentity, Credentials, Link, NameProof, Patience, Permission,
-    SourceCall, Timestamp, UserDirectory as _, UserKey, UserOwner,
+    Access, AuthenticatorKey, ChainRules, ClientIdentity, Credentials, DeniedLogin, Link, NameKind, NameProof,
+    Patience, Permission, RequestedNamespace, SourceCall, Timestamp, UserDirectory as _, UserKey, UserOwner,
 };
 use portcullis_store::{AccountRecord, OperatorRecord, Role, SessionRecord, VersionedObject};
 
@@ -17,6 +17,7 @@ use super::authenticators::chains::EffectiveChain;
 use super::authenticators::list::AuthenticatorView;
 use super::authenticators::status::AuthenticatorStatus;
 use super::diagnosis::denials::{ClusterDenial, DenialFilter};
+use super::diagnosis::denied_topics::ClusterTopicDenial;
 use super::error::AdminError;
 use super::handle::{Admin, Caller};
 use super::history::ObjectEdit;
@@ -33,6 +34,13 @@ use crate::permissions::{AllowedLogin, StoreView, rules_at_login};
 pub struct ClusterView {
     admin: Admin,
     caller: Caller,
+}
+
+/// The recent denials of one user, newest first.
+#[derive(Debug, Default)]
+pub struct UserDenials {
+    pub logins: Vec<ClusterDenial>,
+    pub topics: Vec<ClusterTopicDenial>,
 }
 
 /// The operations, each of which needs its own call.
@@ -115,6 +123,77 @@ impl ClusterView {
         Ok(self.admin.list_denials(&call, filter.clone(), size, token)?.page)
     }
 
+    /// At most `limit` denied logins and as many denied topics of a built-in user.
+    pub fn denials_of_user(&self, user: &UserKey, limit: usize) -> Result<UserDenials, AdminError> {
+        let owner = self.within_scope(&user.owner())?;
+        let store = &self.admin.store;
+        let record = store.authenticator(&owner.authenticator());
+        let Some(source) = record.and_then(|record| user_source(&record)) else {
+            return Ok(UserDenials::default());
+        };
+        let is_own_login = |login: &DeniedLogin| {
+            let sent = match source.id_type {
+                NameKind::Username => &login.username,
+                NameKind::ClientId => &login.client_id,
+            };
+            let requested = RequestedNamespace {
+                name: login.namespace.clone(),
+                is_from_key: false,
+            };
+            let name = source.locate(store, owner.chain(), owner.authenticator_id(), &requested, sent);
+            login.step.chain == user.chain && name.namespace == owner.namespace() && name.user_id == user.user_id
+        };
+        let is_own_topic = |row: &ClusterTopicDenial| {
+            row.denied.user_id == user.user_id
+                && row.denied.chain == user.chain
+                && row.denied.authenticator == owner.authenticator_id()
+                && row.denied.namespace == owner.namespace()
+        };
+
+        self.admin.collect_denials();
+        let tenant = self.caller.scope.namespace.as_deref();
+        let mut logins = self.admin.recent_denials.lock().find(tenant, is_own_login);
+        let mut topics = self.admin.recent_topics.lock().find(tenant, is_own_topic);
+        logins.truncate(limit);
+        topics.truncate(limit);
+        Ok(UserDenials { logins, topics })
+    }
+
+    /// Whether a built-in user or a recently denied client has this name. Without a namespace, all count that the caller may see.
+    pub fn knows_name(&self, kind: NameKind, name: &str, namespace: &str) -> bool {
+        let tenant = self.caller.scope.namespace.as_deref();
+        let namespace = tenant.unwrap_or(namespace);
+        let is_named = |own_namespace: &str, username: &str, client_id: &str| {
+            let own_name = if kind == NameKind::Username {
+                username
+            } else {
+                client_id
+            };
+            own_name == name && (namespace.is_empty() || namespace == own_namespace)
+        };
+        let is_in_login = |login: &DeniedLogin| is_named(&login.namespace, &login.username, &login.client_id);
+        let is_in_topic =
+            |row: &ClusterTopicDenial| is_named(&row.denied.namespace, &row.denied.username, &row.denied.client_id);
+        let logins = self.admin.recent_denials.lock().find(tenant, is_in_login);
+        let topics = self.admin.recent_topics.lock().find(tenant, is_in_topic);
+        !logins.is_empty() || !topics.is_empty() || self.has_user_named(name, namespace)
+    }
+
+    fn has_user_named(&self, name: &str, namespace: &str) -> bool {
+        let store = &self.admin.store;
+        let mut namespaces = vec![namespace.to_owned()];
+        if namespace.is_empty() {
+            namespaces.extend(store.namespaces().into_keys());
+        }
+        let views = self.admin.authenticators(Role::Viewer, "");
+        views.iter().filter(|view| view.keeps_users).any(|view| {
+            let key = &view.record.key;
+            let mut owners = namespaces.iter().map(|namespace| UserOwner::new(key, namespace));
+            self.user_of_login(&UserOwner::new(key, namespace), name).is_ok()
+                || owners.any(|owner| store.has_user(owner.chain(), owner.stored_id(), name))
+        })
+    }
+
     /// The view of the lowest role that has one, for parts of pages that are rendered once for all sessions.
     pub fn shared(admin: Admin) -> Self {
         let caller = Caller::account(String::new(), Role::Viewer);
@@ -175,6 +254,11 @@ impl ClusterView {
         record
             .and_then(|record| user_source(&record))
             .is_some_and(|users| users.is_optional)
+    }
+
+    /// Whether the caller can choose among namespaces.
+    pub fn sees_namespaces(&self) -> bool {
+        self.caller.scope.namespace.is_none() && !self.admin.store.namespaces().is_empty()
     }
 
     pub fn has_namespaces(&self, key: &AuthenticatorKey) -> bool {

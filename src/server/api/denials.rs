@@ -3,12 +3,16 @@
 use portcullis_backends::LimitedAddress;
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::denials_server::Denials;
-use portcullis_model::auth::{Reason, network_name};
+use portcullis_model::auth::{Action, Reason, network_name};
 use tonic::Request;
 
 use super::convert::{RpcResult, optional_timestamp, timestamp, with_caller};
 use super::login_messages::{reason, step};
-use crate::admin::{Admin, AdminError, ChainName, ClusterDenial, DenialFilter, DenialList, WholeCluster, op};
+use crate::admin::{
+    Admin, AdminError, ChainName, ClusterDenial, ClusterTopicDenial, DenialFilter, DenialList, TopicDenialFilter,
+    WholeCluster, op,
+};
+use crate::words;
 
 #[tonic::async_trait]
 impl Denials for Admin {
@@ -38,6 +42,29 @@ impl Denials for Admin {
             denials: page.items.into_iter().map(denial).collect(),
             next_page_token: page.next_page_token,
             known_since: Some(timestamp(known_since)),
+        };
+        Ok(response.into())
+    }
+
+    async fn list_topics(
+        &self,
+        request: Request<pb::ListTopicDenialsRequest>,
+    ) -> RpcResult<pb::ListTopicDenialsResponse> {
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::ListDenials, caller, ChainName(request.chain))?;
+        let filter = TopicDenialFilter {
+            since: optional_timestamp(request.since, "since").map_err(AdminError::from)?,
+            until: optional_timestamp(request.until, "until").map_err(AdminError::from)?,
+            client: request.client,
+            topic: request.topic,
+            namespace: request.namespace,
+            ..TopicDenialFilter::default()
+        };
+        let list = self.list_topic_denials(&call, filter, request.page_size, &request.page_token)?;
+        let response = pb::ListTopicDenialsResponse {
+            topics: list.page.items.iter().map(topic_denial).collect(),
+            next_page_token: list.page.next_page_token,
+            total_size: list.total as u64,
         };
         Ok(response.into())
     }
@@ -87,5 +114,35 @@ fn denial(denial: ClusterDenial) -> pb::Denial {
         chain: denial.login.step.chain,
         authenticator: denial.login.step.id,
         reason: reason(denial.login.reason).into(),
+    }
+}
+
+fn topic_denial(row: &ClusterTopicDenial) -> pb::TopicDenial {
+    let denied = row.denied.as_ref().clone();
+    let action = match denied.action {
+        Action::Publish => pb::topic_denial::Action::Publish,
+        Action::Subscribe => pb::topic_denial::Action::Subscribe,
+        Action::Receive => pb::topic_denial::Action::Receive,
+    };
+    let source = pb::permission::Source::from_str_name(denied.origin.source.name());
+    pb::TopicDenial {
+        time: Some(timestamp(row.last_at)),
+        first_time: Some(timestamp(row.first_at)),
+        count: row.count,
+        nodes: row.nodes().collect(),
+        denied_by: words::denied_by(&denied),
+        chain: denied.chain,
+        namespace: denied.namespace,
+        username: denied.username,
+        client_id: denied.client_id,
+        peer_host: denied.peer_host,
+        action: action.into(),
+        topic: denied.topic,
+        qos: denied.qos,
+        retain: denied.retain,
+        reason: denied.origin.denial.map(reason).unwrap_or_default().into(),
+        source: source.unwrap_or_default().into(),
+        source_name: denied.origin.name,
+        rule: denied.rule,
     }
 }

@@ -15,7 +15,7 @@ use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::admin::paging::{ListPage, name_before, page_size, token_after};
 
-const KEPT: Duration = Duration::from_secs(24 * 3600);
+pub(super) const KEPT: Duration = Duration::from_secs(24 * 3600);
 const ID_BYTES: usize = 8;
 const MAX_DENIALS: usize = 1000;
 
@@ -122,7 +122,7 @@ impl DenialFilter {
 }
 
 /// The rest of a name in lower case, if it begins with this namespace and a separator.
-fn behind_namespace<'a>(name: &'a str, namespace: &str) -> Option<&'a str> {
+pub(super) fn behind_namespace<'a>(name: &'a str, namespace: &str) -> Option<&'a str> {
     if namespace.is_empty() {
         return None;
     }
@@ -190,6 +190,22 @@ impl RecentDenials {
         denials
     }
 
+    /// The wanted denials, newest first. `tenant` is the namespace to which the caller is limited.
+    pub(crate) fn find(&self, tenant: Option<&str>, is_wanted: impl Fn(&DeniedLogin) -> bool) -> Vec<ClusterDenial> {
+        let wanted = self
+            .newest_first()
+            .into_iter()
+            .filter(|denial| is_wanted(&denial.login));
+        let mut denials: Vec<_> = wanted.cloned().collect();
+        if let Some(namespace) = tenant {
+            denials.retain(|denial| denial.login.namespace == namespace);
+            for denial in &mut denials {
+                denial.steps = Arc::default();
+            }
+        }
+        denials
+    }
+
     fn drop_old(&mut self, now: Timestamp) {
         let denials = self.newest_first().into_iter().enumerate();
         let old = denials.filter(|(index, denial)| *index >= MAX_DENIALS || denial.last_at.plus(KEPT) <= now);
@@ -244,8 +260,14 @@ impl Admin {
 
     /// Adds the denials in the last report of each node.
     pub(crate) fn collect_denials(&self) {
-        let nodes = self.cluster.nodes().into_iter().filter(|node| node.answered);
-        let reported: Vec<_> = nodes.map(|node| (node.id, node.activity().denials)).collect();
+        let mut nodes = self.cluster.nodes();
+        nodes.retain(|node| node.answered);
+        for node in &nodes {
+            let topics = node.denied_topics();
+            self.recent_topics.lock().add_report(node.id, topics, self.clock.now());
+        }
+
+        let reported: Vec<_> = nodes.iter().map(|node| (node.id, node.activity().denials)).collect();
         let mut recent = self.recent_denials.lock();
         for (node, denials) in reported {
             for denial in denials {
