@@ -15,6 +15,8 @@
 #define MAX_LEASE_BUCKETS 12
 #define MAX_LEASE_BATCH 250
 #define EPOCH_BYTES 40
+/* So many different denied topics of a client go to a node without a pause between them. */
+#define MAX_FIRST_REPORTS 4
 
 /* Clients with equal rules share their list. */
 struct topic_list {
@@ -41,6 +43,9 @@ struct lease {
     int64_t refresh_at;
     /* From this time on, the next denial goes to a node. */
     int64_t next_report;
+    /* The hashes of the first denied topics that have gone to a node. */
+    uint32_t first_reports[MAX_FIRST_REPORTS];
+    int first_report_count;
     /* The state that the list comes from. Revisions of different epochs cannot be compared. */
     double revision;
     char epoch[EPOCH_BYTES];

@@ -8,6 +8,8 @@
 /* Some denials of a list go to a node: one of each client in this interval, and so many publications and deliveries of all clients. */
 #define REPORT_INTERVAL_MS 1000
 #define MAX_REPORTS 20
+/* This part of the budget is kept for the first denied topics of clients, so that clients that keep trying cannot hide them. */
+#define RESERVED_REPORTS 10
 /* A rule source has failed. The node works, so the plugin refuses this one access and does not remember that. */
 #define UNDECIDED_BY_SOURCE (-100)
 
@@ -141,13 +143,30 @@ static int decide_without_list(struct plugin *plugin, const struct question *que
     return is_cached && now_ms() < slot->expires_at + plugin->stale_ms ? slot->result : MOSQ_ERR_UNKNOWN;
 }
 
+/* Returns true once for each of the first topics to which the client may not publish. */
+static bool take_first_report(struct lease *lease, const char *topic)
+{
+    if (lease->first_report_count == MAX_FIRST_REPORTS) return false;
+    uint32_t hash = 0;
+    for (const char *letter = topic; *letter; letter++) hash = hash * 257 + (unsigned char)*letter;
+    for (int index = 0; index < lease->first_report_count; index++) {
+        if (lease->first_reports[index] == hash) return false;
+    }
+    lease->first_reports[lease->first_report_count++] = hash;
+    return true;
+}
+
 /* Takes a report from the budgets of the client and the broker. Filtered deliveries are frequent, so they have a budget of their own. */
 static bool take_report(struct plugin *plugin, const struct question *question)
 {
     struct report_budget *budget = question->event->access == MOSQ_ACL_READ ? &plugin->delivery_reports : &plugin->publication_reports;
     int64_t now = question->asked_at;
     if (now >= budget->refill_at) *budget = (struct report_budget){.left = MAX_REPORTS, .refill_at = now + REPORT_INTERVAL_MS};
-    if (!budget->left || now < question->lease->next_report) return false;
+    if (!budget->left) return false;
+    bool is_publication = question->event->access == MOSQ_ACL_WRITE;
+    bool is_first = is_publication && take_first_report(question->lease, question->event->topic);
+    int reserved = is_publication ? RESERVED_REPORTS : 0;
+    if (!is_first && (budget->left <= reserved || now < question->lease->next_report)) return false;
     budget->left--;
     question->lease->next_report = now + REPORT_INTERVAL_MS;
     return true;
@@ -157,7 +176,7 @@ static int decide(struct plugin *plugin, const struct question *question)
 {
     enum verdict verdict = ask_list(plugin, question, question->asked_at, plugin->cache_ms);
     if (verdict == DENY && take_report(plugin, question)) {
-        /* The node logs the denial with its rule. It also sends the present list, so a new right applies at once. */
+        /* The node logs and lists the denial with its rule. It also sends the present list, so a new right applies at once. */
         ask_node(plugin, question, true, WITHOUT_PAUSE);
         verdict = ask_list(plugin, question, question->asked_at, plugin->cache_ms);
     }
