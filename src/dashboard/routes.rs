@@ -120,7 +120,7 @@ fn namespace_routes() -> Routes {
         .route("/groups", get(groups::list))
         .route("/groups/rules", get(groups::form).post(groups::save))
         .route("/bans", get(bans::list))
-        .route("/bans/new", get(bans::form).post(bans::add))
+        .route("/bans/new", get(bans::form::open).post(bans::form::add))
         .route("/bans/remove", post(bans::remove))
         .layer(Extension(ForNamespaces))
 }

@@ -131,6 +131,25 @@ if (button) {
   });
 }
 
+// If the panel cannot be loaded, the link opens its page, which says why.
+addEventListener("click", (event) => {
+  const link = event.target.closest("a[data-panel]");
+  if (!link || event.ctrlKey || event.metaKey || event.shiftKey) return;
+  event.preventDefault();
+  import("./ban.mjs").then((panel) => panel.open(link.href, link)).catch(() => location.assign(link.href));
+});
+
+// A choice with the pointer filters at once. The arrow keys pass through other choices, so the keyboard needs Enter.
+for (const select of document.querySelectorAll("select[data-submit]")) {
+  let isBrowsing = false;
+  select.addEventListener("pointerdown", () => { isBrowsing = false; });
+  select.addEventListener("keydown", ({ key }) => {
+    isBrowsing = key !== "Enter" && key !== " ";
+    if (key === "Enter" && !select.selectedOptions[0].defaultSelected) select.form.requestSubmit();
+  });
+  select.addEventListener("change", () => { if (!isBrowsing) select.form.requestSubmit(); });
+}
+
 // The status of each node opens on hover and focus. The first click then keeps it open.
 for (const menu of document.querySelectorAll("details.nodes")) {
   let isPreview = false;

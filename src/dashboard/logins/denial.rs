@@ -52,7 +52,7 @@ pub(crate) async fn page(session: Session, Path(id): Path<String>) -> Result<Res
         // A refused request is the fault of a broker, and its address can be that of the broker.
         @if login.reason != Reason::RequestRefused {
             @if login.has_real_names && session.may(op::TestLogin) { (icon_link(&try_url(login), "login", "Try with a password", None)) }
-            (icon_link(&bans::url_for(login), "ban", "Ban…", session.why_disabled(op::ChangeBans)))
+            (bans::panel_button(&session, &bans::url_for(login, &session.context.page_url), "Ban…"))
         }
     };
     Ok(session.page(

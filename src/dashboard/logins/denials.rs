@@ -10,13 +10,14 @@ use portcullis_server::admin::{ClusterDenial, DenialFilter, op};
 use portcullis_server::words;
 use serde::Deserialize;
 
-use super::addresses;
+use super::{addresses, denial_topics};
 use crate::app_state::AppState;
 use crate::rules::bans;
+use crate::rules::bans::effect::sortable_address;
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
 use crate::ui::time_range::{TimeLimits, TimeRange};
-use crate::ui::{Button, Field, FormErrors, empty_state, format, hidden, link, node_names, select, table, text};
+use crate::ui::{Button, Field, FormErrors, empty_state, format, hidden, icon, link, node_names, select, table, text};
 use crate::urls;
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
@@ -31,18 +32,67 @@ const NO_DENIAL: [Reason; 5] = [
     Reason::ClientUncertain,
 ];
 
+#[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum DenialKind {
+    Topics,
+    #[default]
+    #[serde(other)]
+    Logins,
+}
+
 /// Empty fields match every denial.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct DenialQuery {
-    client: String,
-    chain: String,
+    kind: DenialKind,
+    pub(super) client: String,
+    pub(super) chain: String,
+    pub(super) namespace: String,
+    /// What has denied a topic.
+    pub(super) rule: String,
     step: String,
     reason: String,
-    after: String,
+    pub(super) after: String,
 }
 
 impl DenialQuery {
+    /// The filters that both lists have.
+    pub(super) fn shared(&self) -> [(&str, &str); 3] {
+        [
+            ("client", &self.client),
+            ("chain", &self.chain),
+            ("namespace", &self.namespace),
+        ]
+    }
+
+    /// Keeps the filters that only links set.
+    pub(super) fn hidden_fields(&self) -> Markup {
+        html! {
+            @if !self.chain.is_empty() { (hidden("chain", &self.chain)) }
+            @if !self.namespace.is_empty() { (hidden("namespace", &self.namespace)) }
+        }
+    }
+
+    /// The switch between both lists, and the filters. On a phone, the styles show those only while the button is open.
+    pub(super) fn toolbar(&self, filters: &Markup, is_filtered: bool) -> Markup {
+        let tab = |kind, url, label| {
+            html! {
+                a href=(urls::with(url, &self.shared())) aria-current=[(kind == self.kind).then_some("true")] { (label) }
+            }
+        };
+        html! {
+            div.denial-tools {
+                nav.segments aria-label="Kind of denials" {
+                    (tab(DenialKind::Logins, "/denials", "Logins"))
+                    (tab(DenialKind::Topics, denial_topics::URL, "Topics"))
+                }
+                details open[is_filtered] { summary.button { "Filters" (icon("down")) } }
+                (filters)
+            }
+        }
+    }
+
     /// All reasons that pages show with the same words as the chosen one.
     fn reasons(&self) -> Vec<Reason> {
         let all = Reason::ALL.iter().copied();
@@ -72,7 +122,7 @@ impl DenialQuery {
         let steps: Vec<_> = [("", "Any")].into_iter().chain(steps).collect();
         html! {
             form.filters role="search" action="/denials" {
-                @if !self.chain.is_empty() { (hidden("chain", &self.chain)) }
+                (self.hidden_fields())
                 (text(Field::new("client", "Name or address").value(&self.client)))
                 (select(Field::new("reason", "Reason").value(reason), &reasons))
                 (select(Field::new("step", "Authenticator").value(&self.step), &steps))
@@ -133,10 +183,11 @@ pub(crate) fn latest(app: &AppState, limit: i32) -> Markup {
     }
 }
 
-fn row(denial: &ClusterDenial, now: Timestamp, may_ban: bool) -> Markup {
+fn row(session: &Session, denial: &ClusterDenial, now: Timestamp) -> Markup {
+    let may_ban = session.may(op::ChangeBans);
     let login = &denial.login;
     html! {
-        tr {
+        tr data-username=(login.username) data-clientid=(login.client_id) data-address=[sortable_address(&login.peer_host)] data-namespace=(login.namespace) {
             td.muted { (format::moment(now, denial.last_at)) }
             th scope="row" { a href=(urls::denial(&denial.id)) { (client_name(login)) } (times(denial.count))
                 @if !login.namespace.is_empty() { span.muted { " in " (login.namespace) } }
@@ -144,9 +195,9 @@ fn row(denial: &ClusterDenial, now: Timestamp, may_ban: bool) -> Markup {
             td { (words::reason_of_step(login.reason, "", deciding_detail(denial))) }
             td { (words::authenticator(&login.step.id)) @if login.step.chain != GLOBAL_CHAIN { span.muted { " (chain " (login.step.chain) ")" } } }
             td.muted data-label="Client ID" { (login.client_id) }
-            td.muted { (login.peer_host) }
+            td.muted.address { (login.peer_host) }
             td.muted { (nodes(denial)) }
-            td { @if may_ban && !matches!(login.reason, Reason::Banned | Reason::RequestRefused) { a href=(bans::url_for(login)) aria-label={ "Ban " (client_name(login)) } { "Ban…" } } }
+            td { @if may_ban && !matches!(login.reason, Reason::Banned | Reason::RequestRefused) { a href=(bans::url_for(login, &session.context.page_url)) data-panel aria-label={ "Ban " (client_name(login)) } { "Ban…" } } }
         }
     }
 }
@@ -157,11 +208,15 @@ pub(crate) async fn page(
     Query(query): Query<DenialQuery>,
     Query(range): Query<TimeRange>,
 ) -> Result<Response, PageError> {
+    if query.kind == DenialKind::Topics {
+        return denial_topics::page(&session, &query, &range);
+    }
     let admin = session.admin();
     let now = session.now();
     let own = [
         ("client", &*query.client),
         ("chain", &query.chain),
+        ("namespace", &query.namespace),
         ("step", &query.step),
         ("reason", &query.reason),
     ];
@@ -173,10 +228,11 @@ pub(crate) async fn page(
     };
 
     let lead = html! { span { "The last 1,000 denied clients, since " (format::moment(now, admin.denials_known_since())) ". The logs of the nodes have older ones." } };
-    let body = html! { (addresses::warning(&session)) (query.filters(&session, &range, &errors, is_filtered)) (list) };
+    let filters = query.filters(&session, &range, &errors, is_filtered);
+    let body = html! { (addresses::warning(&session)) (query.toolbar(&filters, is_filtered)) (list) };
     let actions = html! {
         @if session.may(op::ListLimitedAddresses) { (link("/addresses", "Limited addresses")) }
-        (link("/bans", "Bans"))
+        (bans::add_button(&session, &query.namespace))
     };
     Ok(session.page(
         DashboardPage::new(Section::Denials, "Denials", body)
@@ -203,6 +259,7 @@ fn denial_list(
         reasons: query.reasons(),
         authenticator: query.step.clone(),
         chain: query.chain.clone(),
+        namespace: query.namespace.clone(),
         ..DenialFilter::default()
     };
     admin.collect_denials();
@@ -220,7 +277,7 @@ fn denial_list(
     ];
     let list = html! {
         @if !found.items.is_empty() {
-            div.folding id="denials" { (table("Denials", &columns, &html! { @for denial in &found.items { (row(denial, now, session.may(op::ChangeBans))) } })) }
+            div.folding id="denials" { (table("Denials", &columns, &html! { @for denial in &found.items { (row(session, denial, now)) } })) }
         } @else if is_filtered {
             (empty_state("No matching denials", "Change or clear the filter.", &html! {}))
         } @else {

@@ -3,6 +3,7 @@
 pub(crate) mod addresses;
 pub(crate) mod chart;
 pub(crate) mod denial;
+pub(crate) mod denial_topics;
 pub(crate) mod denials;
 pub(crate) mod history;
 pub(crate) mod login_result;
