@@ -1,4 +1,4 @@
-/* A plugin for Mosquitto 2.0 and 2.1 that lets Portcullis decide logins and permissions. docs/brokers.md lists its options.
+/* A plugin for Mosquitto 2.0 and 2.1 that lets Portcullis decide logins and permissions. docs/mosquitto.md lists its options.
  *
  * Mosquitto calls it on its only thread. So the broker waits only briefly for a node, slow logins continue in the background,
  * and the plugin decides about messages by itself. This file has the events and the options. */

@@ -4,13 +4,14 @@ use portcullis_model::auth::Adapter;
 
 use super::address::AdapterAddress;
 
-const MANUAL: &str = include_str!("../../../docs/brokers.md");
+const PROXIES_PAGE: &str = include_str!("../../../docs/proxies.md");
 /// Stands for the API key in the manual.
 pub(super) const KEY_PLACEHOLDER: &str = "pck_…";
 
 pub(super) struct Program {
-    /// The heading of its section in the manual.
     pub(super) name: &'static str,
+    /// Its page of the manual. The lines are in the section with the program's name, or in the section "Configure".
+    page: &'static str,
     /// `None` for NATS, to which the nodes connect.
     pub(super) adapter: Option<Adapter>,
     pub(super) summary: &'static str,
@@ -25,6 +26,7 @@ const PROXY_SUMMARY: &str = "Basic authentication and bearer tokens";
 pub(super) static PROGRAMS: [Program; 11] = [
     Program {
         name: "Mosquitto",
+        page: include_str!("../../../docs/mosquitto.md"),
         adapter: Some(Adapter::Mosquitto),
         summary: "2.0 and later, with our plugin",
         steps: &[
@@ -34,6 +36,7 @@ pub(super) static PROGRAMS: [Program; 11] = [
     },
     Program {
         name: "EMQX",
+        page: include_str!("../../../docs/emqx.md"),
         adapter: Some(Adapter::Emqx),
         summary: "5 and 6, over HTTP",
         steps: &[
@@ -42,6 +45,7 @@ pub(super) static PROGRAMS: [Program; 11] = [
     },
     Program {
         name: "RabbitMQ",
+        page: include_str!("../../../docs/rabbitmq.md"),
         adapter: Some(Adapter::RabbitMq),
         summary: "AMQP and MQTT",
         steps: &[
@@ -50,12 +54,14 @@ pub(super) static PROGRAMS: [Program; 11] = [
     },
     Program {
         name: "VerneMQ",
+        page: include_str!("../../../docs/vernemq.md"),
         adapter: Some(Adapter::VerneMq),
         summary: "With webhooks",
         steps: &["Add to `vernemq.conf`, and restart VerneMQ."],
     },
     Program {
         name: "NATS",
+        page: include_str!("../../../docs/nats.md"),
         adapter: None,
         summary: "2.10 and later, with auth callout",
         steps: &[
@@ -65,30 +71,35 @@ pub(super) static PROGRAMS: [Program; 11] = [
     },
     Program {
         name: "mosquitto-go-auth",
+        page: include_str!("../../../docs/go-auth.md"),
         adapter: Some(Adapter::GoAuth),
         summary: "If you use this plugin already",
         steps: &["Add to `mosquitto.conf`, after the line that loads the plugin, and restart Mosquitto."],
     },
     Program {
         name: "nginx",
+        page: PROXIES_PAGE,
         adapter: Some(Adapter::ForwardAuth),
         summary: PROXY_SUMMARY,
         steps: &["Add to a `server` block. Replace `127.0.0.1:8080` with your application, and reload nginx."],
     },
     Program {
         name: "Caddy",
+        page: PROXIES_PAGE,
         adapter: Some(Adapter::ForwardAuth),
         summary: PROXY_SUMMARY,
         steps: &["Add to a site block. Replace `127.0.0.1:8080` with your application, and reload Caddy."],
     },
     Program {
         name: "Traefik",
+        page: PROXIES_PAGE,
         adapter: Some(Adapter::ForwardAuth),
         summary: PROXY_SUMMARY,
         steps: &["Add this middleware to your routers. Traefik can log the address with its key, so protect its log."],
     },
     Program {
         name: "Envoy",
+        page: PROXIES_PAGE,
         adapter: Some(Adapter::Envoy),
         summary: PROXY_SUMMARY,
         steps: &[
@@ -98,6 +109,7 @@ pub(super) static PROGRAMS: [Program; 11] = [
     },
     Program {
         name: "FreeRADIUS",
+        page: include_str!("../../../docs/freeradius.md"),
         adapter: Some(Adapter::FreeRadius),
         summary: "PAP and EAP-TTLS with PAP",
         steps: &[
@@ -152,9 +164,11 @@ impl Program {
 
     /// The lines of each step.
     pub(super) fn lines(&self, addresses: &[AdapterAddress], key: &str) -> Vec<String> {
-        let section = MANUAL
+        let headings = [Some(self.name), Some("Configure")];
+        let section = self
+            .page
             .split("\n## ")
-            .find(|section| section.lines().next() == Some(self.name));
+            .find(|section| headings.contains(&section.lines().next()));
         let blocks = section
             .unwrap_or_default()
             .split("```")
@@ -227,7 +241,10 @@ mod tests {
         for program in &PROGRAMS {
             let documented = program.lines(&[AdapterAddress::default()], KEY_PLACEHOLDER);
             assert_eq!(documented.len(), program.steps.len(), "{}", program.name);
-            assert!(documented.iter().all(|lines| MANUAL.contains(lines)), "{documented:?}");
+            assert!(
+                documented.iter().all(|lines| program.page.contains(lines)),
+                "{documented:?}"
+            );
             let lines = program.lines(std::slice::from_ref(&own), "pck_a_b").concat();
             let lines: String = lines.lines().filter(|line| !line.starts_with('#')).collect();
             let has_own = ["auth.example", "8443", "pck_a_b"]

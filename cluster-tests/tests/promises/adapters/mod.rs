@@ -1,4 +1,4 @@
-//! Brokers and proxies, configured with the lines from `docs/brokers.md`.
+//! Brokers and proxies, configured with the lines from their pages of the manual.
 
 mod binary_passwords;
 mod contracts;
@@ -7,6 +7,7 @@ mod dynamic_security;
 mod fleets;
 mod follow_emqx;
 mod identities;
+mod manual;
 mod migrate;
 mod migrate_services;
 mod more_programs;

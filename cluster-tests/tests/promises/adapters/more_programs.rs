@@ -24,11 +24,10 @@ use tokio::process::Command;
 use self::rabbitmq::RabbitMq;
 use super::disconnects::{check_clients_stay, check_expiry};
 use super::disconnects::{check_disconnects, follow};
+use super::manual::{check_as_documented, documented};
 use super::mqtt::{Subscriber, check_broker, check_client_id, publish, publish_with};
 use super::proxies::{application, check_cut_off, check_proxy, check_without_nodes, visit_locked};
-use super::setup::{
-    ADA, AdapterTest, LOGINS, Login, ROOT, SUPERUSER, documented, output_of, python_program, run, values,
-};
+use super::setup::{ADA, AdapterTest, LOGINS, Login, ROOT, SUPERUSER, output_of, python_program, run, values};
 use crate::certificates::Certificates;
 use crate::shell::Shell;
 
@@ -51,6 +50,7 @@ async fn check_rabbitmq(server: &Path, port_mapper: PathBuf, has_mqtt_5: bool) -
     let RabbitMq {
         amqp, mqtt, management, ..
     } = broker;
+    check_as_documented(&test, "RabbitMQ", mqtt).await?;
     check_broker(mqtt).await?;
     check_client_id(&test, mqtt).await?;
 
@@ -189,6 +189,7 @@ async fn nats_checks_its_clients_while_any_node_runs() -> Result<()> {
 
     check_broker(mqtt).await?;
     check_client_id(&test, mqtt).await?;
+    check_as_documented(&test, "NATS", mqtt).await?;
     for (login, commands, expected) in [
         (
             ADA,
@@ -278,6 +279,7 @@ async fn caddy_checks_its_visitors() -> Result<()> {
         &format!("{{\nadmin off\n}}\nhttp://{proxy} {{\nbind 127.0.0.1\n{lines}}}\n"),
     )?;
     let _caddy = test.serve(find("caddy", "caddy")?, &["run"], proxy).await?;
+    check_as_documented(&test, "Caddy", proxy).await?;
     check_proxy(proxy, 503).await?;
     check_cut_off(&test, proxy).await?;
     check_without_nodes(&mut test, proxy).await?;
@@ -304,6 +306,7 @@ async fn traefik_checks_its_visitors() -> Result<()> {
         Ok((response.status() != 404).then_some(()))
     })
     .await?;
+    check_as_documented(&test, "Traefik", proxy).await?;
     check_proxy(proxy, 503).await?;
     check_cut_off(&test, proxy).await?;
     check_without_nodes(&mut test, proxy).await?;
@@ -349,6 +352,7 @@ async fn envoy_checks_its_visitors_over_grpc_and_http() -> Result<()> {
         check_proxy(proxy, 503).await?;
         check_cut_off(&test, proxy).await?;
     }
+    check_as_documented(&test, "Envoy", proxies[1].0).await?;
     for ((proxy, _), status) in proxies.iter().zip([429, 429, 401]) {
         assert_eq!(visit_locked(&test, *proxy).await?, (status, true));
     }
@@ -419,7 +423,7 @@ async fn freeradius_checks_passwords_in_either_section() -> Result<()> {
             "1",
             &server.to_string(),
             "auth",
-            "shared",
+            "testing123",
         ]);
         let output = String::from_utf8(run(client.current_dir(&test.folder)).await?.stdout)?;
         ensure!(output.contains("Received Access-"), "no response: {output}");
@@ -438,7 +442,7 @@ async fn freeradius_checks_passwords_in_either_section() -> Result<()> {
             test.lines("FreeRADIUS", 0).replace("authorize", section),
         );
         let config = format!(
-            "libdir = /usr/lib/freeradius\nclient test {{\nipaddr = 127.0.0.1\nsecret = shared\n}}\nmodules {{\n{module}}}\n\
+            "libdir = /usr/lib/freeradius\nclient test {{\nipaddr = 127.0.0.1\nsecret = testing123\n}}\nmodules {{\n{module}}}\n\
              server default {{\nlisten {{\ntype = auth\nipaddr = 127.0.0.1\nport = {}\n}}\n{site}\n}}\n",
             server.port()
         );
@@ -456,6 +460,7 @@ async fn freeradius_checks_passwords_in_either_section() -> Result<()> {
             );
         }
     }
+    check_as_documented(&test, "FreeRADIUS", servers[0].0).await?;
     // The wrong password above is the one guess that this limit allows.
     cluster_tests::guesses::set_limits(&test.cluster.client(1).await?, [1, 1, 30]).await?;
     for (server, _) in &servers {

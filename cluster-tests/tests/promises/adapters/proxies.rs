@@ -7,11 +7,13 @@ use cluster_tests::TIMEOUT;
 use cluster_tests::auth_server::{AuthServer, Reply};
 use cluster_tests::calls::update_authenticator;
 use cluster_tests::guesses::set_limits;
+use cluster_tests::manual::Page;
 use cluster_tests::servers::find;
 use cluster_tests::token_fixtures::{hs256_authenticator, hs256_token};
 use reqwest::{Client, RequestBuilder, Url};
 use serde_json::json;
 
+use super::manual::check_as_documented;
 use super::setup::{ADA, AdapterTest, LOGINS};
 use crate::shell::Shell;
 
@@ -137,6 +139,7 @@ async fn nginx_checks_its_visitors() -> Result<()> {
         .serve(find("nginx", "nginx")?, &["-p", ".", "-c", "nginx.conf"], proxy)
         .await?;
     check_proxy(proxy, 500).await?;
+    check_as_documented(&test, "nginx", proxy).await?;
     check_cut_off(&test, proxy).await?;
     // nginx keeps the other headers to itself.
     assert_eq!(visit_locked(&test, proxy).await?, (401, false));
@@ -165,11 +168,8 @@ async fn nginx_splits_one_address_between_emqx_and_portcullis() -> Result<()> {
     let shell = Shell::new(&test.cluster, 1)?;
     let proxy = test.ports.take()?;
     let (_broker, broker_port) = application().await?;
-    let manual = include_str!("../../../../docs/automate.md");
-    let lines = manual
-        .split("```")
-        .find_map(|block| block.strip_prefix("nginx"))
-        .unwrap()
+    let lines = Page::read("docs/emqx-api.md")?
+        .code("One address for EMQX and Portcullis", "nginx")
         .replace(":18083", &format!(":{broker_port}"))
         .replace("127.0.0.1:7602", &test.cluster.node(1)?.http.to_string());
     test.write("nginx.conf", &nginx_conf(proxy, &lines))?;

@@ -17,6 +17,7 @@ use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio::process::Command;
 
+use super::manual::documented;
 use crate::cli::succeed;
 
 pub(super) const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
@@ -73,8 +74,8 @@ impl AdapterTest {
     }
 
     /// Like [`documented`], with the key and the port of this test.
-    pub(super) fn lines(&self, heading: &str, number: usize) -> String {
-        documented(heading, number)
+    pub(super) fn lines(&self, program: &str, number: usize) -> String {
+        documented(program, number)
             .replace("7603", &self.node.port().to_string())
             .replace("pck_…", &self.key)
     }
@@ -124,17 +125,6 @@ impl AdapterTest {
         );
         self.cluster.passed()
     }
-}
-
-/// A code block in a section of `docs/brokers.md`. The first one has the number 0.
-pub(super) fn documented(heading: &str, number: usize) -> String {
-    let document = fs::read_to_string(format!("{ROOT}/docs/brokers.md")).unwrap();
-    let section = document
-        .split("\n## ")
-        .find(|section| section.lines().next() == Some(heading))
-        .unwrap();
-    let block = section.split("```").nth(2 * number + 1).unwrap();
-    block.split_once('\n').unwrap().1.to_owned()
 }
 
 /// The word after each occurrence of `key` in a configuration.
