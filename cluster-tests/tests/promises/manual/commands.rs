@@ -14,9 +14,10 @@ fn every_command_of_the_manual_parses() -> Result<()> {
     let mut checker = Checker::new()?;
     let mut mistakes = Vec::new();
     for page in Page::all()? {
-        let scripts = page.blocks.iter();
-        let scripts = scripts.filter(|block| ["sh", "console"].contains(&block.language.as_str()));
+        let steps = page.steps()?;
+        let scripts = page.blocks.iter().filter(|block| block.language == "sh");
         let scripts = scripts.map(|block| (&block.text, true));
+        let scripts = scripts.chain(steps.iter().map(|step| (&step.command, true)));
         for (code, is_complete) in scripts.chain(page.spans.iter().map(|span| (span, false))) {
             let found = checker.mistakes(code, is_complete);
             mistakes.extend(found.iter().map(|mistake| format!("{}: {mistake}", page.path)));
@@ -66,7 +67,7 @@ impl Checker {
         let code = if !is_complete && self.begins_with_command(code) {
             format!("portcullis {code}")
         } else {
-            code.replace("\\\n", " ")
+            code.replace("\\\n", " ").replace(" 2>", " >")
         };
         let mut mistakes = Vec::new();
         for found in self.pattern.captures_iter(&code) {

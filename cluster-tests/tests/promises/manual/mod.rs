@@ -2,7 +2,8 @@
 
 mod commands;
 mod examples;
-mod getting_started;
+mod jobs;
 mod links;
+mod machine;
 mod references;
 mod settings;
