@@ -23,7 +23,7 @@ impl Admin {
             let rule = self.open_rule(record)?;
             let about = format!("{} in {}", key.id, key.chain);
             let found = format!("`{rule}` trusts the client ID, which clients can choose");
-            let advice = "Tie users to their client IDs; see “Client IDs” in docs/permissions.md.";
+            let advice = "Tie users to their client IDs; see docs/client-ids.md.";
             Some(Finding::new(Severity::Warning, "rules", &about, found, advice))
         };
         let all = self.store.authenticators();
