@@ -19,7 +19,7 @@ use crate::template::{Placeholder, TemplateUse};
 
 const HELP: &[(&str, &str)] = &[(
     "body",
-    "Values are texts, and may have placeholders such as `${username}`, `${action}` and `${topic}`.",
+    "Values are strings, and may have placeholders such as `${username}`, `${action}` and `${topic}`.",
 )];
 
 /// # HTTP rules

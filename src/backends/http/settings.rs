@@ -72,7 +72,7 @@ pub(crate) struct HttpBackendSettings {
     #[serde(skip)]
     pub(super) named_headers: HeaderSources,
     /// # Body
-    /// Values are texts, and may have placeholders such as `${username}`.
+    /// Values are strings, and may have placeholders such as `${username}`.
     #[schemars(extend("additionalProperties" = {"title": "Value", "type": "string", "x-mask": "constants"}))]
     body: Map<String, Value>,
     #[serde(skip)]
