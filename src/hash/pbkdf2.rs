@@ -117,7 +117,7 @@ impl Pbkdf2 {
             ));
         }
         if self.dk_length < ADVISED_DK_LENGTH {
-            warnings.push(format!("`dk_length` below {ADVISED_DK_LENGTH} makes a weak hash"));
+            warnings.push(format!("`dk_length` below {ADVISED_DK_LENGTH} is too short"));
         }
         warnings
     }
