@@ -63,7 +63,7 @@ impl SqlBackend {
         for name in ["sslrootcert", "sslcert", "sslkey"] {
             if let Some(option) = options.settings.option(&format!("{}_{name}", options.prefix)) {
                 output.loss(format!(
-                    "{}: `{}` is left out; add certificates as docs/databases.md shows.",
+                    "{}: `{}` is left out; add certificates as docs/authenticators.md shows.",
                     option.place, option.name
                 ))?;
             }
