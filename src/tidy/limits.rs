@@ -1,4 +1,4 @@
-//! Compares the table of limits in the manual with the constants that its comments name.
+//! Compares the list of limits in the manual with the constants that its comments name.
 
 use std::fs;
 use std::path::Path;
@@ -38,12 +38,8 @@ fn the_manual_states_the_limits_of_the_code() {
     assert!(rows.len() > 50);
     let mut outdated = Vec::new();
     for (row, comment) in rows {
-        let limit = row
-            .rsplit('|')
-            .next()
-            .unwrap()
-            .replace(',', "")
-            .replace([';', '.'], " ");
+        let (_input, limit) = row.split_once(':').unwrap();
+        let limit = limit.replace(',', "").replace([';', '.'], " ");
         let mut names = comment.split(' ').take_while(|word| *word != "-->");
         let code = code_of(&root.join("src").join(names.next().unwrap()));
         let is_stated = |value: &usize| {

@@ -1,5 +1,6 @@
 //! The generated pages are current. With `RENEW_MANUAL=1`, these tests write them.
 
+use std::collections::BTreeMap;
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
@@ -25,16 +26,6 @@ fn check(page: &str, generated: &str) -> Result<()> {
     Ok(())
 }
 
-/// The head of a Markdown table, after an empty line.
-pub(super) fn head(cells: &[&str]) -> String {
-    format!("\n{}|{}\n", row(cells), "---|".repeat(cells.len()))
-}
-
-pub(super) fn row(cells: &[&str]) -> String {
-    let cells = cells.iter().map(|cell| cell.replace('|', "\\|").replace('\n', " "));
-    format!("| {} |\n", cells.collect::<Vec<_>>().join(" | "))
-}
-
 /// Names as code, separated by commas.
 pub(super) fn code_list(names: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
     let names = names.into_iter().map(|name| format!("`{name}`"));
@@ -48,26 +39,28 @@ fn the_settings_are_current() -> Result<()> {
 
 #[test]
 fn the_metrics_are_current() -> Result<()> {
-    let mut table = head(&["Metric", "Labels", "Type", "Meaning"]);
+    let mut lists_by_type = BTreeMap::<&str, String>::new();
     for line in METRICS.lines() {
         let [series, kind, help] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else {
             anyhow::bail!("`{line}` is no description");
         };
-        let mut names = series.split_terminator(['{', ',', '}']);
-        table += &row(&[&code_list(names.next()), &code_list(names), kind, help]);
+        *lists_by_type.entry(kind).or_default() += &format!("- `{series}`: {help}\n");
     }
-    check("docs/metrics.md", &table)
+    let mut page = String::new();
+    for (kind, list) in lists_by_type {
+        page += &format!("\n## Type `{kind}`\n\n{list}");
+    }
+    check("docs/metrics.md", &page)
 }
 
 #[test]
 fn the_commands_are_current() -> Result<()> {
     let program = portcullis::cli::command();
     let (groups, single): (Vec<_>, Vec<_>) = subcommands(&program).partition(|command| command.has_subcommands());
-    let columns = head(&["Command", "Purpose", "Options"]);
-    let mut page = columns.clone();
+    let mut page = "\n## General commands\n\n".to_owned();
     page.extend(single.into_iter().map(|command| command_rows("", command)));
     for group in groups {
-        page += &format!("\n## {}\n{columns}{}", group.get_name(), command_rows("", group));
+        page += &format!("\n## {}\n\n{}", group.get_name(), command_rows("", group));
     }
     check("docs/commands.md", &page)
 }
@@ -84,14 +77,13 @@ fn command_rows(parents: &str, command: &Command) -> String {
             .map(|child| command_rows(&parents, child))
             .collect();
     }
-    let arguments = || command.get_arguments().filter(|argument| !argument.is_hide_set());
-    let values: String = arguments()
-        .filter(|argument| argument.is_positional())
+    let values: String = command
+        .get_positionals()
+        .filter(|argument| !argument.is_hide_set())
         .map(value)
         .collect();
-    let options = arguments().filter_map(Arg::get_long).map(|long| format!("--{long}"));
     let purpose = command.get_about().map(ToString::to_string).unwrap_or_default();
-    row(&[&format!("`{name}{values}`"), &purpose, &code_list(options)])
+    format!("- `{name}{values}`: {purpose}\n")
 }
 
 /// A positional argument, after a space.
