@@ -1,5 +1,5 @@
 # Three nodes that form a cluster by themselves: docker compose up -d
-# See ../../docs/install.md.
+# See ../../docs/install-docker.md.
 
 x-container: &container
   image: ${PORTCULLIS_IMAGE:-portcullis}

@@ -1,4 +1,4 @@
-# Three nodes that form a cluster by themselves. Create the secret first: see ../../docs/install.md.
+# Three nodes that form a cluster by themselves. Create the secret first: see ../../docs/install-kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [services.yaml, statefulset.yaml, disruption.yaml]

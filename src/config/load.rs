@@ -250,7 +250,7 @@ mod tests {
 
     #[test]
     fn the_example_in_the_operations_guide_is_valid() {
-        let guide = include_str!("../../docs/install.md");
+        let guide = include_str!("../../docs/install-debian.md");
         let (_, example) = guide.split_once("```toml\n").unwrap();
         let (example, _) = example.split_once("```").unwrap();
         let settings = parse("node.toml", example, []).unwrap();

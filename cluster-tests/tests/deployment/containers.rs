@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use cluster_tests::manual::Page;
+use cluster_tests::manual::{ConsoleStep, OutputComparer, Page};
 use cluster_tests::node_binary;
 
 use crate::ROOT;
@@ -23,16 +23,20 @@ portcullis() {
   if [ "$1 ${2:-}" = "cluster remove" ]; then eventually in_node "$@" 2>&1; else in_node "$@"; fi
 }"#;
 
-const INSTALL: &str = "docs/install.md";
+const INSTALL: &str = "docs/install-docker.md";
+const DEBIAN: &str = "docs/install-debian.md";
+const UPGRADE: &str = "docs/upgrade.md";
 const OPERATE: &str = "docs/operate.md";
 const BACKUP: &str = "docs/backup.md";
 const OPERATORS: &str = "docs/operators.md";
-const MOSQUITTO: &str = "Mosquitto in Docker Compose";
-const PACKAGE: &str = "Debian package";
-/// A release build takes too long for a test.
-const BUILD: &str = "Build";
-/// Its commands need an API server.
-const KUBERNETES: &str = "Kubernetes";
+const MOSQUITTO: &str = "Add Mosquitto";
+const PACKAGE: &str = "One node";
+/// Its commands need three machines.
+const THREE_MACHINES: &str = "Three nodes";
+
+/// A script prints these lines around the output of each command of the manual.
+const OUTPUT_START: &str = "-- output";
+const OUTPUT_END: &str = "-- end of output";
 
 const CREATE_USER: &str = "portcullis user create ada --password-stdin <<<lovelace";
 const LOG_IN: &str = "portcullis login --username ada --password-stdin <<<lovelace";
@@ -42,10 +46,10 @@ const LOSE_MAJORITY: &str =
 
 /// The life of one cluster: page, section, and the commands that lead to the situation which the section describes.
 const STORY: [(&str, &str, &str); 16] = [
-    (INSTALL, "Docker Compose", ""),
+    (INSTALL, "Start the nodes", ""),
     (INSTALL, "Allow the first login", ""),
-    (OPERATE, "Upgrade or restart", CREATE_USER),
-    (OPERATE, "Finish an upgrade", ""),
+    (UPGRADE, "Replace each node", CREATE_USER),
+    (UPGRADE, "Finish the upgrade", ""),
     (OPERATE, "Add a node", ""),
     (OPERATE, "Change an address", MOVE_NODE),
     (OPERATE, "Remove a node", ""),
@@ -60,43 +64,44 @@ const STORY: [(&str, &str, &str); 16] = [
     ("docs/monitoring.md", "From the command line", ""),
 ];
 
-/// A section of the manual.
-struct Task {
-    title: String,
-    commands: String,
-    /// Parts of the output, in order. `…` stands for any text.
-    expected: String,
+/// The commands of a section of the manual, with the output that it shows.
+fn read_steps(page: &str, title: &str) -> Result<Vec<ConsoleStep>> {
+    let mut steps = Vec::new();
+    for block in Page::read(page)?.blocks {
+        if block.section == title && block.language == "console" {
+            steps.extend(block.steps()?);
+        }
+    }
+    ensure!(!steps.is_empty(), "{page}: `{title}` has no commands");
+    Ok(steps)
 }
 
-impl Task {
-    fn read(page: &str, title: &str) -> Result<Self> {
-        let page = Page::read(page)?;
-        let commands = page.code(title, "sh");
-        ensure!(!commands.is_empty(), "{}: `{title}` has no commands", page.path);
-        Ok(Self {
-            title: title.to_owned(),
-            commands,
-            expected: page.code(title, "text"),
-        })
+fn script_of(steps: &[ConsoleStep]) -> String {
+    let mut script = String::new();
+    for step in steps {
+        script += &format!("echo '{OUTPUT_START}'\n{}\necho '{OUTPUT_END}'\n", step.command);
     }
+    script
+}
 
-    fn check(&self, output: &str) -> Result<()> {
-        let mut lines = output.lines();
-        for expected in self.expected.lines() {
-            let matches = |line: &str| {
-                expected
-                    .split('…')
-                    .try_fold(line, |rest, part| Some(rest.split_once(part.trim())?.1))
-                    .is_some()
-            };
-            ensure!(
-                lines.any(matches),
-                "{}: `{expected}` is missing in\n{output}",
-                self.title
-            );
+/// Compares the standard output of each command with the page, and reports all differences.
+fn compare_output(steps: &[ConsoleStep], output: &str) -> Result<()> {
+    let parts: Vec<_> = output.split(OUTPUT_START).skip(1).collect();
+    ensure!(parts.len() == steps.len(), "only {} commands have run", parts.len());
+    let mut comparer = OutputComparer::new()?;
+    let mut differences = String::new();
+    for (step, part) in steps.iter().zip(parts) {
+        // The pages leave out Docker's progress messages, which differ between its versions.
+        if step.output.is_empty() && step.command.starts_with("docker ") {
+            continue;
         }
-        Ok(())
+        let (real, _) = part.split_once(OUTPUT_END).context("a command has not ended")?;
+        if let Err(difference) = comparer.compare(&step.output, real) {
+            differences += &format!("\n$ {}\n{difference}", step.command);
+        }
     }
+    ensure!(differences.is_empty(), "{differences}");
+    Ok(())
 }
 
 /// Runs a script after `setup.sh`. Prints when each section begins, and returns the output.
@@ -150,11 +155,11 @@ fn run(script: &str, guide: &str) -> Result<String> {
 #[test]
 fn no_section_with_commands_is_left_out() -> Result<()> {
     let titles = STORY.map(|(_, title, _)| title);
-    for (page, ..) in STORY {
-        for block in Page::read(page)?.blocks.iter().filter(|block| block.language == "sh") {
+    for page in STORY.map(|(page, ..)| page).into_iter().chain([DEBIAN]) {
+        for block in Page::read(page)?.blocks.iter().filter(|block| block.language != "toml") {
             let title = block.section.as_str();
             ensure!(
-                titles.contains(&title) || [BUILD, MOSQUITTO, PACKAGE, KUBERNETES].contains(&title),
+                titles.contains(&title) || [MOSQUITTO, PACKAGE, THREE_MACHINES].contains(&title),
                 "{page}: add `{title}` to `STORY`"
             );
         }
@@ -164,11 +169,12 @@ fn no_section_with_commands_is_left_out() -> Result<()> {
 
 #[test]
 fn every_command_of_the_guide_works() -> Result<()> {
-    let (mut tasks, mut script) = (Vec::new(), String::new());
+    let mut all_steps = Vec::new();
+    let mut script = String::new();
     for (page, title, before) in STORY {
-        let task = Task::read(page, title)?;
-        script += &format!("{before}\necho '== {title}'\n{}", task.commands);
-        tasks.push(task);
+        let steps = read_steps(page, title)?;
+        script += &format!("{before}\necho '== {title}'\n{}", script_of(&steps));
+        all_steps.extend(steps);
     }
     // The names of volumes begin with that of the compose project.
     let output = run(
@@ -181,12 +187,7 @@ fn every_command_of_the_guide_works() -> Result<()> {
         ),
         "",
     )?;
-    let outputs: Vec<_> = output.split("\n== ").skip(1).collect();
-    ensure!(outputs.len() == tasks.len(), "only {} tasks have run", outputs.len());
-    tasks
-        .iter()
-        .zip(outputs)
-        .try_for_each(|(task, output)| task.check(output))
+    compare_output(&all_steps, &output)
 }
 
 #[test]
@@ -196,14 +197,15 @@ fn the_compose_cluster_survives_crashes_and_partitions() -> Result<()> {
 
 #[test]
 fn the_package_is_installed_upgraded_and_purged_under_systemd() -> Result<()> {
-    let task = Task::read(INSTALL, PACKAGE)?;
-    task.check(&run(". \"$HERE/package.sh\"", &task.commands)?)
+    let steps = read_steps(DEBIAN, PACKAGE)?;
+    let output = run(". \"$HERE/package.sh\"", &script_of(&steps))?;
+    compare_output(&steps, &output)
 }
 
 #[test]
 fn the_compose_example_passes_a_message_through_mosquitto() -> Result<()> {
-    let task = Task::read(INSTALL, MOSQUITTO)?;
-    run(". \"$HERE/mosquitto.sh\"", &task.commands).map(drop)
+    let commands = Page::read(INSTALL)?.code(MOSQUITTO, "sh");
+    run(". \"$HERE/mosquitto.sh\"", &commands).map(drop)
 }
 
 #[test]

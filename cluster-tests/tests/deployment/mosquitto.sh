@@ -1,10 +1,12 @@
 # shellcheck shell=bash
-# Runs the example of `docs/install.md`, which is in GUIDE, with images of this build.
+# Runs the example of `docs/install-docker.md`, which is in GUIDE, with images of this build.
 export PORTCULLIS_MOSQUITTO_IMAGE=$NAME-mosquitto
 trap 'clean_up; docker rmi "$PORTCULLIS_MOSQUITTO_IMAGE" >/dev/null' EXIT
 prepare_compose
 "$ROOT/deploy/package" mosquitto
 cp "$ROOT/deploy/docker/mosquitto.example.conf" .
+docker compose up -d
+docker compose exec -T node1 portcullis status --wait 60s
 eval "$GUIDE"
 
 on() { docker compose exec -T node1 portcullis "$@"; }
