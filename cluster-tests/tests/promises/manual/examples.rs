@@ -7,6 +7,7 @@ use cluster_tests::manual::Page;
 use cluster_tests::{Options, node_binary};
 use portcullis_backends::{check_precondition, kinds};
 use portcullis_model::auth::Reason;
+use regex::Regex;
 use serde_json::Value;
 
 use crate::cli::ask;
@@ -34,19 +35,15 @@ async fn every_type_of_authenticator_has_an_example_that_can_be_created() -> Res
 
 /// The authenticators in `json` blocks and in here-documents.
 fn authenticator_examples() -> Result<Vec<String>> {
+    // The shell changes a here-document unless its word has quotes.
+    let here_document = Regex::new(r"(?s)<<'EOF'\n(\{.*?)\nEOF")?;
     let mut examples = Vec::new();
-    for page in Page::all()? {
-        for step in page.steps()? {
-            if let Some(start) = step.command.find("\n{")
-                && let Some((document, _)) = step.command[start..].rsplit_once('\n')
-                // The shell changes a here-document unless its word has quotes.
-                && step.command.contains("<<'")
-            {
-                examples.push(document.to_owned());
-            }
+    for block in Page::all()?.into_iter().flat_map(|page| page.blocks) {
+        let documents = here_document.captures_iter(&block.text);
+        examples.extend(documents.map(|found| found[1].to_owned()));
+        if block.language == "json" {
+            examples.push(block.text);
         }
-        let blocks = page.blocks.into_iter().filter(|block| block.language == "json");
-        examples.extend(blocks.map(|block| block.text));
     }
     examples.retain(|text| text.contains("\"mechanism\""));
     Ok(examples)
