@@ -10,6 +10,8 @@ use super::key;
 
 /// The names of a larger group would take much memory, and a search finds its members soon.
 pub(super) const MAX_NAMED_MEMBERS: usize = 1000;
+/// The names of all groups take about 15 MB at this limit. A group that grows beyond it gives up its names.
+const MAX_NAMES: usize = 250_000;
 
 /// A set of users that the index follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,15 +54,17 @@ struct Members {
 }
 
 impl Members {
-    fn add(&mut self, name: &[u8]) {
+    /// `all_names` counts the names that all sets hold.
+    fn add(&mut self, name: &[u8], all_names: &mut usize) {
         self.count += 1;
         match &mut self.names {
             MemberNames::Exactly(names) => {
-                names.insert(name.into());
-                if names.len() > MAX_NAMED_MEMBERS {
+                *all_names += usize::from(names.insert(name.into()));
+                if names.len() > MAX_NAMED_MEMBERS || *all_names > MAX_NAMES {
+                    *all_names -= names.len();
                     self.names = MemberNames::Between {
-                        first: names.pop_first().unwrap_or_default(),
-                        last: names.pop_last().unwrap_or_default(),
+                        first: names.first().cloned().unwrap_or_default(),
+                        last: names.last().cloned().unwrap_or_default(),
                     };
                 }
             }
@@ -74,10 +78,10 @@ impl Members {
         }
     }
 
-    fn remove(&mut self, name: &[u8]) {
+    fn remove(&mut self, name: &[u8], all_names: &mut usize) {
         self.count = self.count.saturating_sub(1);
         if let MemberNames::Exactly(names) = &mut self.names {
-            names.remove(name);
+            *all_names -= usize::from(names.remove(name));
         }
     }
 }
@@ -85,7 +89,13 @@ impl Members {
 /// The index is not stored. A node builds it while it loads the users.
 #[derive(Default)]
 pub(super) struct GroupIndex {
-    sets: RwLock<BTreeMap<Vec<u8>, Members>>,
+    content: RwLock<IndexedSets>,
+}
+
+#[derive(Default)]
+struct IndexedSets {
+    sets: BTreeMap<Vec<u8>, Members>,
+    all_names: usize,
 }
 
 fn set_key(owner: &[u8], set: UserSet<'_>) -> Vec<u8> {
@@ -103,16 +113,16 @@ impl GroupIndex {
         };
         let name = user_key.strip_prefix(owner).unwrap_or_default();
 
-        let mut sets = self.sets.write();
+        let IndexedSets { sets, all_names } = &mut *self.content.write();
         for joined in new.iter().filter(|set| !old.contains(set)) {
-            sets.entry(set_key(owner, *joined)).or_default().add(name);
+            sets.entry(set_key(owner, *joined)).or_default().add(name, all_names);
         }
         for left in old.iter().filter(|set| !new.contains(set)) {
             let key = set_key(owner, *left);
             let Some(members) = sets.get_mut(&key) else {
                 continue;
             };
-            members.remove(name);
+            members.remove(name, all_names);
             if members.count == 0 {
                 sets.remove(&key);
             }
@@ -120,7 +130,7 @@ impl GroupIndex {
     }
 
     pub(super) fn names(&self, owner: &[u8], set: UserSet<'_>) -> MemberNames {
-        let sets = self.sets.read();
+        let sets = &self.content.read().sets;
         let members = sets.get(&set_key(owner, set));
         members.map(|members| members.names.clone()).unwrap_or_default()
     }
@@ -129,8 +139,24 @@ impl GroupIndex {
 impl Store {
     pub fn count_members(&self, owner: &UserOwner, set: UserSet<'_>) -> u64 {
         let view = self.view();
-        let sets = view.users.groups.sets.read();
+        let sets = &view.users.groups.content.read().sets;
         let members = sets.get(&set_key(&key::users_of(owner), set));
         members.map_or(0, |members| members.count)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_gives_up_its_names_when_the_index_is_full() {
+        let mut members = Members::default();
+        let mut all_names = MAX_NAMES - 1;
+        members.add(b"b", &mut all_names);
+        assert!(matches!(members.names, MemberNames::Exactly(_)));
+        members.add(b"a", &mut all_names);
+        assert!(matches!(members.names, MemberNames::Between { first, last } if *first == *b"a" && *last == *b"b"));
+        assert_eq!(all_names, MAX_NAMES - 1);
     }
 }

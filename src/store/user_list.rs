@@ -13,6 +13,8 @@ use super::{key, value};
 
 /// Users read for one page at most. If a filter matches few of them, the page is short and `more` is set.
 const MAX_READ: usize = 20_000;
+/// The same limit with the users that [`may_be_member`] skips.
+const MAX_SEARCHED: usize = 1_000_000;
 
 /// Which users to list.
 #[derive(Clone, Debug, Default)]
@@ -94,16 +96,21 @@ pub(super) fn list_users(view: &View, query: &UserQuery) -> Result<UserPage, Sto
     let logins_since: Timestamp = view.get(&[key::LOGINS_SINCE])?.unwrap_or_default();
 
     let from = prefix.clone().max(key::page_start(&owner, &query.after));
-    let users = candidates(view, query, &owner, from)
-        .take_while(|(key, _)| key.starts_with(&prefix))
-        .filter(|(_, bytes)| may_be_member(bytes, &query.group));
-    for (read, (key, bytes)) in users.enumerate() {
-        if page.users.len() == query.limit || read == MAX_READ {
+    let users = candidates(view, query, &owner, from).take_while(|(key, _)| key.starts_with(&prefix));
+    let mut read = 0;
+    for (searched, (key, bytes)) in users.enumerate() {
+        let is_candidate = may_be_member(&bytes, &query.group);
+        let is_full = page.users.len() == query.limit || read == MAX_READ;
+        if is_candidate && is_full || searched == MAX_SEARCHED {
             page.more = true;
             break;
         }
         let name = key::name_after(&key, &owner).ok_or_else(|| StoreError::damaged("user", "its name is not text"))?;
         name.clone_into(&mut page.next_after);
+        if !is_candidate {
+            continue;
+        }
+        read += 1;
         if name.contains(&query.contains) {
             let mut record: UserRecord = value::decode(&bytes)?;
             if query.selects(&record, logins_since) {
