@@ -133,9 +133,13 @@ impl OpenAuthenticator {
         request.patience.deadline = request.patience.deadline.min(own_deadline);
         // A tenant chooses the names and attributes of its users, so they must not earn it a right.
         let may_allow = !self.is_conditional_list || request.client.namespace.name.is_empty();
+        let is_check = request.is_check;
         let mut reply = self.provider.ask_for_rules(request).await;
         if !may_allow && let Ok(SourceReply::ForClient { answer, .. }) = &mut reply {
             *answer = answer.only_denials();
+        }
+        if is_check {
+            return reply;
         }
         match &reply {
             Ok(SourceReply::NeedsTopic) => {}

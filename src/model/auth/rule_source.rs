@@ -30,6 +30,8 @@ pub struct SourceRequest {
     pub client: Credentials,
     pub purpose: SourcePurpose,
     pub patience: Patience,
+    /// An operator asks, often without all values of a real client. So the answer says nothing about the health of the source.
+    pub is_check: bool,
 }
 
 /// What the answer of a source is needed for.

@@ -187,6 +187,7 @@ impl ClientRules {
             client,
             purpose,
             patience: call.patience,
+            is_check: sent.trace.is_recording(),
         }
     }
 }

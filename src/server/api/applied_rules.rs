@@ -20,6 +20,7 @@ fn row_message(row: AppliedRule) -> pb::AppliedRule {
         RuleContent::Rest { allows: false } => Kind::DeniesRest,
         RuleContent::PerTopic => Kind::PerTopic,
         RuleContent::Unavailable => Kind::Unavailable,
+        RuleContent::Skipped => Kind::Skipped,
         RuleContent::Hidden => Kind::Hidden,
     };
     let mut message = pb::AppliedRule {

@@ -79,8 +79,10 @@ impl LoginLog {
         if permission.source == PermissionSource::NameRule {
             denied.origin.name = self.short_name(&permission.source_name);
         }
-        denied.can_be_checked =
-            denied.username == sent.username && denied.client_id == sent.client_id && denied.topic == access.topic;
+        denied.can_be_checked = denied.username == sent.username
+            && denied.client_id == sent.client_id
+            && denied.topic == access.topic
+            && !access.is_free_form;
         self.add_identity(&mut denied, clients);
         denied
     }

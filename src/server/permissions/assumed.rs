@@ -1,6 +1,8 @@
 //! The rules that a client would have if it logged in now. They answer the questions of operators, and never those of a broker.
 
-use portcullis_model::auth::{Chain, ClientRules, LiveChains, NameProof, UserKey, UserName, UserSource};
+use portcullis_model::auth::{
+    Chain, ClientRules, LiveChains, NameProof, UserKey, UserName, UserSource, namespace_error,
+};
 
 use super::client::{BackendRights, Client, Source, StoreView};
 use super::cut_off::cut_off;
@@ -26,6 +28,19 @@ pub(crate) fn assumed_rules_of_user(
 pub(crate) fn assumed_rules_without_user(chain: &Chain, chains: &LiveChains, view: StoreView<'_>) -> ClientRules {
     let mut client = Client::without_login(&chain.name, &view.sent.namespace.name);
     client.subject.clone_from(&view.sent.username);
+    // A certificate without a user can have its namespace in front of its name.
+    let mut databases = chain
+        .links
+        .iter()
+        .filter(|link| link.enabled)
+        .filter_map(|link| link.users);
+    if let Some(users) = databases.find(|users| users.is_optional) {
+        let claimed = users.claimed(&view.sent.namespace, &view.sent.username);
+        if namespace_error(claimed.namespace).is_none() {
+            claimed.namespace.clone_into(&mut client.namespace);
+            client.rule_name = Some(claimed.user_id.to_owned());
+        }
+    }
     let anonymous = chain.links.iter().find(|link| link.enabled && link.anonymous.is_some());
     if let Some(link) = anonymous
         && view.sent.username.is_empty()

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use portcullis_backends::{ParsedSettings, Reconciler, user_source};
 use portcullis_model::auth::{
-    Access, BoxFuture, Chain, ClientRules, Credentials, Link, LoginTrace, NameKind, Patience, Reason,
+    Access, BoxFuture, Chain, ClientRules, Credentials, GLOBAL_CHAIN, Link, LoginTrace, NameKind, Patience, Reason,
     RequestedNamespace, SourceCall, SourcePurpose, SourceStep, UserDirectory as _, UserKey, UserOwner, parse_address,
 };
 use portcullis_store::Role;
@@ -17,7 +17,9 @@ use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::permissions::{StoreView, assumed_rules_of_user, assumed_rules_without_user};
 
-/// A page or a command waits this long for the rule sources.
+/// A list of rules waits only briefly for the rule sources, because its page also has the buttons that cut off a device.
+const LIST_WAIT: Duration = Duration::from_secs(1);
+/// The check of a topic waits this long.
 const SOURCE_WAIT: Duration = Duration::from_secs(3);
 const MAX_NAME_BYTES: usize = 1024;
 
@@ -28,6 +30,8 @@ pub struct CheckedClient {
     pub username: String,
     pub client_id: String,
     pub peer_host: String,
+    /// The id of the authenticator that has admitted the client.
+    pub authenticator: String,
 }
 
 #[derive(Clone, Debug)]
@@ -44,6 +48,8 @@ pub struct AppliedRules {
     pub is_superuser: bool,
     /// A token or a backend can admit a client with these names, and give it other rules.
     pub may_bring_rules: bool,
+    /// Several authenticators have a user with these names.
+    pub has_namesakes: bool,
     pub rows: Vec<AppliedRule>,
     /// The decision, if a topic was checked.
     pub verdict: Option<Result<(), Reason>>,
@@ -71,7 +77,7 @@ impl Admin {
         Box::pin(async move {
             call.require_within(&user.owner())?;
             check_input(&client, access)?;
-            let sent = self.credentials_of(client, RequestedNamespace::default());
+            let sent = self.credentials_of(client, &user.chain, RequestedNamespace::default());
             let assumed = self.assume_user(user, sent)?;
             Ok(self.apply_rules(assumed, access, visibility(call, &user.chain)).await)
         })
@@ -90,7 +96,8 @@ impl Admin {
                 name: call.namespace(&client.namespace)?,
                 is_from_key: call.scope.namespace.is_some(),
             };
-            let sent = self.credentials_of(client, namespace);
+            let authenticator = client.authenticator.clone();
+            let sent = self.credentials_of(client, call.target.name(), namespace);
             let reconciler = self.running_chains()?;
             let name = call.target.name();
             let chain = reconciler.chains().named(name).unwrap_or_else(|| {
@@ -100,8 +107,10 @@ impl Admin {
                 })
             });
 
-            let assumed = match self.first_user(&chain, &sent) {
-                Some(user) => self.assume_user(&user, sent)?,
+            let mut users = self.users_with_names(&chain, &sent);
+            users.retain(|user| authenticator.is_empty() || user.owner().authenticator_id() == authenticator);
+            let assumed = match users.first() {
+                Some(user) => self.assume_user(user, sent)?,
                 None => AssumedClient {
                     chain: chain.name.clone(),
                     rules: assumed_rules_without_user(&chain, reconciler.chains(), self.store_view(&sent)),
@@ -113,6 +122,7 @@ impl Admin {
             };
             let mut applied = self.apply_rules(assumed, Some(access), visibility(call, name)).await;
             applied.may_bring_rules = chain.links.iter().any(can_bring_rules);
+            applied.has_namesakes = users.len() > 1;
             Ok(applied)
         })
     }
@@ -131,8 +141,10 @@ impl Admin {
         }
     }
 
-    fn credentials_of(&self, client: CheckedClient, namespace: RequestedNamespace) -> Credentials {
+    fn credentials_of(&self, client: CheckedClient, chain: &str, namespace: RequestedNamespace) -> Credentials {
+        let listener = if chain == GLOBAL_CHAIN { "" } else { chain };
         Credentials {
+            listener: listener.to_owned(),
             username: client.username,
             client_id: client.client_id,
             peer_host: client.peer_host,
@@ -144,16 +156,17 @@ impl Admin {
     }
 
     /// The user of a disabled authenticator comes last. It is found, because its clients are cut off.
-    fn first_user(&self, chain: &Chain, sent: &Credentials) -> Option<UserKey> {
+    fn users_with_names(&self, chain: &Chain, sent: &Credentials) -> Vec<UserKey> {
         let mut links: Vec<_> = chain.links.iter().collect();
         links.sort_by_key(|link| !link.enabled);
-        links.into_iter().find_map(|link| {
+        let found = links.into_iter().filter_map(|link| {
             let users = link.users?;
             let sent_name = users.id_type.pick(sent.names());
             let name = users.locate(&self.store, &chain.name, &link.id, &sent.namespace, sent_name);
             name.find(&self.store, &chain.name, &link.id)?;
             Some(UserOwner::from_stored(&chain.name, &name.owner(&link.id)).user(name.user_id))
-        })
+        });
+        found.collect()
     }
 
     fn assume_user(&self, user: &UserKey, mut sent: Credentials) -> Result<AssumedClient, AdminError> {
@@ -197,10 +210,11 @@ impl Admin {
     ) -> AppliedRules {
         let mut rules = client.rules;
         let names = client.sent.names();
+        let wait = if access.is_some() { SOURCE_WAIT } else { LIST_WAIT };
         let source_call = || SourceCall {
             sent: &client.sent,
             patience: Patience {
-                deadline: Instant::now() + SOURCE_WAIT,
+                deadline: Instant::now() + wait,
                 blocks_broker: false,
             },
             clock: &*self.clock,
@@ -228,6 +242,7 @@ impl Admin {
             blocked: rules.blocked,
             is_superuser: rules.is_superuser,
             may_bring_rules: false,
+            has_namesakes: false,
             rows,
             verdict,
         }

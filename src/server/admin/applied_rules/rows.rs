@@ -35,6 +35,8 @@ pub enum RuleContent {
     PerTopic,
     /// The rule source gives no answer now.
     Unavailable,
+    /// The rule source has passed. It may answer for a real client, which also has an address, a listener and a client ID.
+    Skipped,
     /// The caller may not read these rules.
     Hidden,
 }
@@ -67,6 +69,7 @@ impl AppliedRule {
         match &self.content {
             RuleContent::Rule { rule, .. } => is_same_list && permission.rule.as_ref() == Some(rule),
             RuleContent::Hidden => true,
+            RuleContent::Skipped => false,
             RuleContent::Rest { .. } | RuleContent::PerTopic | RuleContent::Unavailable => is_same_list,
         }
     }
@@ -103,7 +106,7 @@ impl RowList<'_> {
             Err(_) => return self.rows.push(row(RuleContent::Unavailable)),
         };
         match answer {
-            SourceAnswer::Ignore => {}
+            SourceAnswer::Ignore => self.rows.push(row(RuleContent::Skipped)),
             SourceAnswer::Allow => self.rows.push(row(RuleContent::Rest { allows: true })),
             SourceAnswer::Deny => self.rows.push(row(RuleContent::Rest { allows: false })),
             SourceAnswer::Rules(rules) => {

@@ -1,4 +1,4 @@
-//! The reference model. It follows `docs/permissions.md`, `revocation.md` and `fleets.md`, and shares no code with the product.
+//! The reference model. It follows `docs/permissions.md`, `revocation.md` and `tenants.md`, and shares no code with the product.
 //!
 //! It has no revisions, tickets or caches: an event that ends a login marks the client.
 
