@@ -7,6 +7,7 @@ use clap::{ArgAction, Args, Subcommand};
 use pbjson_types::FieldMask;
 use portcullis_client::pb::v1::{GetUserRequest, ListUsersRequest, RestoreUserRequest, UpdateUserRequest, User};
 
+use super::applied_rules::user_with_rules;
 use super::delete::DeleteOptions;
 use super::edit::{NewUserOptions, UserChanges};
 use super::export::{ExportOptions, TemplateOptions};
@@ -23,7 +24,7 @@ use crate::cli::receipt::Wait;
 pub(in crate::cli) enum UserCommand {
     /// List users
     List(ListOptions),
-    /// Show a user
+    /// Show a user and the rules that apply to it
     Get(UserName),
     /// Create a user; asks for the password
     Create(NewUserOptions),
@@ -159,10 +160,11 @@ async fn run_resolved(command: UserCommand, global: &GlobalOptions) -> anyhow::R
                 chain: database.chain,
                 authenticator: database.authenticator,
                 user_id: name,
+                with_rules: true,
                 ..Default::default()
             };
             let client = global.connect().await?;
-            global.show(client.users().get(request).await?.get_ref(), user_details)?;
+            global.show(client.users().get(request).await?.get_ref(), user_with_rules)?;
         }
         UserCommand::Create(options) => global.show(&edit::create(options, global).await?, user_details)?,
         UserCommand::Update(options) => global.show(&edit::update(options, global).await?, user_details)?,

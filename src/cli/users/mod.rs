@@ -1,5 +1,6 @@
 //! `portcullis user`: the users of a built-in database.
 
+mod applied_rules;
 mod command;
 mod delete;
 mod edit;
