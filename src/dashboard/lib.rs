@@ -17,6 +17,7 @@ mod nodes;
 mod operators;
 mod overview;
 mod palette;
+mod permissions;
 mod routes;
 mod rules;
 mod settings;

@@ -30,12 +30,13 @@ async fn forms_store_a_thousand_rules_and_fifty_certificates() -> Result<()> {
 async fn rules_are_stored_and_their_change_is_shown(test: &BrowserTest) -> Result<()> {
     let rule = |at| format!("allow subscribe {}{at}/${{username}}/# qos=0,1\n", "a/".repeat(100));
     let rules = |count| (0..count).map(rule).collect::<String>();
-    test.open(1, "/permissions").await?;
+
     for (count, result) in [
         (999, "Permissions saved."),
         (1001, "has 1001 rules, but the limit is 1000"),
         (1000, "Permissions saved."),
     ] {
+        test.open(1, "/permissions/rules").await?;
         paste(test, "rules", &rules(count)).await?;
         test.browser.submit("Save permissions").await?;
         test.browser.wait_for_text(result).await?;

@@ -8,6 +8,7 @@ use portcullis_server::words;
 
 use super::backend_status::AuthenticatorDetails;
 use crate::form::FormData;
+use crate::permissions::page::page_of_sources;
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
 use crate::ui::{Button, Tone, banner, hidden, link};
@@ -60,7 +61,7 @@ pub(crate) async fn set_enabled(
     let page = own_pages.into_iter().find(|page| *page == session.context.page_url);
     Ok(Flash::new(text)
         .with_undo(urls::authenticator(&key, "/enabled"), &[("enabled", undo)])
-        .redirect(&page.unwrap_or_else(|| urls::chain(&key.chain))))
+        .redirect(&page.unwrap_or_else(|| page_of_sources(&session, &key.chain))))
 }
 
 /// Result of every login after disabling this authenticator. `None` if other authenticators remain, or none is enabled now.

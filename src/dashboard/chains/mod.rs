@@ -2,5 +2,5 @@
 
 pub(crate) mod order;
 pub(crate) mod shares;
-mod sources;
+pub(crate) mod sources;
 pub(crate) mod steps;

@@ -8,8 +8,8 @@ use portcullis_server::words;
 
 use super::steps::list_page;
 use crate::form::FormData;
+use crate::permissions::page::page_of_sources;
 use crate::ui::{Button, Tone, banner, hidden};
-use crate::urls;
 use crate::web::flash::Flash;
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
@@ -80,13 +80,13 @@ pub(crate) async fn reorder(session: Session, input: FormData) -> Result<Respons
             .admin()
             .reorder_authenticators(&call, Some(stored.with_part(&shown)), stored.with_part(&order));
     match reordered.await {
-        Ok(_) => Ok(redirect_with_undo(&input, &order)),
+        Ok(_) => Ok(redirect_with_undo(&session, &input, &order)),
         Err(AdminError::Invalid(_)) => Ok(conflict_page(&session, &input, &order)),
         Err(error) => Err(error.into()),
     }
 }
 
-fn redirect_with_undo(input: &FormData, order: &[String]) -> Response {
+fn redirect_with_undo(session: &Session, input: &FormData, order: &[String]) -> Response {
     let id = input
         .text("move")
         .split_once(SEPARATOR)
@@ -100,7 +100,7 @@ fn redirect_with_undo(input: &FormData, order: &[String]) -> Response {
     let undo = [("chain", chain), ("was", &order), ("order", input.text("was"))];
     Flash::new(text)
         .with_undo("/authenticators/order", &undo)
-        .redirect(&urls::chain(chain))
+        .redirect(&page_of_sources(session, chain))
 }
 
 /// Another editor has changed the chain: shows the current order, and offers to apply the requested one.

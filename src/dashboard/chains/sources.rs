@@ -12,7 +12,7 @@ use crate::ui::link_unless;
 use crate::urls;
 use crate::web::request::Session;
 
-pub(super) const ORDER_FORM: &str = "source-order";
+pub(crate) const ORDER_FORM: &str = "source-order";
 
 /// The bar shows which of its questions a source has decided. It has passed the others on.
 fn parts(app: &AppState, source: &AuthenticatorDetails) -> StepParts {

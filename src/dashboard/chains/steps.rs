@@ -27,14 +27,14 @@ use crate::web::request::Session;
 /// The shares count the logins of this time.
 pub(super) const SHARE_MS: u64 = 5 * 60_000;
 
-struct ChainEntries {
+pub(crate) struct ChainEntries {
     steps: Vec<AuthenticatorDetails>,
-    sources: Vec<AuthenticatorDetails>,
-    state_hash: u64,
+    pub(crate) sources: Vec<AuthenticatorDetails>,
+    pub(crate) state_hash: u64,
 }
 
 impl ChainEntries {
-    fn read(admin: &ClusterView, chain: &str) -> Self {
+    pub(crate) fn read(admin: &ClusterView, chain: &str) -> Self {
         let mut steps = AuthenticatorDetails::of_chain(admin, chain);
         Self {
             state_hash: state_hash(admin, &steps),
@@ -235,13 +235,7 @@ pub(crate) fn list_page(session: &Session, chain: &str, notice: Markup) -> Respo
     )
 }
 
-pub(super) fn row(
-    step: &AuthenticatorDetails,
-    parts: &StepParts,
-    index: usize,
-    count: usize,
-    why_disabled: Option<&str>,
-) -> Markup {
+pub(crate) fn step_menu(step: &AuthenticatorDetails, index: usize, count: usize, why_disabled: Option<&str>) -> Markup {
     let id = &step.key().id;
     let name = step.name();
     let url = |page| urls::authenticator(step.key(), page);
@@ -260,6 +254,18 @@ pub(super) fn row(
         }
         (link_unless(&url("/delete"), "Delete…", why_disabled))
     };
+    menu(name, &items)
+}
+
+pub(super) fn row(
+    step: &AuthenticatorDetails,
+    parts: &StepParts,
+    index: usize,
+    count: usize,
+    why_disabled: Option<&str>,
+) -> Markup {
+    let id = &step.key().id;
+    let name = step.name();
     html! {
         li.step.idle[!step.view.record.enabled] data-id=(id) {
             @if !step.is_rule_source() {
@@ -268,10 +274,10 @@ pub(super) fn row(
             }
             span.place { (index + 1) }
             (step.icon())
-            div.about { a.name.cut href=(url("")) { (name) } (parts.note) }
+            div.about { a.name.cut href=(urls::authenticator(step.key(), "")) { (name) } (parts.note) }
             div.health { (parts.status) }
             (parts.share)
-            div.controls { (switch(step, why_disabled)) (menu(name, &items)) }
+            div.controls { (switch(step, why_disabled)) (step_menu(step, index, count, why_disabled)) }
         }
     }
 }

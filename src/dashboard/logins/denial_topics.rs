@@ -7,6 +7,7 @@ use portcullis_server::admin::{ChainName, ClusterTopicDenial, TopicDenialFilter,
 use portcullis_server::words;
 
 use super::denials::DenialQuery;
+use crate::permissions::check::NOT_SENT;
 use crate::rules::bans;
 use crate::rules::bans::effect::sortable_address;
 use crate::ui::navigation::Section;
@@ -187,9 +188,15 @@ pub(crate) fn check_url(denied: &DeniedTopic) -> Option<String> {
     }
     let action = match denied.action {
         Action::Publish => "publish",
-        Action::Subscribe | Action::Receive => "subscribe",
+        Action::Subscribe => "subscribe",
+        Action::Receive => "receive",
     };
-    let qos = denied.qos.map(|qos| qos.to_string()).unwrap_or_default();
+    let qos = denied.qos.map_or_else(|| NOT_SENT.to_owned(), |qos| qos.to_string());
+    let retain = match denied.retain {
+        Some(true) => "true",
+        Some(false) => "",
+        None => NOT_SENT,
+    };
     let question = [
         ("namespace", &*denied.namespace),
         ("username", &denied.username),
@@ -198,7 +205,8 @@ pub(crate) fn check_url(denied: &DeniedTopic) -> Option<String> {
         ("action", action),
         ("topic", &denied.topic),
         ("qos", &qos),
-        ("retain", if denied.retain == Some(true) { "true" } else { "" }),
+        ("retain", retain),
+        ("authenticator", &denied.authenticator),
     ];
     Some(urls::with(&urls::permissions(&denied.chain), &question))
 }

@@ -8,6 +8,7 @@ use portcullis_server::admin::{AdminError, ChainName, ChainRulesPatch, op};
 
 use crate::chains::steps::chain_picker;
 use crate::form::FormData;
+use crate::permissions::shown::chain_rules_url;
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
 use crate::ui::{Button, Field, FormErrors, hidden, link, radio_buttons, text, textarea};
@@ -35,7 +36,7 @@ pub(crate) fn read_rules(input: &FormData, errors: &mut FormErrors) -> Vec<AclRu
         .unwrap_or_default()
 }
 
-/// `GET /permissions`.
+/// `GET /permissions/rules`.
 pub(crate) async fn page(session: Session, Query(query): Query<ChainQuery>) -> Result<Response, PageError> {
     let rules = session.admin().chain_rules(query.name())?;
     let no_match = if rules.allows_no_match { "allow" } else { "deny" };
@@ -72,16 +73,15 @@ fn rules_page(session: &Session, chain: &str, revision: u64, form: &FormData, er
             (radio_buttons(no_match.disabled(why_disabled.is_some()), &[("deny", "Deny"), ("allow", "Allow every other topic")]))
             (radio_buttons(forgotten.disabled(why_disabled.is_some()), &[("least", "Allow the least that their names can mean"), ("deny", "Deny")]))
             (text(prefix.disabled(why_disabled.is_some()).errors(errors)))
-            div.foot { (Button::primary("Save permissions").disabled(why_disabled)) (link(&urls::chain(chain), "Cancel")) }
+            div.foot { (Button::primary("Save permissions").disabled(why_disabled)) (link(&urls::permissions(chain), "Cancel")) }
         }
     };
 
     session.page(
-        DashboardPage::new(Section::Authenticators, "Permissions", body)
-            .title_menu(chain_picker(session, chain, urls::permissions))
-            .breadcrumbs([(urls::chain(chain), "Authenticators")])
-            .lead(html! { "For all clients of this chain. Their own rules come first." })
-            .actions(link(&urls::groups(chain, ""), "Groups"))
+        DashboardPage::new(Section::Permissions, "Rules of the chain", body)
+            .title_menu(chain_picker(session, chain, chain_rules_url))
+            .breadcrumbs([(urls::permissions(chain), "Permissions")])
+            .lead(html! { "For all clients of this chain. All other rules come first." })
             .refused(!errors.is_empty()),
     )
 }

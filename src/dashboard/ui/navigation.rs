@@ -14,6 +14,8 @@ pub(crate) enum Section {
     Overview,
     Authenticators,
     Users,
+    Permissions,
+    Namespaces,
     Try,
     Denials,
     Bans,
@@ -32,6 +34,7 @@ impl Section {
         match self {
             Self::Operators => op::ListAccounts::POLICY,
             Self::Users => op::ListUsers::POLICY,
+            Self::Permissions => op::ListRuleSets::POLICY,
             Self::Denials => op::ListDenials::POLICY,
             Self::Bans => op::ListBans::POLICY,
             _ => op::ViewCluster::POLICY,
@@ -46,7 +49,7 @@ pub(crate) struct MenuEntry {
     pub(crate) section: Section,
 }
 
-pub(crate) static NAVIGATION: [MenuEntry; 12] = [
+pub(crate) static NAVIGATION: [MenuEntry; 14] = [
     MenuEntry {
         url: "/",
         name: "Overview",
@@ -64,6 +67,12 @@ pub(crate) static NAVIGATION: [MenuEntry; 12] = [
         name: "Users",
         icon: "user",
         section: Section::Users,
+    },
+    MenuEntry {
+        url: "/permissions",
+        name: "Permissions",
+        icon: "rules",
+        section: Section::Permissions,
     },
     MenuEntry {
         url: "/try",
@@ -88,6 +97,12 @@ pub(crate) static NAVIGATION: [MenuEntry; 12] = [
         name: "Cluster",
         icon: "cluster",
         section: Section::Cluster,
+    },
+    MenuEntry {
+        url: "/namespaces",
+        name: "Namespaces",
+        icon: "tenants",
+        section: Section::Namespaces,
     },
     MenuEntry {
         url: "/changes",
@@ -134,7 +149,7 @@ pub(super) fn sidebar(session: &Session, current: Section) -> Markup {
             button.plain.square popovertarget="menu" aria-label="Menu" { (icon("menu")) }
             nav.main id="menu" popover aria-label="Main" {
                 @for entry in &NAVIGATION {
-                    @if is_shown(session, entry.section, current) { (menu_link(session, entry, current)) }
+                    @if is_shown(session, entry.section) { (menu_link(session, entry, current)) }
                 }
                 details.menu {
                     summary { (icon("user")) span.cut { (account.name) } " " span.small { (capitalized(role_name(account.role))) } }
@@ -149,14 +164,8 @@ pub(super) fn sidebar(session: &Session, current: Section) -> Markup {
     }
 }
 
-fn is_shown(session: &Session, section: Section, current: Section) -> bool {
-    if session.namespace().is_some() {
-        return session.may(section.operation());
-    }
-    if section == Section::Bans {
-        return current == Section::Bans || session.admin().has_bans();
-    }
-    true
+fn is_shown(session: &Session, section: Section) -> bool {
+    session.namespace().is_none() || session.may(section.operation())
 }
 
 fn menu_link(session: &Session, entry: &MenuEntry, current: Section) -> Markup {

@@ -37,6 +37,8 @@ pub(crate) struct DashboardPage<'a> {
     state_hash: u64,
     /// Whether a form was refused.
     is_refused: bool,
+    /// A script that only this page needs.
+    script: Option<&'static str>,
 }
 
 impl<'a> DashboardPage<'a> {
@@ -54,6 +56,7 @@ impl<'a> DashboardPage<'a> {
             topic: "health".to_owned(),
             state_hash: 0,
             is_refused: false,
+            script: None,
         }
     }
 
@@ -93,6 +96,11 @@ impl<'a> DashboardPage<'a> {
 
     pub(crate) fn notice(mut self, notice: Markup) -> Self {
         self.notice = notice;
+        self
+    }
+
+    pub(crate) fn script(mut self, name: &'static str) -> Self {
+        self.script = Some(name);
         self
     }
 
@@ -147,7 +155,13 @@ impl Session {
             state_hash: page.state_hash,
             is_writable: self.health.why_read_only().is_none(),
         };
-        let document = document(&self.context, &title, self.may(op::ViewCluster).then_some(live), &body);
+        let document = document(
+            &self.context,
+            &title,
+            self.may(op::ViewCluster).then_some(live),
+            page.script,
+            &body,
+        );
         if page.is_refused {
             (StatusCode::UNPROCESSABLE_ENTITY, document).into_response()
         } else {
@@ -165,7 +179,7 @@ pub(crate) fn page_without_navigation(context: &RequestContext, title: &str, bod
             (body)
         }
     };
-    document(context, title, None, &body)
+    document(context, title, None, None, &body)
 }
 
 /// What the page's script compares with live updates.
@@ -175,7 +189,13 @@ struct LiveData<'a> {
     is_writable: bool,
 }
 
-fn document(context: &RequestContext, title: &str, live: Option<LiveData<'_>>, body: &Markup) -> Response {
+fn document(
+    context: &RequestContext,
+    title: &str,
+    live: Option<LiveData<'_>>,
+    script: Option<&str>,
+    body: &Markup,
+) -> Response {
     let assets = &context.app.assets;
     let live = live.as_ref();
     let page = html! {
@@ -189,6 +209,7 @@ fn document(context: &RequestContext, title: &str, live: Option<LiveData<'_>>, b
                 link rel="stylesheet" href=(assets.url("portcullis.css"));
                 // Runs before the first paint, so that nothing moves.
                 script type="module" blocking="render" src=(assets.url("page.mjs")) {}
+                @if let Some(name) = script { script type="module" blocking="render" src=(assets.url(name)) {} }
             }
             body data-live=[live.map(|live| live.topic)] data-state=[live.map(|live| live.state_hash)]
                 data-writable=[live.map(|live| live.is_writable)] data-answer[context.is_form_submission] { (body) }

@@ -1,0 +1,90 @@
+//! The answer to the check of a topic: the verdict, the deciding rule, and what each step has found.
+
+use maud::{Markup, html};
+use portcullis_model::auth::PermissionSource;
+use portcullis_server::admin::{AppliedRules, RuleContent};
+use portcullis_server::words;
+
+use super::check::TopicCheck;
+use super::shown;
+use super::steps::{Progress, Step};
+use crate::urls;
+
+pub(super) fn section(check: &TopicCheck, applied: &AppliedRules, chain: &str, steps: &[Step]) -> Markup {
+    let Some(verdict) = applied.verdict.map(shown::verdict) else {
+        return html! {};
+    };
+    let deciding = applied.rows.iter().find(|row| row.decides);
+    html! {
+        section.stack.checked id="checked" tabindex="-1" data-focus {
+            div.verdict {
+                h2 { (verdict.pill()) }
+                @if let Some(why) = shown::before_any_rule(applied) { p { (why) } }
+                @if let Some(row) = deciding {
+                    p {
+                        @if row.source == PermissionSource::NoMatch { "No rule matches." }
+                        @else { "By " (shown::rule_link(row, chain, &applied.namespace)) "." }
+                    }
+                }
+            }
+            @if let Some(row) = deciding { @if !matches!(row.content, RuleContent::Rest { .. }) {
+                div.decides { (shown::applied_rule(row)) }
+            } }
+            @for remark in remarks(check, applied) { p.small.muted { (remark) } }
+            ol.rows role="list" {
+                @for (number, step) in (1..).zip(steps) {
+                    li {
+                        span { span.muted.number { (number) } " " (step.title()) }
+                        @match step.progress(Some(applied)) {
+                            Progress::Decides => strong class=(verdict.tone.class()) { (verdict.text) },
+                            Progress::NotReached => span.muted { "Not reached" },
+                            Progress::Passed if applied.rows.iter().any(|row| Step::of(row) == *step) => span.muted { "No match" },
+                            Progress::Passed => span.muted { "No rules" },
+                        }
+                    }
+                }
+            }
+            @if let Some(user) = &applied.user {
+                a href={ (urls::user(&user.owner(), &user.user_id, "")) "#rules" } { "All rules of " (user.user_id) }
+            }
+        }
+    }
+}
+
+/// The reasons why a real client could get another answer.
+fn remarks(check: &TopicCheck, applied: &AppliedRules) -> Vec<String> {
+    let mut remarks = Vec::new();
+    if check.has_outer_spaces() {
+        remarks.push("A name or the topic begins or ends with a space.".to_owned());
+    }
+    if applied.user.is_none() && !check.username.is_empty() {
+        remarks.push("No built-in user has this name, so the check has no own rules and no groups.".to_owned());
+    }
+    if applied.may_bring_rules {
+        remarks.push("A client that logs in with a token or at a backend can bring other rules and groups.".to_owned());
+    }
+    if let Some(user) = &applied.user
+        && applied.has_namesakes
+    {
+        let owner = user.owner();
+        let database = words::authenticator(owner.authenticator_id());
+        remarks.push(format!(
+            "Several users have this name. The check is for the one in {database}."
+        ));
+    }
+    let mut passed = applied.rows.iter().take_while(|row| !row.decides);
+    if passed.any(|row| matches!(row.content, RuleContent::Skipped)) {
+        remarks.push(
+            "A rule source has passed. If it looks at the address, listener or certificate, a real client can differ."
+                .to_owned(),
+        );
+    }
+    let required = &applied.required_client_id;
+    if !required.is_empty() && !check.clientid.is_empty() && check.clientid != *required {
+        remarks.push(format!("This user can log in only with the client ID {required}."));
+    }
+    if shown::depends_on(applied, "${clientid}") {
+        remarks.push("A rule depends on the client ID. Enter it under More.".to_owned());
+    }
+    remarks
+}
