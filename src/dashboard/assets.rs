@@ -22,13 +22,22 @@ const SVG: &str = "image/svg+xml";
 /// So much of the hash of all files is in their URLs.
 const BUILD_HASH_BYTES: usize = 6;
 
+/// The style files are served as one, so that a page needs one request.
+const STYLES: &str = concat!(
+    include_str!("assets/portcullis.css"),
+    include_str!("assets/denials.css"),
+    include_str!("assets/permissions.css"),
+);
+
 /// The name, the media type and the content of each file.
 static FILES: &[(&str, &str, &[u8])] = &[
-    ("portcullis.css", CSS, include_bytes!("assets/portcullis.css")),
+    ("portcullis.css", CSS, STYLES.as_bytes()),
     ("page.mjs", SCRIPT, include_bytes!("assets/page.mjs")),
     ("live.mjs", SCRIPT, include_bytes!("assets/live.mjs")),
     ("order.mjs", SCRIPT, include_bytes!("assets/order.mjs")),
+    ("rules.mjs", SCRIPT, include_bytes!("assets/rules.mjs")),
     ("palette.mjs", SCRIPT, include_bytes!("assets/palette.mjs")),
+    ("ban.mjs", SCRIPT, include_bytes!("assets/ban.mjs")),
     ("mark.svg", SVG, include_bytes!("assets/mark.svg")),
 ];
 
@@ -132,11 +141,11 @@ mod tests {
         let (css, css_packed) = size(".css");
         let (scripts, scripts_packed) = size(".mjs");
         assert!(
-            css <= 32 * 1024 && css_packed <= 8 * 1024,
+            css <= 48 * 1024 && css_packed <= 11 * 1024,
             "CSS: {css} B, {css_packed} B packed"
         );
         assert!(
-            scripts <= 30 * 1024 && scripts_packed <= 10 * 1024,
+            scripts <= 40 * 1024 && scripts_packed <= 14 * 1024,
             "scripts: {scripts} B, {scripts_packed} B packed"
         );
     }

@@ -53,7 +53,7 @@ else if (flash) {
 for (const form of document.querySelectorAll("form[data-guard]")) {
   let dirty = false;
   form.addEventListener("input", () => { dirty = true; });
-  form.addEventListener("submit", () => { dirty = false; });
+  for (const type of ["submit", "reset"]) form.addEventListener(type, () => { dirty = false; });
   addEventListener("beforeunload", (event) => { if (dirty) event.preventDefault(); });
 }
 
@@ -202,7 +202,7 @@ addEventListener("formdata", ({ target, formData }) => {
 addEventListener("change", ({ target }) => {
   showNeededFields();
   if (target.matches("[data-all]")) for (const box of target.form.querySelectorAll("[name=user]")) box.checked = target.checked;
-  if (target.matches("[role=search] [type=checkbox]")) target.form.requestSubmit();
+  if (target.matches("[role=search] [type=checkbox][name]")) target.form.requestSubmit();
 });
 
 // Replaces only the answer, so that the form keeps its password and its focus.

@@ -1,18 +1,17 @@
-//! The rules of groups, user names, client IDs and namespaces: their list, and the form of one.
+//! Lists the groups, user names, client IDs and namespaces that have rules.
 
 use axum::extract::Query;
 use axum::response::Response;
 use maud::html;
 use portcullis_model::auth::RuleSetKind;
 use portcullis_server::admin::{AdminError, ChainName, User, chain_or_global, op};
-use portcullis_store::command::NewRuleSet;
 use serde::Deserialize;
 
-use super::permissions::{read_rules, rule_lines, rules_field};
-use crate::form::FormData;
+use crate::permissions::check::kept_query;
+use crate::permissions::{members, page};
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
-use crate::ui::{Button, Field, FormErrors, empty_state, format, hidden, link, primary_link, table, text};
+use crate::ui::{empty_state, format, icon, link, primary_link, table};
 use crate::urls;
 use crate::web::flash::Flash;
 use crate::web::page_error::PageError;
@@ -31,25 +30,58 @@ const KINDS: [(RuleSetKind, &str, &str); 4] = [
 #[serde(default)]
 pub(crate) struct RuleSetQuery {
     chain: String,
-    namespace: String,
-    kind: String,
-    name: String,
+    pub(crate) namespace: String,
+    pub(crate) kind: String,
+    pub(crate) name: String,
     after: String,
 }
 
 impl RuleSetQuery {
-    fn kind(&self) -> RuleSetKind {
+    /// The name of a namespace's own set can be that of the namespace.
+    pub(crate) fn of(chain: &str, namespace: &str, kind: RuleSetKind, name: &str) -> Self {
+        let entry = KINDS.iter().find(|(other, ..)| *other == kind);
+        let mut query = Self {
+            chain: chain.to_owned(),
+            namespace: namespace.to_owned(),
+            kind: entry.map_or("", |(_, value, _)| value).to_owned(),
+            name: name.to_owned(),
+            after: String::new(),
+        };
+        if kind == RuleSetKind::Namespace && !name.is_empty() {
+            query.namespace = std::mem::take(&mut query.name);
+        }
+        query
+    }
+
+    pub(crate) fn page_url(&self) -> String {
+        self.url("/groups/rules", &self.kind, &self.name)
+    }
+
+    pub(crate) fn list_url(&self) -> String {
+        self.url("/groups", &self.kind, "")
+    }
+
+    pub(crate) fn list_title(&self) -> &'static str {
+        let entry = KINDS.iter().find(|(kind, ..)| *kind == self.kind());
+        entry.map_or("", |(.., title)| title)
+    }
+
+    pub(crate) fn permissions_url(&self) -> String {
+        page::url(&self.chain, &self.namespace)
+    }
+
+    pub(crate) fn kind(&self) -> RuleSetKind {
         KINDS
             .iter()
             .find(|(_, value, _)| *value == self.kind)
             .map_or(RuleSetKind::Group, |(kind, ..)| *kind)
     }
 
-    fn chain(&self) -> ChainName {
+    pub(crate) fn chain(&self) -> ChainName {
         ChainName(chain_or_global(&self.chain))
     }
 
-    fn url(&self, path: &str, kind: &str, name: &str) -> String {
+    pub(crate) fn url(&self, path: &str, kind: &str, name: &str) -> String {
         urls::with(
             &urls::with_chain(path, &self.chain),
             &[("namespace", &self.namespace), ("kind", kind), ("name", name)],
@@ -65,19 +97,31 @@ pub(crate) async fn list(session: Session, Query(mut query): Query<RuleSetQuery>
         .admin()
         .list_rule_sets(&call, &query.namespace, query.kind(), PAGE_SIZE, &query.after)?
         .page;
+    let is_groups = query.kind() == RuleSetKind::Group;
+    let columns: &[&str] = if is_groups {
+        &["Name", "Rules", "Members", "Changed"]
+    } else {
+        &["Name", "Rules", "Changed"]
+    };
     let rows = html! {
         @for (name, set) in &sets.items {
             tr {
                 th scope="row" { a href=(query.url("/groups/rules", &query.kind, name)) { @if name.is_empty() { (query.namespace) } @else { (name) } } }
                 td { (format::count_of(set.acl.len() as u64, "rule")) }
+            @if is_groups { td { (format::count(members::count(&session, call.target().name(), &query.namespace, name))) } }
                 td.muted { (format::ago(session.now(), set.updated_at)) }
             }
         }
     };
     let body = html! {
         div.stack {
-            div.filters {
-                nav.segments aria-label="Kind" {
+            form.filters role="search" action="/groups/rules" {
+              (kept_query(&query.list_url()))
+              @if query.kind() != RuleSetKind::Namespace { div.with-button {
+                input type="text" name="name" required aria-label="Open by name" placeholder="Open by name" autocomplete="off" spellcheck="false";
+                button.plain.square aria-label="Open" { (icon("next")) }
+              } }
+              nav.segments aria-label="Kind" {
                     @for (kind, value, title) in KINDS {
                         @if kind != RuleSetKind::Namespace || !query.namespace.is_empty() {
                             a href=(query.url("/groups", value, "")) aria-current=[(kind == query.kind()).then_some("true")] { (title) }
@@ -87,112 +131,22 @@ pub(crate) async fn list(session: Session, Query(mut query): Query<RuleSetQuery>
             }
             @if sets.items.is_empty() {
                 (empty_state("No rules yet", "They are checked after a client's own rules, and before those of the chain.", &html! {}))
-            } @else { (table("Rules", &["Name", "Rules", "Changed"], &rows)) }
+            } @else { (table("Rules", columns, &rows)) }
             @if !sets.next_page_token.is_empty() { p { (link(&urls::with(&query.url("/groups", &query.kind, ""), &[("after", &sets.next_page_token)]), "Next")) } }
         }
     };
     let lead = html! { span { "Rules that several clients share" @if !query.namespace.is_empty() { ", in the namespace " strong { (query.namespace) } } "." } };
     let add = primary_link(
         &query.url("/groups/rules", &query.kind, ""),
-        "Add rules",
+        if is_groups { "Add group" } else { "Add rules" },
         session.why_disabled(op::SetRuleSets),
     );
     Ok(session.page(
-        DashboardPage::new(Section::Users, "Groups", body)
-            .breadcrumbs([("/users", "Users")])
+        DashboardPage::new(Section::Permissions, query.list_title(), body)
+            .breadcrumbs([(query.permissions_url(), "Permissions")])
             .lead(lead)
             .actions(add),
     ))
-}
-
-/// `GET /groups/rules`.
-pub(crate) async fn form(session: Session, Query(query): Query<RuleSetQuery>) -> Result<Response, PageError> {
-    let call = session.call(op::ListRuleSets, query.chain())?;
-    let set = match session
-        .admin()
-        .get_rule_set(&call, &query.namespace, query.kind(), &query.name)
-    {
-        Err(AdminError::NotFound { .. }) => Default::default(),
-        set => set?,
-    };
-    Ok(page(
-        &session,
-        &query,
-        set.revision,
-        &FormData::new(&[("name", &query.name), ("rules", &rule_lines(&set.acl))]),
-        &FormErrors::default(),
-    ))
-}
-
-fn page(session: &Session, query: &RuleSetQuery, revision: u64, form: &FormData, errors: &FormErrors) -> Response {
-    let why_disabled = session.why_disabled(op::SetRuleSets);
-    let list = query.url("/groups", &query.kind, "");
-    let errors = &errors.at_controls(&[("acl", "rules"), ("name", "name")]);
-    let body = html! {
-        (errors.summary())
-        form.form method="post" action=(query.url("/groups/rules", &query.kind, &query.name)) data-guard {
-            (hidden("revision", &revision.to_string()))
-            @if query.name.is_empty() && query.kind() != RuleSetKind::Namespace {
-                (text(Field::new("name", "Name").value(form.text("name")).required().errors(errors)))
-            } @else { (hidden("name", &query.name)) }
-            (rules_field(form, errors, why_disabled.is_some()))
-            div.foot { (Button::primary("Save rules").disabled(why_disabled)) (link(&list, "Cancel")) }
-        }
-    };
-    let name = if query.kind() == RuleSetKind::Namespace {
-        &query.namespace
-    } else {
-        &query.name
-    };
-    let title = if name.is_empty() {
-        format!("Rules of a {}", query.kind().noun())
-    } else {
-        format!("Rules of {name}")
-    };
-    session.page(
-        DashboardPage::new(Section::Users, &title, body)
-            .breadcrumbs([(list, "Groups")])
-            .lead(html! { "To delete them, save an empty list." })
-            .refused(!errors.is_empty()),
-    )
-}
-
-/// `POST /groups/rules`.
-pub(crate) async fn save(
-    session: Session,
-    Query(query): Query<RuleSetQuery>,
-    input: FormData,
-) -> Result<Response, PageError> {
-    let mut revision = input.number("revision").unwrap_or_default();
-    let mut errors = FormErrors::default();
-    let call = session
-        .call(op::SetRuleSets, query.chain())?
-        .if_revision(Some(revision));
-    let sets = vec![NewRuleSet {
-        kind: query.kind(),
-        name: input.text("name").to_owned(),
-        acl: read_rules(&input, &mut errors),
-    }];
-    if errors.is_empty() {
-        let flash = match session.admin().empty_group_hint(&call, &query.namespace, &sets).await {
-            Some(hint) => Flash::warning(format!("Rules saved. {hint}")),
-            None => Flash::new("Rules saved."),
-        };
-        errors = match session
-            .admin()
-            .set_rule_sets(&call, &query.namespace, sets, false)
-            .await
-        {
-            Ok(_) => return Ok(flash.redirect(&query.url("/groups", &query.kind, ""))),
-            Err(AdminError::RevisionMismatch { actual, .. }) => {
-                revision = actual;
-                FormErrors::general("This name has other rules by now. Save again to replace them.")
-            }
-            Err(error @ AdminError::Forbidden(_)) => return Err(error.into()),
-            Err(error) => FormErrors::from(&error),
-        };
-    }
-    Ok(page(&session, &query, revision, &input, &errors))
 }
 
 /// Adds a hint to the message about a saved user for each of its groups that has no rules.

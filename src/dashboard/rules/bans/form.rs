@@ -273,11 +273,15 @@ fn decision(session: &Session, form: &FormData, draft: Option<&BanDraft>) -> Mar
     }
 
     let noun = BanInput::read(form).noun();
+    let unknown = match draft.subject {
+        ClientSelector::ClientId(_) => "No recent denial has this client ID.",
+        _ => "No built-in user and no recent denial has this username.",
+    };
     html! {
         div.sentence tabindex="-1" data-focus[is_answer] {
             (effect::sentence(&draft.subject, &draft.namespace, draft.lifetime, session.now()))
             @if draft.has_unknown_name(session) {
-                (banner(Tone::Warn, &html! { "No built-in user and no recent denial has this " (noun) ". Check its spelling." }, None))
+                (banner(Tone::Warn, &html! { (unknown) " Check its spelling." }, None))
             }
         }
         (hidden("shown", &draft.description))
