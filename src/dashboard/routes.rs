@@ -16,6 +16,7 @@ use crate::app_state::AppState;
 use crate::logins::{addresses, denial, denials, history, try_login};
 use crate::nodes::{cluster, cluster_settings};
 use crate::operators::{api_keys, sign_in};
+use crate::permissions::{membership, rule_set};
 use crate::rules::{bans, groups, permissions};
 use crate::users::namespaces;
 use crate::web::flash::redirect;
@@ -106,7 +107,16 @@ fn namespace_routes() -> Routes {
         .route("/authenticators/{id}/users/restore", post(users::deletion::restore))
         .route(
             "/authenticators/{id}/users/{user}",
-            get(users::editor::edit).post(users::editor::update),
+            get(users::page::show).post(users::editor::update),
+        )
+        .route("/authenticators/{id}/users/{user}/edit", get(users::editor::edit))
+        .route(
+            "/authenticators/{id}/users/{user}/disabled",
+            post(users::switch::set_disabled),
+        )
+        .route(
+            "/authenticators/{id}/users/{user}/end-rotation",
+            get(users::rotation::confirm_end).post(users::rotation::end),
         )
         .route("/authenticators/{id}/users/{user}/unlock", post(users::status::unlock))
         .route(
@@ -118,7 +128,13 @@ fn namespace_routes() -> Routes {
             get(users::rotation::form).post(users::rotation::rotate),
         )
         .route("/groups", get(groups::list))
-        .route("/groups/rules", get(groups::form).post(groups::save))
+        .route("/groups/rules", get(rule_set::show).post(rule_set::save))
+        .route("/groups/members", post(membership::add_members))
+        .route("/groups/membership", post(membership::change))
+        .route(
+            "/permissions",
+            get(crate::permissions::page::show).post(permissions::save),
+        )
         .route("/bans", get(bans::list))
         .route("/bans/new", get(bans::form::open).post(bans::form::add))
         .route("/bans/remove", post(bans::remove))
@@ -136,7 +152,7 @@ fn chain_routes() -> Routes {
             "/chains/new",
             get(authenticators::types::new_chain).post(authenticators::types::name_chain),
         )
-        .route("/permissions", get(permissions::page).post(permissions::save))
+        .route("/permissions/rules", get(permissions::page))
         .route("/try", get(try_login::form).post(try_login::submit))
 }
 

@@ -2,22 +2,19 @@
 
 use axum::response::Response;
 use maud::html;
-use portcullis_model::auth::{Timestamp, UserOwner};
-use portcullis_server::admin::{AdminError, Call, User, UserDraft, UserPatch, op};
+use portcullis_model::auth::UserOwner;
+use portcullis_server::admin::{AdminError, Call, NewPassword, User, UserDraft, UserPatch, op};
 
 use super::fields::{
     changes_nothing, common_fields, form_data, read_attributes, read_expiry, read_groups, read_password, read_patch,
 };
-use super::list::hash_name;
-use super::rotation::{generate_field, password_page, pin_field};
-use super::status;
+use super::pin::{pin_field, read_pin};
+use super::rotation::{generate_field, password_page};
 use crate::authenticators::backend_status::AuthenticatorDetails;
 use crate::form::FormData;
 use crate::rules::groups::warn_of_groups_without_rules;
 use crate::rules::permissions::read_rules;
-use crate::ui::{
-    Button, Field, FormErrors, checkbox, folded, format, hidden, icon_link, link, link_unless, password, text,
-};
+use crate::ui::{Button, Field, FormErrors, folded, hidden, link, password, text};
 use crate::urls;
 use crate::urls::{OwnerInUrl, UserInUrl};
 use crate::web::flash::Flash;
@@ -67,7 +64,7 @@ fn new_page(
         form.form method="post" action=(urls::of_owner(owner, "/users/new")) data-guard {
             (text(Field::new("user_id", "Username").value(form.text("user_id")).required().errors(errors).help("As clients send it.")))
             @if authenticator.has_certificates() {
-                (pin_field(form, errors, "Any of the CA"))
+                (pin_field(form, errors, "Empty: any certificate of the CA with this name"))
             } @else {
                 (password(Field::new("password", "Password").autocomplete("new-password").errors(errors)))
                 (generate_field(form, errors))
@@ -108,7 +105,10 @@ pub(crate) async fn create(
     let mut errors = FormErrors::default();
     let draft = UserDraft {
         user_id: input.text("user_id").to_owned(),
-        password: read_password(&input),
+        password: NewPassword {
+            certificate_sha256: read_pin(&input, input.text("user_id"), &mut errors),
+            ..read_password(&input)
+        },
         is_superuser: input.has("is_superuser"),
         disabled: input.has("disabled"),
         expires_at: read_expiry(&input, &mut errors),
@@ -136,7 +136,7 @@ pub(crate) async fn create(
     Ok(new_page(&session, &authenticator, &key, &input, &errors))
 }
 
-/// `GET /authenticators/{id}/users/{user}`.
+/// `GET /authenticators/{id}/users/{user}/edit`.
 pub(crate) async fn edit(
     session: Session,
     OwnerInUrl(key): OwnerInUrl,
@@ -165,7 +165,6 @@ fn edit_page(
     let errors = &errors.at_controls(CONTROLS);
     let body = html! {
         (errors.summary())
-        (status::banners(session, user))
         form.form method="post" action=(urls::user(owner, name, "")) data-guard {
             (hidden("revision", &user.revision.to_string()))
             (common_fields(session, owner, form, errors, why_disabled.is_some()))
@@ -173,57 +172,33 @@ fn edit_page(
                 (password(Field::new("password", "New password").autocomplete("new-password").disabled(why_disabled.is_some()).errors(errors)
                     .help("Leave empty to keep the password.")))
             }
-            @if let Some(until) = user.old_password_until {
-                @let help = rotation_help(authenticator, user, until);
-                (checkbox(Field::new("end_overlap", "End the rotation now").help(&help).disabled(why_disabled.is_some()), form.has("end_overlap")))
-            }
             div.foot {
                 (Button::primary("Save user").disabled(why_disabled))
-                (link(&urls::of_owner(owner, "/users"), "Cancel"))
+                (link(&urls::user(owner, name, ""), "Cancel"))
             }
         }
     };
-    let actions = html! {
-        @if session.may(op::TestLogin) { (icon_link(&try_url(owner, name), "login", "Try a login", None)) }
-        (link_unless(&urls::user(owner, name, "/rotate"), "Rotate…", why_disabled))
-        @if user.ban.is_none() { (link_unless(&status::ban_url(user), "Ban…", session.why_disabled(op::ChangeBans))) }
-        form method="post" action=(urls::user(owner, name, "/delete")) { (Button::danger("Delete").disabled(why_disabled)) }
-    };
+    let title = format!("Edit {name}");
     session.page(
         authenticator
-            .user_page(session, owner, name, &body)
-            .actions(actions)
-            .lead(html! { span {
-                (status::status_pill(user)) " · "
-                @match user.certificate_sha256.as_deref() {
-                    None if user.hash == "generated" => "Generated password",
-                    None => { "Hashed with " (hash_name(user)) },
-                    Some("") => "Any certificate of the CA",
-                    Some(pin) => { "Pinned to " code title=(pin) { (pin.get(..16).unwrap_or(pin)) "…" } },
-                }
-                " · changed " (format::ago(session.now(), user.updated_at))
-                @if let Some(day) = user.last_login { " · last login " (format::day(day)) }
-            } })
+            .user_page(session, owner, &title, &body)
             .refused(!errors.is_empty()),
     )
 }
 
-fn rotation_help(authenticator: &AuthenticatorDetails, user: &User, until: Timestamp) -> String {
-    let credential = if authenticator.has_certificates() {
+pub(crate) fn try_url(user: &User) -> String {
+    let owner = user.key.owner();
+    let credential = if user.certificate_sha256.is_some() {
         "certificate"
     } else {
-        "password"
+        ""
     };
-    let usage = if user.uses_old_password {
-        "The new one is not in use yet."
-    } else {
-        "The last login used the new one."
-    };
-    format!("The old {credential} works until {}. {usage}", format::date_time(until))
-}
-
-pub(crate) fn try_url(owner: &UserOwner, name: &str) -> String {
-    urls::try_login(owner.chain(), owner.namespace(), &[("username", name)])
+    let fields = [
+        ("username", user.key.user_id.as_str()),
+        ("client_id", &user.client_id),
+        ("with", credential),
+    ];
+    urls::try_login(owner.chain(), owner.namespace(), &fields)
 }
 
 /// `POST /authenticators/{id}/users/{user}`.
@@ -254,7 +229,7 @@ pub(crate) async fn update(
     if errors.is_empty() {
         let call = call.if_revision(shown_revision);
         errors = match save(&session, &call, owner, &user_id, user, patch).await {
-            Ok(flash) => return Ok(flash.redirect(&urls::of_owner(owner, "/users"))),
+            Ok(flash) => return Ok(flash.redirect(&urls::user(owner, &user_id, ""))),
             Err(AdminError::RevisionMismatch { .. }) => {
                 FormErrors::general("Another editor has changed this user. Save again to replace the changes.")
             }

@@ -63,9 +63,7 @@ pub(super) fn common_fields(
         @if session.may(op::UpdateUser) {
             (textarea(field("attributes", "Attributes", "Returned with each login. One `name: value` per line; `\"…\"` is a JSON string.")))
         }
-        @if session.admin().has_rule_sets() || !form.text("groups").is_empty() {
-            (text(field("groups", "Groups", "With commas between them. Their rules follow the user's own, in this order.").placeholder("None")))
-        }
+        (text(field("groups", "Groups", "With commas between them. Their rules follow the user's own, in this order.").placeholder("None")))
         (rules_field(form, errors, is_read_only))
     }
 }
@@ -134,7 +132,7 @@ pub(super) fn read_password(input: &FormData) -> NewPassword {
         password_hash: secret("password_hash"),
         salt: input.text("salt").to_owned(),
         generate: input.has("generate"),
-        certificate_sha256: input.text("certificate_sha256").trim().to_owned(),
+
         ..NewPassword::default()
     }
 }

@@ -5,13 +5,13 @@ use std::time::Duration;
 use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
-use portcullis_model::auth::{GLOBAL_CHAIN, Reason, UserOwner};
+use portcullis_model::auth::{GLOBAL_CHAIN, Reason, UserKind, UserOwner};
 use portcullis_server::admin::{User, UserList, UserListRequest, op};
 use portcullis_server::words;
 use serde::Deserialize;
 
 use super::editor;
-use super::status::status_pill;
+use super::status::{last_login, status_pill};
 use crate::authenticators::details::Tab;
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
@@ -44,11 +44,13 @@ const STATUSES: [(&str, &str, Option<Option<Reason>>); 4] = [
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct UserListQuery {
-    prefix: String,
+    pub(crate) prefix: String,
     contains: String,
     superuser: String,
     status: String,
     group: String,
+    /// `own` selects the users that have rules of their own.
+    rules: String,
     /// `unused` or `rotating`.
     logins: String,
     /// The number of users on the pages before, a dot, and the page token.
@@ -64,16 +66,17 @@ struct PagePosition<'a> {
 }
 
 impl UserListQuery {
-    fn has_no_filter(&self) -> bool {
+    pub(crate) fn has_no_filter(&self) -> bool {
         self.prefix.is_empty()
             && self.contains.is_empty()
             && self.superuser.is_empty()
             && self.status.is_empty()
             && self.group.is_empty()
+            && self.rules.is_empty()
             && self.logins.is_empty()
     }
 
-    fn request(&self, owner: &UserOwner) -> UserListRequest {
+    pub(crate) fn request(&self, owner: &UserOwner) -> UserListRequest {
         UserListRequest {
             owner: owner.clone(),
             prefix: self.prefix.clone(),
@@ -85,6 +88,7 @@ impl UserListQuery {
                 .and_then(|(.., blocked)| *blocked),
             page_size: PAGE_SIZE,
             group: self.group.clone(),
+            has_own_rules: self.rules == "own",
             unused_for: (self.logins == "unused").then_some(UNUSED_AFTER),
             uses_old_password: self.logins == "rotating",
             page_token: self.position().token.to_owned(),
@@ -120,6 +124,7 @@ impl UserListQuery {
             ("superuser", &*self.superuser),
             ("status", &self.status),
             ("group", &self.group),
+            ("rules", &self.rules),
             ("logins", &self.logins),
             ("after", after),
             ("trail", trail),
@@ -128,8 +133,19 @@ impl UserListQuery {
     }
 
     /// The URL of this page.
-    pub(super) fn current(&self, list: &str) -> String {
+    pub(crate) fn current(&self, list: &str) -> String {
         self.url(list, &self.after, &self.trail)
+    }
+
+    pub(crate) fn pager(&self, users: &UserList, list: &str) -> Markup {
+        html! {
+            nav.actions.pages aria-label="Pages" {
+                @if !users.users.is_empty() { span.muted { (self.range(users)) } }
+                @if !self.after.is_empty() { (link(&self.previous(list), "Previous")) }
+                @if !users.next_page_token.is_empty() { (link(&self.next(list, users), "Next")) }
+                @else if !self.after.is_empty() { (link_unless("", "Next", Some("This is the last page."))) }
+            }
+        }
     }
 
     fn next(&self, list: &str, users: &UserList) -> String {
@@ -155,12 +171,14 @@ impl UserListQuery {
 }
 
 /// The authenticators that store users.
-fn databases(session: &Session) -> impl DoubleEndedIterator<Item = UserOwner> {
+pub(crate) fn databases(session: &Session) -> impl DoubleEndedIterator<Item = UserOwner> {
+    databases_with_kinds(session).into_iter().map(|(key, _)| key)
+}
+
+pub(super) fn databases_with_kinds(session: &Session) -> Vec<(UserOwner, UserKind)> {
     let call = session.form_call(op::ListDatabases, ());
     call.map(|call| session.admin().list_databases(&call))
         .unwrap_or_default()
-        .into_iter()
-        .map(|(key, _)| key)
 }
 
 fn database_name(key: &UserOwner) -> String {
@@ -224,12 +242,7 @@ pub(crate) async fn page(
             } @else {
                 (empty_state("No matching users", "Change or clear the filter.", &html! { @if !query.prefix.is_empty() { (link(&inside, "Search inside names")) } }))
             }
-            nav.actions.pages aria-label="Pages" {
-                @if !users.users.is_empty() { span.muted { (query.range(&users)) } }
-                @if !query.after.is_empty() { (link(&query.previous(&url), "Previous")) }
-                @if !users.next_page_token.is_empty() { (link(&query.next(&url, &users), "Next")) }
-                @else if !query.after.is_empty() { (link_unless("", "Next", Some("This is the last page."))) }
-            }
+            (query.pager(&users, &url))
         }
     };
 
@@ -239,20 +252,28 @@ pub(crate) async fn page(
             name: database_name(&database),
         })
         .collect();
+    let namespaces = urls::with(
+        &urls::with_chain("/namespaces", owner.chain()),
+        &[("authenticator", owner.authenticator_id())],
+    );
+    let in_namespaces = admin
+        .count_users_of(&owner)
+        .saturating_sub(admin.count_listed_users(&owner));
     let lead = html! {
         span { (format::count(admin.count_listed_users(&owner))) " in" } " " (picker(&database_name(&owner), &choices))
         @if !owner.namespace().is_empty() { " " span { "of the namespace " strong { (owner.namespace()) } } }
+        @if in_namespaces > 0 { " " p { "and " a href=(namespaces) { (format::count(in_namespaces)) " more in namespaces" } } }
+    };
+    let more = html! {
+        a href=(urls::groups(owner.chain(), owner.namespace())) { "Groups" }
+        @if owner.namespace().is_empty() { (link_unless(&urls::of_owner(&owner, "/export"), "Export", session.why_disabled(op::ExportUsers))) }
     };
     let actions = html! {
-        @if session.namespace().is_none() && admin.has_namespaces(&owner.authenticator()) { (link(&urls::with(&urls::with_chain("/namespaces", owner.chain()), &[("authenticator", owner.authenticator_id())]), "Namespaces")) }
-        @if admin.has_rule_sets() || !owner.namespace().is_empty() { (link(&urls::groups(owner.chain(), owner.namespace()), "Groups")) }
-        @if owner.namespace().is_empty() {
-            (icon_link(&urls::of_owner(&owner, "/users/import"), "import", "Import", why_disabled))
-            (icon_link(&urls::of_owner(&owner, "/export"), "export", "Export", session.why_disabled(op::ExportUsers)))
-        }
+        @if owner.namespace().is_empty() { (icon_link(&urls::of_owner(&owner, "/users/import"), "import", "Import", why_disabled)) }
         @if why_disabled.is_some() || authenticator.has_certificates() {
             (primary_link(&urls::of_owner(&owner, "/users/new"), "Add user", why_disabled))
         } @else { (add_user(&owner)) }
+        (menu("these users", &more))
     };
     Ok(session.page(
         DashboardPage::new(Section::Users, "Users", body)
@@ -312,10 +333,12 @@ fn filters(query: &UserListQuery, url: &str) -> Markup {
             @for (name, value) in form_urlencoded::parse(own_query.as_bytes()) { (hidden(&name, &value)) }
             (hidden("status", &query.status))
             @if !query.group.is_empty() { (hidden("group", &query.group)) span { "In the group " strong { (query.group) } } }
+            @if !query.rules.is_empty() { (hidden("rules", &query.rules)) span { "With rules of their own" } }
             div.with-button {
                 input type="text" name=(name) value=(value) aria-label=(label) placeholder=(label) autocomplete="off" spellcheck="false";
                 button.plain.square aria-label="Search" { (icon("search")) }
             }
+            label.button.unfold { input.unseen type="checkbox" form="" checked[!query.status.is_empty() || !query.logins.is_empty() || !query.superuser.is_empty()]; "Filters" }
             nav.segments aria-label="Status" {
                 @for (status, name, _) in STATUSES {
                     @let other = UserListQuery { status: status.to_owned(), ..query.clone() };
@@ -345,7 +368,7 @@ fn user_table(session: &Session, owner: &UserOwner, users: &UserList, url: &str)
             table aria-label="Users" {
                 thead { tr {
                     td { input.editors type="checkbox" hidden data-all aria-label="Select all"; }
-                    @for name in ["Username", "Status", "Rights", "Expires", "Password hash", "Last login", "Changed"] { th scope="col" { (name) } }
+                    @for name in ["Username", "Status", "Groups", "Client ID", "Own rights", "Expires", "Credential", "Last login"] { th scope="col" { (name) } }
                     td {}
                 } }
                 tbody { @for user in &users.users { (row(session, owner, user, why_disabled)) } }
@@ -355,14 +378,14 @@ fn user_table(session: &Session, owner: &UserOwner, users: &UserList, url: &str)
 }
 
 pub(crate) fn hash_name(user: &User) -> Markup {
-    html! { @if user.has_weak_hash { (pill(Tone::Warn, &format!("{}, weak", user.hash))) } @else { (user.hash) } }
+    html! { @if user.has_weak_hash { (pill(Tone::Warn, &format!("{}, fast to guess", user.hash))) } @else { (user.hash) } }
 }
 
 fn row(session: &Session, owner: &UserOwner, user: &User, why_disabled: Option<&str>) -> Markup {
     let name = &user.key.user_id;
     let now = session.now();
     let items = html! {
-        @if session.may(op::TestLogin) { a href=(editor::try_url(owner, name)) { "Try a login" } }
+        @if session.may(op::TestLogin) { a href=(editor::try_url(user)) { "Try a login" } }
         button formaction=(urls::user(owner, name, "/delete")) disabled[why_disabled.is_some()] title=[why_disabled] { "Delete" }
     };
     html! {
@@ -370,12 +393,16 @@ fn row(session: &Session, owner: &UserOwner, user: &User, why_disabled: Option<&
             td { input.editors type="checkbox" name="user" value=(name) aria-label={ "Select " (name) }; }
             th scope="row" { a.name href=(urls::user(owner, name, "")) { (name) } }
             td { (status_pill(user)) }
-            td { @if user.is_superuser { "Superuser" } @else if !user.acl.is_empty() { (format::count_of(user.acl.len() as u64, "rule")) }
-                @if !user.groups.is_empty() { " " span.muted { (user.groups.join(", ")) } } }
+            td { (user.groups.join(", ")) }
+            td { @if !user.client_id.is_empty() { code { (user.client_id) } } }
+            td { @if user.is_superuser { "Superuser" } @else if !user.acl.is_empty() { (format::count_of(user.acl.len() as u64, "rule")) } }
             td { @if let Some(end) = user.expires_at { (format::time(end, "%-d %b %Y")) } }
-            td.muted.weak[user.has_weak_hash] { (hash_name(user)) }
-            td.muted { @if let Some(day) = user.last_login { (format::day(day)) } }
-            td.muted { (format::ago(now, user.updated_at)) }
+            td.muted.weak[user.has_weak_hash] { @match user.certificate_sha256.as_deref() {
+                None => (hash_name(user)),
+                Some("") => "Any certificate",
+                Some(_) => "Pinned certificate",
+            } }
+            td.muted { (last_login(now, user)) }
             td { (menu(name, &items)) }
         }
     }

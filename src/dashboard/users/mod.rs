@@ -1,13 +1,20 @@
 //! The pages of built-in users and their namespaces.
 
 pub(crate) mod attribute_lines;
+mod credentials;
 pub(crate) mod deletion;
 pub(crate) mod editor;
 pub(crate) mod export;
 mod fields;
+mod group_chips;
 pub(crate) mod list;
 pub(crate) mod namespaces;
+pub(crate) mod page;
+mod pin;
 pub(crate) mod receipt;
+mod recent_denials;
 pub(crate) mod rotation;
 pub(crate) mod selection;
 pub(crate) mod status;
+pub(crate) mod switch;
+mod topic_rules;

@@ -2,18 +2,22 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use portcullis_model::auth::UserKind;
+use portcullis_model::auth::{Timestamp, UserKind};
 use portcullis_model::fields::parse_duration;
-use portcullis_server::admin::{User, UserRotation, op};
+use portcullis_server::admin::{NewPassword, User, UserPatch, UserRotation, op};
+use portcullis_server::words;
 
+use super::credentials::{end_time, noun, usage_sentence};
 use super::fields::read_password;
+use super::pin::{pin_field, read_pin};
 use crate::authenticators::backend_status::AuthenticatorDetails;
 use crate::form::FormData;
 use crate::ui::{
-    Button, Field, FormErrors, Tone, banner, checkbox, copyable, link, password, radio_buttons, select, text,
+    Button, Field, FormErrors, Tone, banner, checkbox, copyable, hidden, link, password, radio_buttons, select,
 };
 use crate::urls;
 use crate::urls::{OwnerInUrl, UserInUrl};
+use crate::web::flash::Flash;
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
 
@@ -40,15 +44,27 @@ pub(crate) fn generate_field(form: &FormData, errors: &FormErrors) -> Markup {
     )
 }
 
-pub(crate) fn pin_field(form: &FormData, errors: &FormErrors, placeholder: &str) -> Markup {
-    let help = "Its SHA-256, as `openssl x509 -fingerprint -sha256` prints it.";
-    text(
-        Field::new("certificate_sha256", "Pinned certificate")
-            .value(form.text("certificate_sha256"))
-            .placeholder(placeholder)
-            .help(help)
-            .errors(errors),
-    )
+pub(super) fn action_name(user: &User) -> &'static str {
+    match user.certificate_sha256.as_deref() {
+        None => "Rotate password",
+        Some("") => "Pin certificate",
+        Some(_) => "Rotate certificate",
+    }
+}
+
+/// Asks which credential stays, because a user has at most two.
+fn keep_field(field: Field<'_>, user: &User, until: Timestamp) -> Markup {
+    let noun = noun(user);
+    let current = format!("The current {noun}, which has no end");
+    let old = format!("The old {noun}, which would end on {}", end_time(until));
+    let usage = if user.uses_old_password {
+        "No login with the current one is recorded."
+    } else {
+        "The last login used the current one."
+    };
+    let help =
+        format!("The last rotation is not over. Keep the {noun} that the device has; the other ends now. {usage}");
+    radio_buttons(field.help(&help), &[("current", &current), ("old", &old)])
 }
 
 /// Shows a generated password, which no other response does.
@@ -67,7 +83,7 @@ pub(crate) fn password_page(
         section.stack {
             (banner(Tone::Ok, &html! { strong { "This password is shown once." } " Copy it now. " (receipt) }, None))
             (copyable("password", "Password", &generated.unwrap_or_default()))
-            p { (link(&urls::of_owner(&owner, "/users"), "Done")) }
+            p { (link(&urls::user(&owner, &user.key.user_id, ""), "Done")) }
         }
     };
     session.page(authenticator.user_page(session, &owner, &user.key.user_id, &body))
@@ -93,6 +109,10 @@ fn page(session: &Session, user: &User, form: &FormData, errors: &FormErrors) ->
     let name = &user.key.user_id;
     let errors = &errors.at_controls(&CONTROLS);
     let authenticator = session.database(&owner)?;
+    let overlap_label = match user.certificate_sha256.as_deref() {
+        Some("") => "Other certificates work".to_owned(),
+        _ => format!("Old {} works", noun(user)),
+    };
     let field = |name, label| Field::new(name, label).value(form.text(name)).errors(errors);
     let body = html! {
         (errors.summary())
@@ -106,19 +126,17 @@ fn page(session: &Session, user: &User, form: &FormData, errors: &FormErrors) ->
                     (checkbox(Field::new("also_scram", "Also for SCRAM").help("The SCRAM user of this name has a password of its own."), errors.is_empty() || form.has("also_scram")))
                 }
             }
-            (select(field("overlap", "Old one works").help("Time to put the new one on the device."), &OVERLAPS))
-            @if user.old_password_until.is_some() {
-                (radio_buttons(field("keep", "Keep").help("The last rotation is not over. Only one of its two stays valid."), &[("current", "The newer one"), ("old", "The older one")]))
-            }
+            (select(field("overlap", &overlap_label).help("The time that you have to update the device."), &OVERLAPS))
+            @if let Some(until) = user.old_password_until { (keep_field(field("keep", "Keep as the old one"), user, until)) }
             div.foot {
-                (Button::primary("Rotate").disabled(session.why_disabled(op::RotateUser)))
+                (Button::primary(action_name(user)).disabled(session.why_disabled(op::RotateUser)))
                 (link(&urls::user(&owner, name, ""), "Cancel"))
             }
         }
     };
     Ok(session.page(
         authenticator
-            .user_page(session, &owner, &format!("Rotate {name}"), &body)
+            .user_page(session, &owner, &format!("{} of {name}", action_name(user)), &body)
             .refused(!errors.is_empty()),
     ))
 }
@@ -140,8 +158,21 @@ pub(crate) async fn rotate(
         .map(|(key, _)| key.authenticator_id().to_owned())
         .collect();
     let skips_scram = !scram_databases.is_empty() && !input.has("also_scram");
+    let mut errors = FormErrors::default();
+    let certificate_sha256 = read_pin(&input, &user_id, &mut errors);
+    if !errors.is_empty() {
+        return page(
+            &session,
+            &session.admin().local_user(&owner, &user_id)?,
+            &input,
+            &errors,
+        );
+    }
     let rotation = UserRotation {
-        password: read_password(&input),
+        password: NewPassword {
+            certificate_sha256,
+            ..read_password(&input)
+        },
         overlap,
         also_in: if skips_scram { Vec::new() } else { scram_databases },
         keeps_old: input.has("keep").then(|| input.text("keep") == "old"),
@@ -167,10 +198,68 @@ pub(crate) async fn rotate(
         "accept the new one"
     };
     let flash = session
-        .flash_with_receipt(format!("{user_id} is rotated."), user.revision, effect)
+        .flash_with_receipt(format!("{user_id} has a new {}.", noun(&user)), user.revision, effect)
         .await;
     Ok(match user.generated {
         Some(_) => password_page(&session, &session.database(&owner)?, &user, &flash.text),
         None => flash.redirect(&urls::user(&owner, &user_id, "")),
     })
+}
+
+/// `GET /authenticators/{id}/users/{user}/end-rotation`.
+pub(crate) async fn confirm_end(
+    session: Session,
+    OwnerInUrl(owner): OwnerInUrl,
+    UserInUrl(user_id): UserInUrl,
+) -> Result<Response, PageError> {
+    session.require(op::UpdateUser)?;
+    let user = session.admin().local_user(&owner, &user_id)?;
+    let back = urls::user(&owner, &user_id, "");
+    if user.old_password_until.is_none() {
+        return Ok(Flash::new("The rotation has ended.").redirect(&back));
+    }
+    let noun = noun(&user);
+    let effect = html! { strong { "The old " (noun) " stops working now." } " " (usage_sentence(&user)) };
+    let body = html! {
+        (banner(Tone::Warn, &effect, None))
+        form.actions method="post" action=(urls::user(&owner, &user_id, "/end-rotation")) {
+            (hidden("revision", &user.revision.to_string()))
+            (Button::primary(&format!("End the old {noun}")).disabled(session.why_disabled(op::UpdateUser)))
+            (link(&back, "Cancel"))
+        }
+    };
+    let title = format!("End the rotation of {user_id}?");
+    Ok(session.page(session.database(&owner)?.user_page(&session, &owner, &title, &body)))
+}
+
+/// `POST /authenticators/{id}/users/{user}/end-rotation`.
+pub(crate) async fn end(
+    session: Session,
+    OwnerInUrl(owner): OwnerInUrl,
+    UserInUrl(user_id): UserInUrl,
+    input: FormData,
+) -> Result<Response, PageError> {
+    let call = session
+        .call(op::UpdateUser, owner.clone())?
+        .if_revision(input.number("revision"));
+    let patch = UserPatch {
+        ends_overlap: true,
+        ..UserPatch::default()
+    };
+    let user = session.admin().update_user(&call, &user_id, patch).await?;
+    let effect = format!("refuse the old {}", noun(&user));
+    let mut flash = session
+        .flash_with_receipt("The rotation has ended.".to_owned(), user.revision, &effect)
+        .await;
+    for (other, _) in session.namesakes(&user.key.owner(), &user_id) {
+        if session
+            .admin()
+            .local_user(&other, &user_id)
+            .is_ok_and(|namesake| namesake.old_password_until.is_some())
+        {
+            let database = words::authenticator(other.authenticator_id());
+            flash.add_warning(&format!("But the rotation of {user_id} in {database} goes on."));
+        }
+    }
+    Ok(flash.redirect(&urls::user(&owner, &user_id, "")))
 }
