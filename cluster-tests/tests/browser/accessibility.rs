@@ -46,9 +46,18 @@ const PAGES: &[(&str, &str)] = &[
     ("/authenticators/password_based:built_in_database/users/import", ""),
     ("/authenticators/remote/settings", "Save settings"),
     ("/try?username=device-1", "Try login"),
-    ("/permissions", ""),
+    ("/permissions?username=member&topic=data/member", ""),
+    ("/permissions/rules", ""),
+    ("/groups/rules?name=meters", ""),
+    (
+        "/authenticators/password_based:built_in_database/users/member?topic=data/member",
+        "",
+    ),
+    ("/authenticators/password_based:built_in_database/users/member/edit", ""),
     ("/denials", ""),
+    ("/denials?kind=topics", ""),
     ("/bans", ""),
+    ("/bans/new?name=203.0.113.0/24", ""),
     ("/bans/new", ""),
     ("/groups", ""),
     ("/namespaces", ""),
@@ -74,7 +83,9 @@ async fn create_example_data(test: &BrowserTest) -> Result<()> {
     let client = test.admin_client().await?;
     add_http(&client, "remote", &unreachable_server().await?).await?;
     create_user(&client, "device-1", "secret").await?;
+    crate::groups::add_group_with_member(&client, "meters", "member").await?;
     cluster_tests::calls::login(&client, "device-1", "wrong").await?;
+    crate::fixtures::deny_topic(&client, "device-1", "config/1").await?;
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use cluster_tests::auth_server::{AuthServer, Reply};
 use cluster_tests::browser::Browser;
-use cluster_tests::calls::{create_authenticator, create_built_in};
+use cluster_tests::calls::{create_authenticator, create_built_in, message};
 use portcullis::wire::Client;
 use portcullis::wire::pb::v1;
 use serde_json::{Value, json};
@@ -104,4 +104,13 @@ pub(crate) async fn add_postgresql(client: &Client, id: &str, server: &str) -> R
         },
     });
     create_authenticator(client, authenticator).await
+}
+
+/// Asks as a broker would about a topic that no rule allows, so that it is listed among the denials.
+pub(crate) async fn deny_topic(client: &Client, name: &str, topic: &str) -> Result<()> {
+    let question =
+        json!({"username": name, "peerHost": "203.0.113.9", "accesses": [{"action": "PUBLISH", "topic": topic}]});
+    let question: v1::AuthorizeRequest = message(question)?;
+    client.login().authorize(question).await?;
+    Ok(())
 }

@@ -14,6 +14,7 @@ mod cluster_pages;
 mod escaping; // HTML injection
 mod fixtures; // example data
 mod fleets; // bans, groups and rotation
+mod groups; // the editor for rules, and the chips of a user
 mod harness; // the checks of these tests
 mod large_settings;
 mod links; // every page, for every role

@@ -14,7 +14,7 @@ use futures_util::future::try_join_all;
 use portcullis::wire::pb::v1::Role;
 use tokio::time::timeout;
 
-use super::fixtures::{HTTP, USERS, add_databases, add_http, unreachable_server};
+use super::fixtures::{HTTP, USERS, add_databases, add_http, deny_topic, unreachable_server};
 
 /// Compressed size of a page in bytes.
 const MAX_PAGE_BYTES: usize = 12 * 1024;
@@ -33,8 +33,12 @@ const PAGES: &[&str] = &[
     "/authenticators/new",
     "/",
     "/denials",
+    "/denials?kind=topics",
     "/bans",
+    "/bans/new",
     "/groups",
+    "/permissions",
+    "/authenticators/password_based:built_in_database/users/device-001",
     "/changes",
     "/authenticators/new/password_based/postgresql",
     "/authenticators/new/jwt/none",
@@ -58,6 +62,7 @@ async fn create_example_data(test: &BrowserTest) -> Result<()> {
     add_http(&client, HTTP, &unreachable_server().await?).await?;
     for number in 0..=ROWS {
         create_user(&client, &format!("device-{number:03}"), "secret").await?;
+        deny_topic(&client, &format!("device-{number:03}"), &format!("config/{number}")).await?;
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use cluster_tests::calls::{create_user_of, get_user, message};
 use portcullis::wire::pb::v1::{self, Role};
 use serde_json::json;
 
-use super::fixtures::{DATABASE, USERS, add_databases};
+use super::fixtures::{DATABASE, USERS, add_databases, choose_in_menu};
 
 pub(crate) async fn every_name_has_its_own_page(test: &mut BrowserTest) -> Result<()> {
     let (client, browser) = (test.admin_client().await?, &test.browser);
@@ -19,7 +19,7 @@ pub(crate) async fn every_name_has_its_own_page(test: &mut BrowserTest) -> Resul
     for name in ["import", ".."] {
         browser.click_link(name).await?;
         browser.find("heading", name).await?;
-        browser.submit("Delete").await?;
+        choose_in_menu(browser, name, "Delete").await?;
         browser.wait_for_text(&format!("{name} is deleted.")).await?;
     }
     browser.wait_for_text("No users yet").await
@@ -36,7 +36,7 @@ pub(crate) async fn saving_a_user_keeps_what_was_not_edited(test: &mut BrowserTe
         .await?
         .into_inner();
     test.sign_in(Role::Editor).await?;
-    test.open(1, &format!("{USERS}/olga")).await?;
+    test.open(1, &format!("{USERS}/olga/edit")).await?;
     browser.click("checkbox", "Disabled").await?;
     browser.submit("Save user").await?;
     let after = get_user(&client, "olga").await?;
@@ -45,7 +45,7 @@ pub(crate) async fn saving_a_user_keeps_what_was_not_edited(test: &mut BrowserTe
         "{after:?}"
     );
 
-    test.open(1, &format!("{USERS}/olga")).await?;
+    test.open(1, &format!("{USERS}/olga/edit")).await?;
     let lines = browser.find("textbox", "Attributes").await?.value;
     browser.fill("Attributes", &format!("{lines}\nfloor: 2")).await?;
     browser.fill("Expires at", "2091-01-31").await?;
@@ -55,7 +55,7 @@ pub(crate) async fn saving_a_user_keeps_what_was_not_edited(test: &mut BrowserTe
         after.attributes.remove("floor").is_some() && after.attributes == before.attributes,
         "{after:?}"
     );
-    test.open(1, &format!("{USERS}/olga")).await?;
+    test.open(1, &format!("{USERS}/olga/edit")).await?;
     let expiry = browser.find("textbox", "Expires at").await?.value;
     ensure!(expiry == "2091-01-31 00:00:00", "{expiry}");
     Ok(())

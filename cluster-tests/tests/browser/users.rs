@@ -16,7 +16,7 @@ use portcullis::wire::pb::v1::{self, Role};
 use sha2::{Digest as _, Sha256};
 use thirtyfour::By;
 
-use super::fixtures::USERS;
+use super::fixtures::{USERS, choose_in_menu};
 use super::{lists, user_forms};
 
 /// Imports numbered users; every tenth is a superuser.
@@ -105,6 +105,7 @@ async fn a_user_is_created_and_changed(test: &mut BrowserTest) -> Result<()> {
 
     test.open(1, USERS).await?;
     browser.click_link("ann").await?;
+    browser.click_link("Edit").await?;
     let superuser = browser.find("checkbox", "Superuser").await?;
     ensure!(
         browser.all_with_role("switch").await?.is_empty(),
@@ -119,9 +120,7 @@ async fn a_user_is_created_and_changed(test: &mut BrowserTest) -> Result<()> {
         "the change was not stored"
     );
     ensure!(is_allowed(&client, "ann", "secret").await?, "the password has changed");
-    browser.click_link("ann").await?;
-    browser.click("checkbox", "Disabled").await?;
-    browser.submit("Save user").await?;
+    browser.submit("Disable").await?;
     browser.wait_for_text("Disabled").await?;
     ensure!(
         !is_allowed(&client, "ann", "secret").await?,
@@ -137,7 +136,7 @@ async fn a_deleted_user_is_restored_with_its_password(test: &mut BrowserTest) ->
     test.sign_in(Role::Editor).await?;
     let browser = &test.browser;
     test.open(1, &format!("{USERS}/ann")).await?;
-    browser.click_button("Delete").await?;
+    choose_in_menu(browser, "ann", "Delete").await?;
     browser.wait_for_text("ann is deleted.").await?;
     ensure!(
         !is_allowed(&client, "ann", "secret").await?,
@@ -155,7 +154,7 @@ async fn users_are_searched_filtered_and_paged(test: &mut BrowserTest) -> Result
     test.sign_in(Role::Viewer).await?;
     let browser = &test.browser;
     test.open(1, USERS).await?;
-    for text in ["120 in", "1–50 of 120", "sha256, weak"] {
+    for text in ["120 in", "1–50 of 120", "sha256, fast to guess"] {
         browser.wait_for_text(text).await?;
     }
     browser.find("navigation", "Authenticator").await?;
@@ -309,9 +308,9 @@ async fn an_upload_is_checked_first_and_errors_are_listed_without_passwords(test
         .await?;
     expect_counters(test, "Added 0 Changed 0 Rejected 9 Valid, not stored 4,991").await?;
     // The header is line 1.
-    let first = browser.text_of("section table tbody tr:first-child").await?;
+    let first = browser.text_of("#rejected tbody tr:first-child").await?;
     ensure!(first.starts_with("220"), "the first bad row is {first}");
-    let rows = browser.driver().find_all(By::Css("section table tbody tr")).await?;
+    let rows = browser.driver().find_all(By::Css("#rejected tbody tr")).await?;
     ensure!(rows.len() == 9, "{} bad rows are listed", rows.len());
     ensure!(get_user(&client, "device-0").await.is_err(), "a user was stored");
 

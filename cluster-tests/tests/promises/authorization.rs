@@ -215,7 +215,7 @@ async fn the_dashboard_changes_and_tries_rules(cluster: &Cluster, client: &Clien
         sign_in("edgar", v1::Role::Editor).await?,
         sign_in("vera", v1::Role::Viewer).await?,
     );
-    let revision = editor.get("/permissions").await?.hidden_field("revision")?;
+    let revision = editor.get("/permissions/rules").await?.hidden_field("revision")?;
     for (operator, rules, status) in [
         (&viewer, "allow all #", 403),
         (&editor, "allow all a\r\nallow b", 422),

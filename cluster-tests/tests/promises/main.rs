@@ -64,6 +64,7 @@ mod page_access;
 mod page_details;
 mod partition;
 mod peer_port;
+mod permission_pages; // users, groups and the check of a topic
 mod preconditions;
 mod recovery;
 mod rehash;

@@ -296,7 +296,14 @@ async fn an_operator_of_another_namespace_gets_nothing_from_any_method_or_page()
             }
         }
     }
-    let own = ["/authenticators/{id}/users", "/denials", "/groups", "/bans", "/account"];
+    let own = [
+        "/authenticators/{id}/users",
+        "/denials",
+        "/groups",
+        "/permissions",
+        "/bans",
+        "/account",
+    ];
     ensure!(
         own.iter().all(|page| opened.iter().any(|path| path == page)),
         "{opened:?}"

@@ -31,10 +31,11 @@ pub(super) async fn user_pages_escape_names(test: &mut BrowserTest) -> Result<()
         click(browser, "tbody th a", name).await?;
         wait_for_exact_text(browser, "h1", name).await?;
 
+        click(browser, "main a", "Edit").await?;
         browser.click_button("Save user").await?;
         wait_for_message(browser, &format!("{name} is saved.")).await?;
-        click(browser, "tbody th a", name).await?;
         wait_for_exact_text(browser, "h1", name).await?;
+        browser.click_by_prefix("DisclosureTriangle", "More about").await?;
         browser.click_button("Delete").await?;
         wait_for_message(browser, &format!("{name} is deleted. 1 of 1 node refuses it.")).await?;
         ensure!(get_user(&client, name).await.is_err(), "{name:?} was not deleted");
@@ -63,7 +64,14 @@ pub(super) async fn user_pages_escape_names(test: &mut BrowserTest) -> Result<()
     }
     for name in NAMES {
         cluster_tests::calls::login(&client, name, "wrong").await?;
+        crate::fixtures::deny_topic(&client, name, &name.replace(['+', '#'], "")).await?;
     }
+    test.open(1, "/denials?kind=topics").await?;
+    wait_for_exact_text(browser, "tbody th a", NAMES[1]).await?;
+    browser.click_link("Add ban").await?;
+    insert(browser, "Username, client ID, address or network", NAMES[1]).await?;
+    wait_for_text_in(browser, ".ban .effect", NAMES[1]).await?;
+    check_escaping(browser).await?;
     test.open(1, "/").await?;
     wait_for_exact_text(browser, "#denials strong", NAMES[1]).await?;
     for page in ["/changes", "/denials"] {
