@@ -1,15 +1,17 @@
-//! Response times of dashboard pages on a node with very many users.
+//! Response times of dashboard pages on a node with very many users and groups.
 
+use std::fmt::Write as _;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use cluster_tests::Options;
 use cluster_tests::browser::{PASSWORD, WebClient};
-use cluster_tests::calls::{ensure_account, import, sha256_file};
+use cluster_tests::calls::{ensure_account, import, message, sha256_file};
 use portcullis::wire::pb::v1;
 use portcullis::wire::pb::v1::import_users_header::Format;
 use portcullis::wire::{Client, Connection};
+use serde_json::json;
 
 use crate::imports::rows;
 use crate::node_program;
@@ -28,7 +30,8 @@ pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Re
         ..cluster.connection(leader)?
     };
     let client = Client::connect(&connection).await?;
-    import(&client, sha256_file(Format::Csv), Bytes::from(rows(users)?)).await?;
+    import(&client, sha256_file(Format::Csv), Bytes::from(rows_with_groups(users)?)).await?;
+    create_groups(&client, group_count(users)).await?;
     ensure_account(&client, "ada", v1::Role::Admin, PASSWORD).await?;
     cluster.agree().await?;
     let node = format!("http://{}", cluster.node(leader)?.http);
@@ -43,10 +46,49 @@ pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Re
         ("first users", format!("{DATABASE}/users")),
         ("users by prefix", format!("{DATABASE}/users?prefix=user-5")),
         ("cluster", "/cluster".to_owned()),
+        ("one user", format!("{DATABASE}/users/user-000000001?topic=data/1")),
+        (
+            "permissions",
+            "/permissions?username=user-000000001&topic=data/1".to_owned(),
+        ),
+        ("groups", "/groups".to_owned()),
+        ("small group", "/groups/rules?name=site-0".to_owned()),
+        ("scattered group", "/groups/rules?name=beta".to_owned()),
+        ("group of all users", "/groups/rules?name=meters".to_owned()),
     ] {
         report(table, span, &web_client, name, path).await?;
     }
     cluster.passed()
+}
+
+fn group_count(users: u64) -> u64 {
+    users.div_ceil(100)
+}
+
+/// Each user is in `meters` and in the group of its site. The few members of `beta` are far apart.
+fn rows_with_groups(users: u64) -> Result<String> {
+    let mut file = String::new();
+    for (number, row) in (0..).zip(rows(users)?.lines()) {
+        if number == 0 {
+            writeln!(file, "{row},groups")?;
+            continue;
+        }
+        let beta = if number % 500 == 1 { ",beta" } else { "" };
+        writeln!(file, "{row},\"meters,site-{}{beta}\"", number % group_count(users))?;
+    }
+    Ok(file)
+}
+
+async fn create_groups(client: &Client, sites: u64) -> Result<()> {
+    let mut names = vec!["meters".to_owned(), "beta".to_owned()];
+    names.extend((0..sites).map(|site| format!("site-{site}")));
+    let acl = json!([{"permission": "allow", "action": "publish", "topic": "data/${username}/#"}]);
+    for batch in names.chunks(1000) {
+        let sets: Vec<_> = batch.iter().map(|name| json!({"name": name, "acl": acl})).collect();
+        let request: v1::SetRuleSetsRequest = message(json!({"sets": sets}))?;
+        client.rule_sets().set(request).await?;
+    }
+    Ok(())
 }
 
 /// Requests one page at a time.
