@@ -13,7 +13,7 @@ use tonic::Request;
 
 use super::backend_status::{authenticator_status, node_test};
 use super::convert::{
-    RpcResult, call_by_id, duration_from, json_to_struct, key_of, known_timestamp, named_authenticator,
+    RpcResult, call_by_id, duration_from, json_to_struct, key_name, key_of, known_timestamp, named_authenticator,
     optional_duration, or_collect, required, revision_from, struct_to_json, with_caller,
 };
 use super::mask::UpdateMask;
@@ -208,7 +208,7 @@ fn list(admin: &Admin, views: Vec<AuthenticatorView>, next_page_token: String) -
 
 fn with_author(admin: &Admin, view: AuthenticatorView) -> pb::Authenticator {
     pb::Authenticator {
-        updated_by_name: admin.key_name(&view.record.updated_by),
+        updated_by_name: key_name(admin, &view.record.updated_by),
         ..authenticator(view)
     }
 }
@@ -350,7 +350,7 @@ fn every_node(nodes: Vec<NodeResult<()>>) -> pb::EveryNodeResponse {
 
 fn rules_with_author(admin: &Admin, rules: &ChainRules, chain: String) -> pb::ChainRules {
     pb::ChainRules {
-        updated_by_name: admin.key_name(&rules.updated_by),
+        updated_by_name: key_name(admin, &rules.updated_by),
         ..chain_rules(rules, chain)
     }
 }

@@ -7,7 +7,7 @@ use portcullis_model::auth::{RuleSet, RuleSetKind};
 use portcullis_store::command::NewRuleSet;
 use tonic::Request;
 
-use super::convert::{RpcResult, known_timestamp, revision_from, with_caller};
+use super::convert::{RpcResult, key_name, known_timestamp, revision_from, with_caller};
 use crate::admin::{Admin, AdminError, ChainName, RuleSetList, chain_or_global, op};
 
 #[tonic::async_trait]
@@ -79,7 +79,7 @@ fn kind_from(sent: i32) -> Result<RuleSetKind, AdminError> {
 
 fn with_author(admin: &Admin, kind: RuleSetKind, name: String, set: RuleSet) -> pb::RuleSet {
     pb::RuleSet {
-        updated_by_name: admin.key_name(&set.updated_by),
+        updated_by_name: key_name(admin, &set.updated_by),
         ..message(kind, name, set)
     }
 }

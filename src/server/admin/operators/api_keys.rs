@@ -195,11 +195,6 @@ impl Admin {
         }
     }
 
-    /// The name of the API key with this id. It is empty for an account, and for a key that was deleted.
-    pub(crate) fn key_name(&self, id: &str) -> String {
-        self.store.operator(id).map(|key| key.name.clone()).unwrap_or_default()
-    }
-
     /// Creates an operator with an API key, or with the SHA-256 of a client certificate.
     pub async fn create_operator(
         &self,
