@@ -176,17 +176,24 @@ impl ClusterView {
             |row: &ClusterTopicDenial| is_named(&row.denied.namespace, &row.denied.username, &row.denied.client_id);
         let logins = self.admin.recent_denials.lock().find(tenant, is_in_login);
         let topics = self.admin.recent_topics.lock().find(tenant, is_in_topic);
-        !logins.is_empty() || !topics.is_empty() || self.has_user_named(name, namespace)
+        !logins.is_empty() || !topics.is_empty() || self.has_user_named(kind, name, namespace)
     }
 
-    fn has_user_named(&self, name: &str, namespace: &str) -> bool {
+    fn has_user_named(&self, kind: NameKind, name: &str, namespace: &str) -> bool {
         let store = &self.admin.store;
         let mut namespaces = vec![namespace.to_owned()];
         if namespace.is_empty() {
             namespaces.extend(store.namespaces().into_keys());
         }
         let views = self.admin.authenticators(Role::Viewer, "");
-        views.iter().filter(|view| view.keeps_users).any(|view| {
+        // A ban of a user name also stops a user that is looked up by its client ID.
+        let has_such_names = |view: &&AuthenticatorView| {
+            let source = store
+                .authenticator(&view.record.key)
+                .and_then(|record| user_source(&record));
+            source.is_some_and(|source| kind == NameKind::Username || source.id_type == kind)
+        };
+        views.iter().filter(has_such_names).any(|view| {
             let key = &view.record.key;
             let mut owners = namespaces.iter().map(|namespace| UserOwner::new(key, namespace));
             self.user_of_login(&UserOwner::new(key, namespace), name).is_ok()
