@@ -1,5 +1,7 @@
 //! Permissions for topics: stored rules, and rules that come with a login.
 
+mod denied_topics;
+
 use anyhow::Result;
 use cluster_tests::browser::{PASSWORD, WebClient};
 use cluster_tests::calls::{
