@@ -7,9 +7,10 @@ use std::time::Duration;
 use anyhow::Result;
 use cluster_tests::auth_server::{AuthServer, Reply};
 use cluster_tests::browser::{BrowserTest, Viewport, run_browser_test};
-use cluster_tests::calls::{create_authenticator, create_built_in, create_user, credentials, set_algorithm};
+use cluster_tests::calls::{create_authenticator, create_built_in, credentials, message, set_algorithm};
 use cluster_tests::{Options, wait_at_most};
-use portcullis::wire::pb::v1::Role;
+use portcullis::wire::Client;
+use portcullis::wire::pb::v1::{self, Role};
 use serde_json::json;
 
 const FOLDER: &str = "target/screenshots";
@@ -85,9 +86,19 @@ async fn visit_pages(test: &BrowserTest, server: &mut AuthServer, span: Duration
             "Test on all nodes",
         ),
         ("users", "/users", ""),
-        ("user", &format!("{DATABASE}/users/sensor-07"), ""),
+        (
+            "user",
+            &format!("{DATABASE}/users/meter-001?topic=data/east/meter-001/kwh"),
+            "",
+        ),
         ("import", &format!("{DATABASE}/users/import"), ""),
-        ("permissions", "/permissions", ""),
+        (
+            "permissions",
+            "/permissions?username=meter-004&topic=data/east/meter-004/kwh",
+            "",
+        ),
+        ("group", "/groups/rules?name=meters", ""),
+        ("denied-topics", "/denials?kind=topics", ""),
         ("cluster", "/cluster", ""),
         ("changes", "/changes", ""),
         ("events", "/changes/events", ""),
@@ -101,7 +112,7 @@ async fn visit_pages(test: &BrowserTest, server: &mut AuthServer, span: Duration
         ("new-ban", "/bans/new", ""),
         ("groups", "/groups", ""),
         ("namespaces", "/namespaces", ""),
-        ("try", "/try?username=gateway-03", "Try login"),
+        ("try", "/try?username=gateway-003", "Try login"),
         ("authenticator", DATABASE, ""),
         ("authenticators", "/authenticators", ""),
         ("overview", "/", ""),
@@ -140,7 +151,7 @@ async fn pictures(test: &BrowserTest, name: &str, page: &str, button: &str) -> R
     Ok(())
 }
 
-/// Sensors are built-in users. The returned server knows the gateways.
+/// Meters are built-in users. The returned server knows the gateways.
 async fn create_example_data(test: &BrowserTest) -> Result<AuthServer> {
     let client = test.admin_client().await?;
     let server = AuthServer::start(|request| {
@@ -157,10 +168,50 @@ async fn create_example_data(test: &BrowserTest) -> Result<AuthServer> {
     create_authenticator(&client, json!({ "mechanism": "jwt", "settings": settings })).await?;
     create_built_in(&client, json!({ "id": "old-devices", "enabled": false })).await?;
     set_algorithm(&client, json!({ "name": "argon2id" })).await?;
-    for number in 0..60 {
-        create_user(&client, &format!("sensor-{number:02}"), "its password").await?;
-    }
+    create_fleet(&client).await?;
     Ok(server)
+}
+
+/// The fleet of the manual, with more meters and some denied topics.
+async fn create_fleet(client: &Client) -> Result<()> {
+    let rule = |permission, action, topic| json!({"permission": permission, "action": action, "topic": topic});
+    let meters = [
+        rule("allow", "publish", "data/${client_attrs.site}/${username}/#"),
+        rule("allow", "subscribe", "tariffs/${client_attrs.site}/#"),
+    ];
+    let sets: v1::SetRuleSetsRequest = message(json!({"sets": [
+        {"name": "meters", "acl": meters},
+        {"name": "readers", "acl": [rule("allow", "subscribe", "data/#")]},
+        {"name": "quarantine", "acl": [rule("deny", "all", "#")]},
+    ]}))?;
+    client.rule_sets().set(sets).await?;
+
+    let mut users = vec![json!({"userId": "billing", "groups": ["readers"]})];
+    for number in 1..=60 {
+        let groups: &[&str] = if number == 4 {
+            &["quarantine", "meters"]
+        } else {
+            &["meters"]
+        };
+        users.push(json!({"userId": format!("meter-{number:03}"), "groups": groups, "attributes": {"site": "east"}}));
+    }
+    for user in users {
+        let request: v1::CreateUserRequest = message(json!({"user": user, "password": {"password": "its password"}}))?;
+        client.users().create(request).await?;
+    }
+
+    for (name, address, action, topic, times) in [
+        ("billing", "10.1.0.30", "PUBLISH", "tariffs/east/now", 1),
+        ("meter-002", "10.4.2.11", "SUBSCRIBE", "tariffs/west/#", 4),
+        ("meter-004", "10.4.2.13", "PUBLISH", "data/east/meter-004/kwh", 37),
+        ("meter-001", "10.4.2.10", "PUBLISH", "data/west/meter-001/kwh", 12),
+    ] {
+        let accesses = vec![json!({"action": action, "topic": topic}); times];
+        let request: v1::AuthorizeRequest =
+            message(json!({"username": name, "peerHost": address, "accesses": accesses}))?;
+        client.login().authorize(request).await?;
+    }
+    Ok(())
 }
 
 async fn log_in_forever(test: &BrowserTest) -> Result<()> {
@@ -169,12 +220,12 @@ async fn log_in_forever(test: &BrowserTest) -> Result<()> {
     for (turn, client) in clients.iter().cycle().enumerate() {
         ticks.tick().await;
         let (kind, password) = match turn % 23 {
-            0 => ("sensor", "wrong"),
-            1 => ("meter", "unknown"),
+            0 => ("meter", "wrong"),
+            1 => ("pump", "unknown"),
             2..8 => ("gateway", "its password"),
-            _ => ("sensor", "its password"),
+            _ => ("meter", "its password"),
         };
-        let mut request = credentials(&format!("{kind}-{:02}", turn % 60), password);
+        let mut request = credentials(&format!("{kind}-{:03}", turn % 60 + 1), password);
         request.peer_host = format!("10.4.2.{}", turn % 60 + 10);
         client.login().authenticate(request).await?;
     }
