@@ -99,22 +99,6 @@ pub(super) async fn warn_of_overridden_groups(client: &Client, user: &User, adde
     }
 }
 
-/// Whether two rules can decide the same request in opposite ways.
 fn can_override(earlier: &AclRule, later: &AclRule) -> bool {
-    let shares_action = earlier.action == later.action || earlier.action == "all" || later.action == "all";
-    earlier.permission != later.permission && shares_action && can_share_topic(&earlier.topic, &later.topic)
-}
-
-/// A placeholder counts as a wildcard, because its value is not known here.
-fn can_share_topic(first: &str, second: &str) -> bool {
-    let is_variable = |level: &str| matches!(level, "+" | "%u" | "%c") || level.contains("${");
-    let mut first = first.trim_start_matches("eq ").split('/');
-    let mut second = second.trim_start_matches("eq ").split('/');
-    loop {
-        match (first.next(), second.next()) {
-            (Some("#"), _) | (_, Some("#")) | (None, None) => return true,
-            (Some(one), Some(other)) if one == other || is_variable(one) || is_variable(other) => {}
-            _ => return false,
-        }
-    }
+    auth::AclRule::from(earlier.clone()).can_override(&later.clone().into())
 }

@@ -10,6 +10,7 @@ use portcullis_model::text::lines;
 use portcullis_server::admin::{AdminError, User, UserPatch, op};
 use portcullis_server::words;
 
+use super::group_order::{AUTOMATIC_PLACE, PLACE_HELP, only_denies, override_warning};
 use super::members::databases_of;
 use crate::form::FormData;
 use crate::rules::groups::{RuleSetQuery, warn_of_groups_without_rules};
@@ -32,6 +33,8 @@ const MAX_UNDO_BYTES: usize = 1200;
 enum GroupPlace {
     Before(usize),
     Last,
+    /// The group comes first if it only denies, and otherwise last.
+    Automatic,
     Removed,
 }
 
@@ -39,7 +42,8 @@ impl GroupPlace {
     fn read(input: &FormData) -> Self {
         match input.text("place") {
             "none" => Self::Removed,
-            text => text.parse().map_or(Self::Last, Self::Before),
+            "last" => Self::Last,
+            text => text.parse().map_or(Self::Automatic, Self::Before),
         }
     }
 
@@ -50,7 +54,7 @@ impl GroupPlace {
             Self::Removed => groups.retain(|other| other != group),
             _ if groups.iter().any(|other| other == group) => {}
             Self::Before(index) => groups.insert(index.min(groups.len()), group.to_owned()),
-            Self::Last => groups.push(group.to_owned()),
+            Self::Last | Self::Automatic => groups.push(group.to_owned()),
         }
         groups
     }
@@ -86,6 +90,8 @@ async fn place_group(
     group: &str,
     place: GroupPlace,
 ) -> Result<Option<User>, AdminError> {
+    let comes_first = place == GroupPlace::Automatic && only_denies(session, user, group);
+    let place = if comes_first { GroupPlace::Before(0) } else { place };
     let groups = place.apply(group, &user.groups);
     if groups == user.groups {
         return Ok(None);
@@ -165,8 +171,12 @@ async fn change_one(
     };
 
     let state = if removes { "is no longer" } else { "is now" };
+    let overridden = override_warning(session, &changed, group);
     changed.groups.retain(|other| other == group);
     let mut flash = warn_of_groups_without_rules(session, Flash::new(format!("{name} {state} in {group}.")), &changed);
+    if let Some(warning) = overridden {
+        flash.add_warning(&warning);
+    }
     for (other, _) in session.namesakes(&owner, name) {
         let namesake = session.admin().local_user(&other, name);
         if namesake.is_ok_and(|namesake| place.apply(group, &namesake.groups) != namesake.groups) {
@@ -196,12 +206,13 @@ fn too_many() -> String {
 
 pub(super) fn add_members_fields(form: &FormData, errors: &FormErrors) -> Markup {
     let places = [
+        AUTOMATIC_PLACE,
         ("last", "Last, after their other groups"),
         ("0", "First, before their other groups"),
     ];
     html! {
         (textarea(Field::new("names", "Usernames").value(form.text("names")).required().errors(errors).help("One per line, or with commas between them.")))
-        (select(Field::new("place", "This group applies").value(form.text("place")).help("A group that denies topics usually comes first."), &places))
+        (select(Field::new("place", "Place").value(form.text("place")).help(PLACE_HELP), &places))
         div.actions { (Button::primary("Add to group")) }
     }
 }
@@ -284,11 +295,10 @@ pub(crate) async fn add_members(
         ));
     };
 
-    let place = if input.text("place") == "0" {
-        GroupPlace::Before(0)
-    } else {
-        GroupPlace::Last
-    };
+    let place = GroupPlace::read(&input);
+    if place == GroupPlace::Removed {
+        return Err(PageError::invalid_request("Choose the place of the group."));
+    }
     let mut errors = FormErrors::default();
     let mut remaining = pasted.unknown.join("\n");
     if !pasted.unknown.is_empty() {
@@ -299,10 +309,18 @@ pub(crate) async fn add_members(
     }
     let mut added = Vec::new();
     let mut unchanged = 0;
+    let mut overridden = None;
     for user in &pasted.users {
         match place_group(&session, user, &group.name, place).await {
-            Ok(Some(_)) => added.push(member_value(&user.key)),
-            Ok(None) => unchanged += 1,
+            Ok(changed) => {
+                if changed.is_some() {
+                    added.push(member_value(&user.key));
+                } else {
+                    unchanged += 1;
+                }
+                let member = changed.as_ref().unwrap_or(user);
+                overridden = overridden.or_else(|| override_warning(&session, member, &group.name));
+            }
             Err(error) => {
                 errors = FormErrors::general(format!(
                     "Stopped at {}: {error}. Add the names again to go on.",
@@ -322,20 +340,25 @@ pub(crate) async fn add_members(
     if unchanged > 0 {
         text += &format!(" {} had the group already.", format::count_of(unchanged, "user"));
     }
+    let mut flash = Flash::new(text);
+    if let Some(warning) = overridden {
+        flash.add_warning(&warning);
+    }
     let back = group.page_url();
     let undo_url = change_url(group.chain().name(), &group.namespace);
     let mut undo = vec![("group", group.name.as_str()), ("place", "none"), ("back", &back)];
     undo.extend(added.iter().map(|member| ("member", member.as_str())));
     if errors.is_empty() && added.is_empty() {
-        return Ok(Flash::warning(text).redirect(&back));
+        return Ok(Flash::warning(flash.text).redirect(&back));
     }
     if errors.is_empty() && serde_json::json!(undo).to_string().len() <= MAX_UNDO_BYTES {
-        return Ok(Flash::new(text).with_undo(undo_url, &undo).redirect(&back));
+        return Ok(flash.with_undo(undo_url, &undo).redirect(&back));
     }
     let undo_form = html! {
         form method="post" action=(undo_url) { @for (name, value) in undo { (hidden(name, value)) } (Button::new("Undo")) }
     };
-    let receipt = html! { @if !added.is_empty() { (banner(Tone::Ok, &html! { (text) }, Some(undo_form))) } };
+    let tone = if flash.is_warning { Tone::Warn } else { Tone::Ok };
+    let receipt = html! { @if !added.is_empty() { (banner(tone, &html! { (flash.text) }, Some(undo_form))) } };
     let form = FormData::new(&[("names", &remaining), ("place", input.text("place"))]);
     Ok(members_page(&session, &group, &receipt, &form, &errors))
 }

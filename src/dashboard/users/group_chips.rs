@@ -5,6 +5,7 @@ use portcullis_model::auth::RuleSetKind;
 use portcullis_server::admin::{AdminError, ChainName, User, op};
 
 use super::page::url_of;
+use crate::permissions::group_order::{AUTOMATIC_PLACE, PLACE_HELP};
 use crate::permissions::membership::{change_url, member_value};
 use crate::permissions::shown::heading;
 use crate::rules::groups::RuleSetQuery;
@@ -71,10 +72,7 @@ fn place_field(groups: &[String]) -> Markup {
         .enumerate()
         .map(|(index, group)| (index.to_string(), format!("Before {group}")))
         .collect();
-    let mut choices = vec![("last", "Last")];
+    let mut choices = vec![AUTOMATIC_PLACE, ("last", "Last")];
     choices.extend(before.iter().map(|(value, label)| (value.as_str(), label.as_str())));
-    select(
-        Field::new("place", "Place").help("A group that denies topics usually comes first."),
-        &choices,
-    )
+    select(Field::new("place", "Place").help(PLACE_HELP), &choices)
 }

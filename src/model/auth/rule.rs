@@ -2,6 +2,7 @@
 
 mod access;
 mod amqp;
+mod conflicts;
 mod foreign_syntax;
 mod lines;
 mod placeholders;
