@@ -244,7 +244,8 @@ impl PartsBuilder<'_> {
         let adapter_timeout = has_adapters.then(|| Duration::from_millis(adapters.timeout_ms));
         Ok(admin
             .with_adapter_timeout(adapter_timeout)
-            .with_reconciler(&local.reconciler))
+            .with_reconciler(&local.reconciler)
+            .with_login_caches(&local.caches))
     }
 
     fn first_admin(&self, cluster: &Cluster) -> Result<FirstAdmin, NodeError> {

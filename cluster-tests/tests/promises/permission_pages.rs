@@ -95,6 +95,7 @@ async fn operators_see_the_rules_that_apply_and_check_topics_without_a_password(
     a_check_agrees_with_an_authorization(&fleet).await?;
     a_folded_rule_is_shown_when_it_decides(&fleet).await?;
     limited_callers_see_only_their_part(&fleet).await?;
+    a_client_of_a_backend_is_checked_with_its_login(&fleet).await?;
     sources_are_listed_and_asked(&fleet).await?;
     fleet.cluster.passed()
 }
@@ -130,7 +131,7 @@ async fn a_check_agrees_with_an_authorization(fleet: &Fleet) -> Result<()> {
         ("ada", "m1", "own/ada/config", "Denied", "By Group meters, rule 1"),
         ("ada", "m1", "by-id/m1", "Allowed", "By Chain global, rule 3"),
         ("bob", "b", "x", "Denied", "No rule matches"),
-        ("bob", "b", "data/eastern/1", "Denied", "No rule matches"),
+        ("bob", "b", "data/eastern/1", "Denied", "needs ${client_attrs.site}"),
         ("acme:eve", "e", "acme/1", "Allowed", "By Group meters, rule 1"),
         ("acme:eve", "e", "fourth", "Denied", "No rule matches"),
         ("root", "r", "internal/1", "Allowed", "A superuser"),
@@ -286,6 +287,7 @@ async fn forms_change_groups_and_credentials_and_keep_the_rest() -> Result<()> {
     let fleet = Fleet::start().await?;
     undo_puts_a_group_back_in_its_place(&fleet).await?;
     pasted_names_become_members(&fleet).await?;
+    a_quarantine_comes_first_or_gets_a_warning(&fleet).await?;
     rules_are_deleted_only_after_a_question(&fleet).await?;
     a_pasted_certificate_is_pinned(&fleet).await?;
     a_check_tells_the_users_of_one_name_apart(&fleet).await?;
@@ -440,7 +442,55 @@ async fn a_check_tells_the_users_of_one_name_apart(fleet: &Fleet) -> Result<()> 
             .editor
             .get("/permissions?username=acme:pump&topic=own/pump/1")
             .await?;
-        shows(&page.body, &["In the namespace acme", "Allowed"]).map(Some)
+        shows(&page.body, &["In the namespace acme", "the topic is allowed"]).map(Some)
     })
     .await
+}
+
+async fn a_client_of_a_backend_is_checked_with_its_login(fleet: &Fleet) -> Result<()> {
+    let server =
+        AuthServer::start(|_| Reply::json(json!({"result": "allow", "client_attrs": {"groups": "meters"}}))).await?;
+    let settings =
+        json!({"method": "post", "url": server.url(), "body": {"name": "${username}", "password": "${password}"}});
+    let backend = json!({"mechanism": "password_based", "backend": "http", "settings": settings});
+    create_authenticator(&fleet.cluster.client(1).await?, backend).await?;
+    wait_for("the check with the remembered login", async || {
+        fleet
+            .shell
+            .login("--username remote --client-id r --password-stdin <<< secret")
+            .await?;
+        let page = fleet
+            .editor
+            .get("/permissions?username=remote&clientid=r&topic=fourth")
+            .await?;
+        shows(&page.body, &["Allowed", "Group meters, rule 4", "at its last login"]).map(Some)
+    })
+    .await?;
+    shows(
+        &fleet.editor.get("/permissions?username=other&topic=fourth").await?.body,
+        &["Depends on its login"],
+    )
+}
+
+async fn a_quarantine_comes_first_or_gets_a_warning(fleet: &Fleet) -> Result<()> {
+    fleet.shell.text("rules set --group quarantine 'deny all #'").await?;
+    let bob = format!("{BUILT_IN}/bob");
+    let page = fleet
+        .submit(
+            "/groups/membership",
+            &[("member", &bob), ("group", "quarantine"), ("place", "last")],
+        )
+        .await?;
+    shows(&page, &["But meters comes first for bob"])?;
+    fleet.undo(&page).await?;
+
+    let page = fleet
+        .submit(
+            "/groups/members?name=quarantine",
+            &[("names", "ada,bob"), ("place", "auto")],
+        )
+        .await?;
+    shows(&page, &["But the own rules of ada come first"])?;
+    assert_eq!(fleet.groups_of("bob").await?, json!(["quarantine", "meters"]));
+    fleet.undo(&page).await.map(drop)
 }

@@ -2,23 +2,29 @@
 
 use maud::{Markup, html};
 use portcullis_model::auth::PermissionSource;
-use portcullis_server::admin::{AppliedRules, RuleContent};
+use portcullis_server::admin::{AppliedRules, RuleContent, TopicPart};
 use portcullis_server::words;
 
 use super::check::TopicCheck;
 use super::shown;
 use super::steps::{Progress, Step};
+use crate::ui::{Tone, pill};
 use crate::urls;
 
 pub(super) fn section(check: &TopicCheck, applied: &AppliedRules, chain: &str, steps: &[Step]) -> Markup {
     let Some(verdict) = applied.verdict.map(shown::verdict) else {
         return html! {};
     };
+    let lacks_login =
+        applied.user.is_none() && applied.may_bring_rules && applied.blocked.is_none() && !check.username.is_empty();
     let deciding = applied.rows.iter().find(|row| row.decides);
     html! {
         section.stack.checked id="checked" tabindex="-1" data-focus {
             div.verdict {
-                h2 { (verdict.pill()) }
+                @if lacks_login {
+                    h2 { (pill(Tone::Off, "Depends on its login")) }
+                    p { "The nodes know no login with this username and client ID. Without rules from a login, the topic is " (verdict.text.to_lowercase()) "." }
+                } @else { h2 { (verdict.pill()) } }
                 @if let Some(why) = shown::before_any_rule(applied) { p { (why) } }
                 @if let Some(row) = deciding {
                     p {
@@ -57,7 +63,24 @@ fn remarks(check: &TopicCheck, applied: &AppliedRules) -> Vec<String> {
     if check.has_outer_spaces() {
         remarks.push("A name or the topic begins or ends with a space.".to_owned());
     }
-    if applied.user.is_none() && !check.username.is_empty() {
+    for row in applied.rows.iter().take_while(|row| !row.decides) {
+        let RuleContent::Rule { topic, .. } = &row.content else {
+            continue;
+        };
+        if let Some(missing) = topic.iter().find(|part| matches!(part, TopicPart::Missing(_))) {
+            remarks.push(format!(
+                "An earlier rule needs {}, for which this client has no usable value.",
+                missing.text()
+            ));
+            break;
+        }
+    }
+    if applied.is_remembered {
+        remarks.push(
+            "The own rules, groups and attributes are those that its token or backend gave at its last login."
+                .to_owned(),
+        );
+    } else if applied.user.is_none() && !check.username.is_empty() {
         remarks.push("No built-in user has this name, so the check has no own rules and no groups.".to_owned());
     }
     if applied.may_bring_rules {

@@ -123,6 +123,9 @@ pub(crate) fn verdict(verdict: Result<(), Reason>) -> StatusText {
 pub(crate) fn before_any_rule(applied: &AppliedRules) -> Option<&'static str> {
     match applied.blocked {
         Some(Reason::Banned) => Some("A ban denies every topic."),
+        Some(_) if applied.is_remembered => {
+            Some("The last login of this client is no longer valid, so it must log in again.")
+        }
         Some(Reason::UserDisabled) => Some("A disabled user may use no topic."),
         Some(Reason::CredentialExpired) => Some("An expired user may use no topic."),
         Some(Reason::Disabled) => Some("The user’s authenticator is off, so every topic is denied."),

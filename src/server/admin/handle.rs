@@ -26,6 +26,7 @@ use crate::admin::users::import::ImportJobs;
 use crate::admin::users::passwords::CachedAlgorithm;
 use crate::audit;
 use crate::audit::{AuditLog, AuditOutcome};
+use crate::login::LoginCaches;
 
 /// How long a read waits for a quorum, and a write until this node has applied it.
 const READ_TIMEOUT: Duration = Duration::from_secs(6);
@@ -112,6 +113,7 @@ pub struct Admin {
     pub(crate) adapter_timeout: Option<Duration>,
     /// The authenticators that run on this node.
     pub(crate) reconciler: Weak<Reconciler>,
+    pub(crate) login_caches: Weak<LoginCaches>,
 }
 
 /// The parts of a node that [`Admin`] works with.
@@ -160,6 +162,7 @@ impl Admin {
             dashboard_url: dashboard_url.into(),
             adapter_timeout: None,
             reconciler: Weak::new(),
+            login_caches: Weak::new(),
         }
     }
 
@@ -167,6 +170,13 @@ impl Admin {
     #[must_use]
     pub fn with_reconciler(mut self, reconciler: &Arc<Reconciler>) -> Self {
         self.reconciler = Arc::downgrade(reconciler);
+        self
+    }
+
+    /// Lets the check of a topic find the rules that a token or a backend has returned.
+    #[must_use]
+    pub fn with_login_caches(mut self, caches: &Arc<LoginCaches>) -> Self {
+        self.login_caches = Arc::downgrade(caches);
         self
     }
 

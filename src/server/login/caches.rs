@@ -30,7 +30,7 @@ const KEY_INTERVAL: Duration = Duration::from_millis(20);
 /// The caches of this node.
 pub struct LoginCaches {
     pub guesses: Arc<GuessLimiter>,
-    pub(super) memory: LoginMemory,
+    pub(crate) memory: LoginMemory,
     pub(super) login_sources: LoginSources,
     pub(super) saved: SavedLogins,
     pub(super) last_logins: LastLogins,

@@ -1,4 +1,4 @@
-//! The rules that a client would have if it logged in now. They answer the questions of operators, and never those of a broker.
+//! The rules that a client would have after a login. They answer the questions of operators, and never those of a broker.
 
 use portcullis_model::auth::{
     Chain, ClientRules, LiveChains, NameProof, UserKey, UserName, UserSource, namespace_error,
@@ -6,7 +6,10 @@ use portcullis_model::auth::{
 
 use super::client::{BackendRights, Client, Source, StoreView};
 use super::cut_off::cut_off;
+use super::least::Basis;
+use super::memory::LoginMemory;
 use super::proof::LoginProof;
+use super::question::{Asker, PastLogin, Question};
 use super::rules::rules_of;
 
 pub(crate) fn assumed_rules_of_user(
@@ -55,6 +58,33 @@ pub(crate) fn assumed_rules_without_user(chain: &Chain, chains: &LiveChains, vie
         });
     }
     rules_with_status(&client, chains, view)
+}
+
+/// The rules of a client that a token or a backend has admitted with these names, if the nodes remember its login.
+pub(crate) fn rules_of_remembered_login(
+    memory: &LoginMemory,
+    chain: &Chain,
+    chains: &LiveChains,
+    view: StoreView<'_>,
+) -> Option<ClientRules> {
+    let found = memory.permissions(Question {
+        view,
+        chain,
+        chains,
+        past: &PastLogin::default(),
+        asker: Asker::Service,
+        operator: "",
+        only_chain: Some(&chain.name),
+        is_offline: false,
+    });
+    if found.basis != Basis::RememberedLogin {
+        return None;
+    }
+    let client = found
+        .clients
+        .iter()
+        .find(|client| matches!(client.source, Source::Backend(_)))?;
+    Some(rules_with_status(client, chains, view))
 }
 
 fn rules_with_status(client: &Client, chains: &LiveChains, view: StoreView<'_>) -> ClientRules {

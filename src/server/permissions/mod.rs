@@ -23,7 +23,7 @@ mod rules;
 mod table;
 mod ticket;
 
-pub(crate) use self::assumed::{assumed_rules_of_user, assumed_rules_without_user};
+pub(crate) use self::assumed::{assumed_rules_of_user, assumed_rules_without_user, rules_of_remembered_login};
 pub(crate) use self::client::{AllowedLogin, StoreView};
 pub use self::client::{Client, Source};
 pub(crate) use self::client_ids::{Separator, Tenant};

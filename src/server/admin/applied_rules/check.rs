@@ -15,7 +15,7 @@ use super::rows::{AppliedRule, Visibility, rows_of};
 use crate::admin::access::{Call, ChainName, Operation, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
-use crate::permissions::{StoreView, assumed_rules_of_user, assumed_rules_without_user};
+use crate::permissions::{StoreView, assumed_rules_of_user, assumed_rules_without_user, rules_of_remembered_login};
 
 /// A list of rules waits only briefly for the rule sources, because its page also has the buttons that cut off a device.
 const LIST_WAIT: Duration = Duration::from_secs(1);
@@ -50,6 +50,8 @@ pub struct AppliedRules {
     pub may_bring_rules: bool,
     /// Several authenticators have a user with these names.
     pub has_namesakes: bool,
+    /// The client has no built-in user, and the rules are those of its last login.
+    pub is_remembered: bool,
     pub rows: Vec<AppliedRule>,
     /// The decision, if a topic was checked.
     pub verdict: Option<Result<(), Reason>>,
@@ -83,7 +85,8 @@ impl Admin {
         })
     }
 
-    /// Decides about a topic for the first built-in user with these names, or else for a client without rules of its own.
+    /// Decides about a topic for the first built-in user with these names, else for their remembered login, else for a client
+    /// without rules of its own.
     pub fn check_topic<'a>(
         &'a self,
         call: &'a Call<op::ListRuleSets>,
@@ -109,11 +112,19 @@ impl Admin {
 
             let mut users = self.users_with_names(&chain, &sent);
             users.retain(|user| authenticator.is_empty() || user.owner().authenticator_id() == authenticator);
+            let view = self.store_view(&sent);
+            let mut remembered = None;
+            if users.is_empty()
+                && let Some(caches) = self.login_caches.upgrade()
+            {
+                remembered = rules_of_remembered_login(&caches.memory, &chain, reconciler.chains(), view);
+            }
+            let is_remembered = remembered.is_some();
             let assumed = match users.first() {
                 Some(user) => self.assume_user(user, sent)?,
                 None => AssumedClient {
                     chain: chain.name.clone(),
-                    rules: assumed_rules_without_user(&chain, reconciler.chains(), self.store_view(&sent)),
+                    rules: remembered.unwrap_or_else(|| assumed_rules_without_user(&chain, reconciler.chains(), view)),
                     sent,
                     user: None,
                     login_name: String::new(),
@@ -121,7 +132,8 @@ impl Admin {
                 },
             };
             let mut applied = self.apply_rules(assumed, Some(access), visibility(call, name)).await;
-            applied.may_bring_rules = chain.links.iter().any(can_bring_rules);
+            applied.is_remembered = is_remembered;
+            applied.may_bring_rules = !is_remembered && chain.links.iter().any(can_bring_rules);
             applied.has_namesakes = users.len() > 1;
             Ok(applied)
         })
@@ -243,6 +255,7 @@ impl Admin {
             is_superuser: rules.is_superuser,
             may_bring_rules: false,
             has_namesakes: false,
+            is_remembered: false,
             rows,
             verdict,
         }

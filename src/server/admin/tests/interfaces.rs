@@ -17,7 +17,7 @@ const WITHOUT_CALL: &[&str] = &[
     "check_authenticator draft_warnings",
     // The node itself calls them.
     "new with_adapter_timeout with_reconciler recover_admin found_cluster audit_other_nodes keep_recording_key_use",
-    "keep_collecting_denials keep_removing_expired_bans",
+    "with_login_caches keep_collecting_denials keep_removing_expired_bans",
 ];
 
 fn sources(folder: &str) -> Vec<(PathBuf, String)> {
