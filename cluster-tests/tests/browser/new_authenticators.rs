@@ -134,6 +134,10 @@ async fn a_jwt_secret_is_never_shown_again(test: &mut BrowserTest) -> Result<()>
     browser.select_option("Algorithm", "Secret (HMAC)").await?;
     browser.fill("Secret", SECRET).await?;
     browser.fill("Claims", "sub: ${username}").await?;
+    ensure!(
+        browser.find("textbox", "Username claim").await?.value == "sub",
+        "a client could send any name"
+    );
     browser.click_button("Create authenticator").await?;
     browser.wait_for_path("/authenticators").await?;
     browser.wait_for_text("JWT is added.").await?;

@@ -18,10 +18,11 @@ const MAX_CLAIMED_NAME_BYTES: usize = 1024;
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[schemars(transform = marked(KEEPS_SECRETS, ALL), transform = section("Name, groups and attributes", ALL))]
+#[schemars(transform = marked(KEEPS_SECRETS, ALL), transform = section("Groups and attributes", &["groups_claim", "attribute_claims"]))]
 pub(super) struct IdentityClaims {
     /// # Username claim
     /// Rules use this claim in place of the user name that the client sends. A name or a path, such as `sub`.
+    /// Unless a claim ties the name, a client can send that of another user.
     username_claim: String,
     /// # Groups claim
     /// Lists the groups of the client, such as `realm_access.roles`.

@@ -39,14 +39,14 @@ const DEFAULT_MAX_STALE: Duration = Duration::from_secs(3600);
     "x-summary" = "Secret, public key or JWKS",
     "x-basic" = [
         "from", "use_jwks", "endpoint", "refresh_interval", "algorithm", "secret", "secret_base64_encoded", "public_key",
-        "verify_claims", "issuer", "audience",
+        "username_claim", "verify_claims", "issuer", "audience",
     ],
     "x-expects" = expected::token(),
     "examples" = [{
         "use_jwks": true, "endpoint": "https://idp.internal/.well-known/jwks.json", "audience": "mqtt",
         "verify_claims": {"sub": "${username}"},
     }],
-    "x-initial" = {"algorithm": "hmac-based"},
+    "x-initial" = {"algorithm": "hmac-based", "username_claim": "sub"},
     "x-when" = {
         "endpoint": {"use_jwks": [true]},
         "refresh_interval": {"use_jwks": [true]},
