@@ -153,7 +153,7 @@ fn assumption(client: &AssumedClient) -> String {
     } else if client.is_remembered {
         "a client without a built-in user".to_owned()
     } else {
-        "a client without rules of its own".to_owned()
+        "a client without a built-in user or a known login".to_owned()
     };
     let namespace = if client.namespace.is_empty() {
         String::new()

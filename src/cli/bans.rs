@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use portcullis_client::Client;
 use portcullis_client::pb::timestamp;
 use portcullis_client::pb::v1::ban::Kind;
-use portcullis_client::pb::v1::{AddBansRequest, Ban, ListBansRequest, RemoveBansRequest};
+use portcullis_client::pb::v1::{AddBansRequest, Ban, GetUserRequest, ListBansRequest, RemoveBansRequest};
 use portcullis_model::auth::{BanDoubt, Clock as _, SystemClock};
 use portcullis_server::admin::ban_subject;
 
@@ -155,6 +155,15 @@ async fn add(client: &Client, options: NewBanOptions, global: &GlobalOptions) ->
 
     let added = client.bans().add(request).await?.into_inner();
     warn(added.warnings.iter().filter(|warning| !doubts.contains(warning)));
+    if let [ban] = added.bans.as_slice()
+        && screen().stderr.is_some()
+        && lacks_user(client, ban).await
+    {
+        note(&format!(
+            "The built-in database has no user `{}`. Unless it logs in elsewhere, check its spelling.",
+            ban.value
+        ));
+    }
     for longer in added.bans.iter().filter(|ban| ban.until != until) {
         note(&format!(
             "The ban of {} lasts longer, and stays. To shorten it, remove it first.",
@@ -216,6 +225,20 @@ async fn remove(
         let bans = count(removed.removed, "ban");
         format!("Removed {bans} (revision {})", removed.revision)
     })
+}
+
+/// Whether the ban is of a user name that the default database does not have.
+async fn lacks_user(client: &Client, ban: &Ban) -> bool {
+    if ban.kind() != Kind::Username {
+        return false;
+    }
+    let request = GetUserRequest {
+        user_id: ban.value.clone(),
+        namespace: ban.namespace.clone(),
+        ..GetUserRequest::default()
+    };
+    let found = client.users().get(request).await;
+    found.is_err_and(|status| status.code() == tonic::Code::NotFound)
 }
 
 /// Returns a warning for each ban that may match no client. The node reports invalid bans.

@@ -254,7 +254,10 @@ fn shown_reason(permission: &Permission) -> String {
 /// A terminal shows the name that the rule has on every page. Scripts keep the names of the API.
 fn decided_by(permission: &Permission) -> String {
     if screen().stdout.is_some() && !permission.decided_by.is_empty() {
-        return permission.decided_by.clone();
+        return match permission.source_row {
+            0 => permission.decided_by.clone(),
+            row => format!("{}, row {row}", permission.decided_by),
+        };
     }
     if permission.source() == Source::RuleSource {
         return match permission.source_row {

@@ -437,6 +437,9 @@ async fn a_ban_that_may_match_no_client_is_questioned(shell: &Shell<'_>) -> Resu
         );
     }
     assert_eq!(shell.json("ban list", 0).await?, json!({}));
+    let mistyped = shell.terminal("ban add --username Nobody", "", 0).await?;
+    assert!(mistyped.contains("spelling"), "{mistyped}");
+    shell.script("ban remove --username Nobody", "", 0).await?;
     let in_script = shell.script("ban add --client-id pump-* --wait", "", 0).await?;
     has(&in_script, "refuses the client ID `pump-*`");
     assert_eq!(in_script.matches("no wildcards").count(), 1);
