@@ -51,7 +51,10 @@ pub(super) fn end_time(until: Timestamp) -> String {
 /// Nodes write the last login in batches, so this sentence can be a few minutes behind.
 pub(super) fn usage_sentence(user: &User) -> String {
     if user.uses_old_password {
-        format!("No login with the new {} is recorded yet.", noun(user))
+        format!(
+            "No login with the new {} is recorded yet. That can take some minutes.",
+            noun(user)
+        )
     } else {
         format!("Its last login used the new {}.", noun(user))
     }
@@ -168,9 +171,19 @@ fn login_name_row(session: &Session, user: &User, login_name: &str) -> Credentia
 
 pub(super) fn section(session: &Session, user: &User, applied: &AppliedRules) -> Markup {
     let required = &applied.required_client_id;
+    let mut prefix = None;
+    if !applied.namespace.is_empty()
+        && let Ok(chain) = session.admin().chain_rules(&user.key.chain)
+    {
+        prefix = chain.client_id_prefix_of(&applied.namespace);
+    }
     let client_id = CredentialRow {
         name: "Client ID".to_owned(),
-        value: html! { @if required.is_empty() { "Any" } @else { "Only " code { (required) } } },
+        value: html! {
+            @if !required.is_empty() { "Only " code { (required) } }
+            @else if let Some(prefix) = prefix { "Must begin with " code { (prefix) } }
+            @else { "Any" }
+        },
         action: edit_link(session, user, "client_id", "Change"),
         ..CredentialRow::default()
     };

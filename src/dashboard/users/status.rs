@@ -28,6 +28,9 @@ pub(crate) fn status_pill(user: &User) -> Markup {
 /// The status, and what it means for a login.
 pub(super) fn sentence(user: &User) -> Markup {
     let meaning = match user.status {
+        UserStatus::Active if user.certificate_sha256.is_some() => {
+            "Each login also checks that its certificate is neither expired nor revoked."
+        }
         UserStatus::Active | UserStatus::Unspecified => "A login would be allowed now.",
         UserStatus::Banned | UserStatus::HashTooWeak => "Every login is denied.",
         UserStatus::Disabled => "Every login is denied until you enable the user.",
