@@ -267,7 +267,7 @@ fn last_changes(app: &AppState) -> Markup {
                 li {
                     a.quiet href={ "/changes/" (event.revision) } { strong { (event.actor) } " " (words::changes::describe(&app.admin, event)) }
                     span.small.muted { (format::ago(app.clock.now(), event.at())) }
-                    span.small.muted {
+                    span.small.muted.two-lines {
                         (words::changes::details(&app.admin, event))
                         @if !more.is_empty() { " · and " (format::count_of(more.len() as u64, "similar change")) }
                     }

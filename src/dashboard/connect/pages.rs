@@ -5,7 +5,7 @@ use axum::http::HeaderMap;
 use axum::http::header::HOST;
 use axum::response::Response;
 use maud::{Markup, html};
-use portcullis_model::auth::{AclRule, Adapter, GLOBAL_CHAIN, KeyScope};
+use portcullis_model::auth::{AclRule, Adapter, GLOBAL_CHAIN, KeyScope, RuleSetKind};
 use portcullis_server::admin::{AdminError, ChainName, ChainRulesPatch, ClusterView, NewOperator, WholeCluster, op};
 use portcullis_store::Role;
 
@@ -105,6 +105,16 @@ impl<'a> Guide<'a> {
             .into_iter()
             .find(|name| chains.iter().any(|chain| chain == name));
         own.unwrap_or(GLOBAL_CHAIN).to_owned()
+    }
+
+    fn has_groups(&self, chain: &str) -> bool {
+        let call = self.session.form_call(op::ListRuleSets, ChainName(chain.to_owned()));
+        let groups = call.and_then(|call| {
+            self.session
+                .admin()
+                .list_rule_sets(&call, "", RuleSetKind::Group, 1, "")
+        });
+        groups.is_ok_and(|groups| groups.total_size > 0)
     }
 
     fn denies_all_topics(&self, chain: &str) -> bool {
@@ -227,7 +237,8 @@ impl<'a> Guide<'a> {
             }
             @if self.program.is_broker() {
                 p {
-                    @if self.denies_all_topics(chain) { (pill(Tone::Warn, "No rule allows a topic yet.")) }
+                    @if self.has_groups(chain) { (pill(Tone::Ok, "Topics are checked by the rules of groups and of the chain.")) }
+                    @else if self.denies_all_topics(chain) { (pill(Tone::Warn, "No rule allows a topic yet.")) }
                     @else if rules == 0 { (pill(Tone::Ok, "All topics are allowed.")) }
                     @else { (pill(Tone::Ok, &format!("Topics are checked by {}.", format::count_of(rules, "rule")))) }
                     " " a href=(urls::permissions(chain)) target="_blank" { "Permissions" }

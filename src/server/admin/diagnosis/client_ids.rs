@@ -102,10 +102,10 @@ impl Admin {
         let mut chains: BTreeSet<_> = records.map(|record| record.key.chain).collect();
         chains.retain(|chain| !self.store.chain_rules(chain).denies_forgotten);
         let finding = |chain: String| {
-            let found =
-                "a client without a ticket loses the rules from its token or backend if the nodes forget its login";
-            let advice =
-                format!("If such rules deny topics, run `portcullis rules set --chain {chain} --forgotten deny`.");
+            let found = "if the nodes forget a login, some brokers cannot tell them the rules from its token or backend, and the other rules decide";
+            let advice = format!(
+                "This matters only if your tokens or backends deny topics. Then read docs/tickets.md, or run `portcullis rules set --chain {chain} --forgotten deny`."
+            );
             Finding::new(Severity::Ok, "security", &chain, found, advice)
         };
         chains.into_iter().map(finding).collect()
