@@ -237,8 +237,8 @@ async fn the_dashboard_changes_and_tries_rules(cluster: &Cluster, client: &Clien
         )
         .await?;
     for (topic, expected) in [
-        ("a", "client: <code>deny all a"),
-        ("b", "chain: <code>allow all b"),
+        ("a", "Own rule 1: <code>deny all a"),
+        ("b", "Chain global, rule 2: <code>allow all b"),
         ("c", "No rule matches"),
     ] {
         assert_eq!(

@@ -22,7 +22,6 @@ const MAX_CLAIMED_NAME_BYTES: usize = 1024;
 pub(super) struct IdentityClaims {
     /// # Username claim
     /// Rules use this claim in place of the user name that the client sends. A name or a path, such as `sub`.
-    /// Unless a claim ties the name, a client can send that of another user.
     username_claim: String,
     /// # Groups claim
     /// Lists the groups of the client, such as `realm_access.roles`.
