@@ -108,7 +108,7 @@ enum Section {
     Messages,
     /// Logins of 100,000 users with salted SHA-256 hashes, 64 at a time. The reference is simple binds at OpenLDAP.
     Ldap,
-    /// 20,000 devices return after their node is killed, 512 at a time. Each 100 of them share an argon2id hash.
+    /// 20,000 devices return after their node is killed, 512 at a time. One argon2id hash serves 100 devices.
     /// Meanwhile 400 attackers guess, each time from another network.
     Storm,
     /// Topic checks of 100,000 users, with and without tickets. Then the node remembers the logins of `--users`

@@ -86,7 +86,8 @@ async fn a_listener_without_a_chain_uses_that_of_its_adapter(test: &AdapterTest,
 }
 
 async fn emqx(test: &AdapterTest, http: &Client) -> Result<()> {
-    let (lines, hooks) = (test.lines("EMQX", 0), test.lines("ExHook", 0));
+    let lines = test.lines("EMQX", 0);
+    let hooks = test.lines("ExHook", 0);
     // The defaults of EMQX allow everything, and drop refused messages in silence.
     for setting in ["no_match = deny", "deny_action = disconnect"] {
         assert!(lines.contains(setting) && hooks.contains(setting), "{setting}");

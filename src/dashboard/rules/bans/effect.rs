@@ -1,4 +1,4 @@
-//! Says whom a ban would stop and for how long, before it is added.
+//! Says which clients a ban would stop and for how long, before it is added.
 
 use std::net::IpAddr;
 use std::time::Duration;
