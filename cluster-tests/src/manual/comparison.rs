@@ -94,8 +94,10 @@ impl OutputComparer {
                 }
                 None => TIME_MARK,
             });
+        // YAML has quotes only around some random IDs.
+        let quoted_id = format!("\"{ID_MARK}\"");
         MaskedText {
-            text: text.into_owned(),
+            text: text.replace(&quoted_id, ID_MARK),
             ids,
         }
     }
@@ -164,6 +166,7 @@ mod tests {
             ("until 2031-01-02T03:04:05Z.", "until\n  2032-11-12T13:14:15Z."),
             ("350us  Allowed", "1m 5s   Allowed"),
             ("by 37f2975403ae", "by 123456789012"),
+            ("id: \"55830d18\"", "id: bdab03b1"),
             ("revision  9", "revision  12"),
             (
                 "NAME  REVISION  RULES\na     9         2",
@@ -185,6 +188,7 @@ mod tests {
             ("Allowed", "Denied"),
             ("3 of 3 nodes", "2 of 3 nodes"),
             ("meter-001", "meter-002"),
+            ("\"deny all #\"", "deny all #"),
             ("", "warning"),
             ("one", ""),
             ("one", "one\ntwo"),
