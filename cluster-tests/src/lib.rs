@@ -4,6 +4,7 @@ pub mod auth_server; // an HTTP authentication server
 pub mod authority; // certificates for tests
 pub mod browser; // a real browser
 pub mod calls; // short forms of gRPC calls
+pub mod clock; // another date for a node
 pub mod cluster; // a cluster of node processes
 pub mod collector; // an OpenTelemetry collector
 pub mod conformance; // tests that every backend with password hashes must pass

@@ -1,117 +1,39 @@
 """Writes the test data of a stored format with the program of its release.
 
-Usage: python3 write_sample.py PROGRAM FOLDER
+Usage: python3 write_sample.py PROGRAM PROGRAM_OF_0_2_0 FOLDER
+
+Release 0.2.0 only founds the cluster and adds one authenticator, because one table exists only after an upgrade.
 """
 
-import base64
 import hashlib
-import hmac
-import http.client
 import json
-import socket
-import subprocess
 import sys
 import tarfile
 import tempfile
-import time
-import urllib.parse
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from sample_connections import Brokers
+from sample_node import JWT_SECRET, Node, token, wait_for
+
 BUILT_IN = "password_based:built_in_database"
 ACCOUNT = ("ann", "a long sample password")
-JWT_SECRET = "the secret of the sample, which protects nothing"
 # Of the password "U*U", from crypt(3).
 BCRYPT = "$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW"
 # Fields of the output that depend on the time or on the node that answers.
 VARYING = {"lastUsedAt", "warnings", "staleness", "node", "sessions", "nextPageToken", "lastLogin", "oldPasswordUntil"}
 
 
-def free_address() -> str:
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return f"127.0.0.1:{listener.getsockname()[1]}"
-
-
-def wait_for(condition: Callable[[], Any]) -> Any:
-    deadline = time.monotonic() + 60
-    cause: Exception | None = None
-    while time.monotonic() < deadline:
-        try:
-            if result := condition():
-                return result
-        except (RuntimeError, OSError) as error:
-            cause = error
-        time.sleep(0.5)
-    raise TimeoutError("the condition did not hold") from cause
-
-
-class Node:
-    def __init__(self, program: str, folder: Path, is_founder: bool) -> None:
-        self.program, self.folder, self.data = program, folder, folder / "data"
-        self.addresses = {port: free_address() for port in ["api", "peer", "http", "adapters"]}
-        self.key = ""
-        self.process: subprocess.Popen[bytes] | None = None
-        folder.mkdir()
-        config = [f'[node]\ndata_dir = "{self.data}"\nmin_free_bytes = 0']
-        config += [f'[{port}]\nlisten = "{address}"' for port, address in self.addresses.items()]
-        if is_founder:
-            (folder / "secret").write_text("5a" * 32)
-            config.append(f'[cluster]\nsecret_file = "{folder / "secret"}"')
-            config.append(f'initial_nodes = {{ 1 = "{self.addresses["peer"]}" }}')
-        (folder / "node.toml").write_text("\n".join(config))
-
-    def start(self, *arguments: str) -> None:
-        with (self.folder / "node.log").open("a") as log:
-            command = [self.program, "serve", "--config", str(self.folder / "node.toml"), *arguments]
-            self.process = subprocess.Popen(command, stderr=log)
-
-    def stop(self) -> None:
-        if self.process:
-            self.process.terminate()
-            self.process.wait()
-
-    def run(self, *arguments: str, text: str = "") -> str:
-        variables = {"PORTCULLIS_ENDPOINT": f"http://{self.addresses['api']}", "PORTCULLIS_API_KEY": self.key}
-        command = [self.program, *arguments]
-        done = subprocess.run(command, input=text, env=variables, capture_output=True, text=True, check=False)
-        # A denial is an answer.
-        if done.returncode != 0 and not (done.stdout and {"login", "authorize"} & set(arguments)):
-            raise RuntimeError(f"{arguments}: {done.stderr}")
-        return done.stdout
-
-    def documents(self, *arguments: str, text: str = "") -> list[Any]:
-        output, documents = self.run("--output", "json", *arguments, text=text).strip(), []
-        while output:
-            document, end = json.JSONDecoder().raw_decode(output)
-            documents.append(document)
-            output = output[end:].lstrip()
-        return documents
-
-    def add_authenticator(self, authenticator: dict[str, Any]) -> None:
-        file = self.folder / "authenticator.json"
-        file.write_text(json.dumps(authenticator))
-        self.run("authenticator", "create", "--no-test", "-f", str(file))
-
-    def post(self, path: str, fields: dict[str, str], cookie: str = "") -> str:
-        """Sends a form of the dashboard, and returns the cookies."""
-        connection = http.client.HTTPConnection(self.addresses["http"])
-        headers = {"sec-fetch-site": "same-origin", "cookie": cookie}
-        headers["content-type"] = "application/x-www-form-urlencoded"
-        connection.request("POST", path, urllib.parse.urlencode(fields), headers)
-        response = connection.getresponse()
-        if response.status != 303:
-            raise RuntimeError(f"{path}: {response.status}")
-        return "; ".join(value.split(";")[0] for value in response.headers.get_all("set-cookie", []))
-
-
-def token(claims: dict[str, Any]) -> str:
-    def encode(data: bytes) -> str:
-        return base64.urlsafe_b64encode(data).decode().rstrip("=")
-
-    signed = ".".join(encode(json.dumps(part).encode()) for part in [{"alg": "HS256"}, claims])
-    return f"{signed}.{encode(hmac.digest(JWT_SECRET.encode(), signed.encode(), 'sha256'))}"
+def found_and_upgrade(node: Node, founder: str) -> None:
+    program = node.program
+    node.program = founder
+    node.start()
+    node.key = wait_for((node.data / "first-admin.key").read_text).strip()
+    wait_for(lambda: node.run("status", "--wait", "5s"))
+    node.add_authenticator({"mechanism": "scram", "backend": "built_in_database", "chain": "tcp:earlier"})
+    node.program = program
+    node.restart()
+    node.run("cluster", "finalise")
 
 
 def add_authenticators(node: Node) -> None:
@@ -135,12 +57,21 @@ def add_authenticators(node: Node) -> None:
     wait_for(lambda: node.run("user", "get", "first"))
 
 
+def join(node: Node, new: Node) -> None:
+    (new.folder / "token").write_text(node.run("cluster", "join-token"))
+    new.start("--join", node.addresses["peer"], "--join-token-file", str(new.folder / "token"))
+    new.key = node.key
+    wait_for(lambda: new.run("status", "--wait", "5s"))
+
+
+def remove_a_stopped_node(node: Node, third: Node) -> None:
+    """Leaves a removal that the node has not confirmed."""
+    third.stop()
+    wait_for(lambda: node.run("--output", "json", "cluster", "remove", "3"))
+
+
 def remove_a_compromised_node(node: Node, second: Node) -> None:
     """Leaves a retired node, a revoked shared secret, and new keys."""
-    (second.folder / "token").write_text(node.run("cluster", "join-token"))
-    second.start("--join", node.addresses["peer"], "--join-token-file", str(second.folder / "token"))
-    second.key = node.key
-    wait_for(lambda: second.run("status", "--wait", "5s"))
     wait_for(lambda: node.run("--output", "json", "cluster", "remove", "2", "--compromised"))
     second.stop()
     wait_for(lambda: "all records use the newest data key" in (node.folder / "node.log").read_text())
@@ -159,13 +90,54 @@ def add_a_fleet(node: Node) -> None:
     node.run("namespace", "delete", "gone", "--yes")
 
 
-def add_tickets(node: Node) -> None:
-    """Writes the fields and records that format 3 has added."""
+def add_sources(node: Node) -> None:
+    """Adds the kinds of authenticator that format 3 has added."""
+    node.add_authenticator({"mechanism": "anonymous", "chain": "tcp:guests"})
+    blocks = [{"when": "clientid == 'mosquitto guest'", "rules": ["allow publish data"]}]
+    node.add_authenticator({"mechanism": "rules", "backend": "list", "chain": "tcp:guests", "blocks": blocks})
+    node.run("rules", "set", "--chain", "tcp:guests", "--group", "anonymous", "allow publish open")
+    source = {"mechanism": "rules", "chain": "tcp:remote", "enable": False}
+    request = {"method": "post", "url": "http://127.0.0.1:1/", "body": {"topic": "${topic}"}}
+    node.add_authenticator(source | {"backend": "http"} | request)
+
+
+def change_version_3_records(node: Node, name: str) -> None:
+    """Writes the fields and records that format 3 has added. The snapshot gets them once, and the log after it again."""
     node.run("authenticator", "purge-cache", "jwt")
-    node.run("rules", "set", "--chain", "tcp:office", "--forgotten", "deny", "--client-id-prefix", "${namespace}/")
+    prefix = "${namespace}/" + name
+    node.run("rules", "set", "--chain", "tcp:office", "--forgotten", "deny", "--client-id-prefix", prefix)
+    node.run("address", "exempt", f"10.{len(name)}.0.0/16")
+
+    # A merge that lifts a restriction, and a change with old and new values.
+    node.run("user", "create", name, "--password-stdin", "--disabled", "--group", "sensors", text=name)
+    merge = ["--format", "csv", "--on-conflict", "merge", "--type", "plain", "--yes"]
+    node.run("user", "import", "-", *merge, text=f"user_id,password,disabled\n{name},{name},false\n")
+    node.run("user", "update", name, "--client-id", name)
+
+    # The first `apply` finds the group equal to its file.
+    node.run("rules", "set", "--group", name, "allow publish data")
+    (node.folder / "match.yaml").write_text(f"groups: {{{name}: [allow publish data]}}")
+    node.run("apply", "-f", str(node.folder / "match.yaml"))
+    node.run("rules", "set", "--group", f"gone-{name}", "allow publish data")
+    node.run("rules", "set", "--group", f"gone-{name}", "--no-rules", "--yes")
+
+    # A deleted namespace that gets a user again.
+    node.run("rules", "set", "--namespace", name, "allow all data")
+    node.run("namespace", "delete", name, "--yes")
+    node.run("user", "create", "again", "--namespace", name, "--password-stdin", text="again")
 
 
-def fill(node: Node, second: Node) -> list[str]:
+def strengthen_a_hash(node: Node) -> None:
+    """A login replaces the weak hash of a user, whose record then has a digest of it."""
+    database = {"mechanism": "password_based", "backend": "built_in_database", "chain": "tcp:strong"}
+    node.add_authenticator(database | {"password_hash_algorithm": {"name": "bcrypt", "salt_rounds": 5}})
+    user = ["weak", "--chain", "tcp:strong"]
+    node.run("user", "create", *user, "--password-stdin", "--algorithm", "sha256", text="weak")
+    node.run("login", "--username", "weak", "--listener", "tcp:strong", "--password-stdin", text="weak")
+    wait_for(lambda: "bcrypt" in node.run("user", "get", *user))
+
+
+def fill(node: Node, second: Node, third: Node) -> list[str]:
     """Writes every kind of record. Returns API keys of clients."""
     add_authenticators(node)
     ada = ["--superuser", "--scram", "--attribute", "site=nörth", "--expires-at", "2200-01-01T00:00:00Z"]
@@ -183,16 +155,22 @@ def fill(node: Node, second: Node) -> list[str]:
     node.run("operator", "create", "proxy", *limits, "--adapter", "envoy", "--certificate-sha256", "ab" * 32)
     node.run("rules", "set", "allow all devices/${username}/#")
     node.run("settings", "set", "--no-authenticator", "deny", "--max-staleness", "10m")
-    node.run("cluster", "finalise")
     add_a_fleet(node)
-    add_tickets(node)
-    remove_a_compromised_node(node, second)
+    add_sources(node)
+    change_version_3_records(node, "early")
+    strengthen_a_hash(node)
     node.run("cluster", "snapshot")
 
+    join(node, second)
+    join(node, third)
+    remove_a_stopped_node(node, third)
+    remove_a_compromised_node(node, second)
+    change_version_3_records(node, "after-snapshot")
     node.run("user", "create", "late", "--password-stdin", text="old")
     node.run("user", "update", "late", "--password-stdin", text="late")
     node.run("rules", "set", "deny subscribe secret/#", "allow all devices/${username}/#", "--no-match", "deny")
     node.run("settings", "set", "--detailed-reasons", "true", "--session-lifetime", "24h")
+    node.run("settings", "set", "--guess-limit-unknown", "3")
     rotated = node.documents("operator", "rotate", broker["operator"]["id"], "--expires", "36500d")[0]
     session = node.post("/login", {"username": ACCOUNT[0], "password": ACCOUNT[1]})
     node.post(f"/authenticators/{BUILT_IN}/users/gone/delete", {}, session)
@@ -214,7 +192,10 @@ def record(node: Node, client_keys: list[str]) -> list[dict[str, Any]]:
         "user list --authenticator scram:built_in_database",
         "user list --chain tcp:office",
         "authenticator list",
+        "authenticator list --chain tcp:guests",
         "authenticator history jwt",
+        "user list --chain tcp:strong",
+        "namespace list",
         "operator list",
         "operator account list",
         "user list --namespace acme",
@@ -257,44 +238,45 @@ def without_owner(file: tarfile.TarInfo) -> tarfile.TarInfo | None:
     return None if file.name.endswith("/reserve") else file
 
 
-def write_sample(node: Node, second: Node, output: Path) -> None:
-    node.start()
-    node.key = wait_for((node.data / "first-admin.key").read_text).strip()
-    wait_for(lambda: node.run("status", "--wait", "5s"))
-    client_keys = fill(node, second)
+def write_json(file: Path, value: dict[str, Any]) -> None:
+    file.write_text(json.dumps(value, indent=1, ensure_ascii=False) + "\n")
+
+
+def write_sample(node: Node, client_keys: list[str], output: Path) -> None:
+    brokers = Brokers(node)
+    brokers.connect_clients()
     # A node writes who has logged in when it stops. So the second time changes nothing.
     record(node, client_keys)
-    node.stop()
-    node.start()
-    wait_for(lambda: node.run("status", "--wait", "5s"))
+    node.restart()
     reads = record(node, client_keys)
     status = node.documents("cluster", "status")[0]["nodes"][0]
     node.stop()
     with tarfile.open(output / "data.tar.gz", "w:gz") as archive:
         archive.add(node.data, ".", filter=without_owner)
     expected = {"revision": int(status["appliedIndex"]), "state_hash": status["stateHash"], "account": ACCOUNT}
-    text = json.dumps(expected | {"reads": reads}, indent=1, ensure_ascii=False)
-    (output / "expected.json").write_text(text + "\n")
+    write_json(output / "expected.json", expected | {"reads": reads})
     (output / "admin-key").write_text(node.key + "\n")
     # A backup writes a snapshot. The folder must have a log after its own.
-    node.start()
-    wait_for(lambda: node.run("status", "--wait", "5s"))
+    node.restart()
     node.run("cluster", "backup", str(output / "backup.snap"))
     (output / "root-key").write_text(node.run("cluster", "export-root-key"))
+    write_json(output / "connections.json", brokers.record())
 
 
 def main() -> None:
-    program, output = sys.argv[1:]
+    program, founder, output = sys.argv[1:]
     if Path(output).exists():
         sys.exit(f"{output} exists. The sample of a release is never written again: name a new folder.")
     Path(output).mkdir(parents=True)
     with tempfile.TemporaryDirectory() as folder:
-        node, second = (Node(program, Path(folder) / name, name == "first") for name in ["first", "second"])
+        nodes = [Node(program, Path(folder) / name, name == "first") for name in ["first", "second", "third"]]
         try:
-            write_sample(node, second, Path(output))
+            found_and_upgrade(nodes[0], founder)
+            client_keys = fill(*nodes)
+            write_sample(nodes[0], client_keys, Path(output))
         finally:
-            node.stop()
-            second.stop()
+            for node in nodes:
+                node.stop()
 
 
 if __name__ == "__main__":

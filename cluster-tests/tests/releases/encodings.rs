@@ -1,4 +1,4 @@
-//! The bytes of every command, outcome and record of formats 1 and 2.
+//! The bytes of every command, outcome and record of the released formats.
 //!
 //! The samples name their fields, and the stored encoding has only their order or numbers. So a moved field or variant changes the bytes.
 
@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 
 use crate::sample::has_all_lines;
 
-/// The numbers of commands and tables in each format. Table 0 is not part of a snapshot.
-const COMMANDS_AND_TABLES: [(usize, usize); 2] = [(37, 19), (44, 25)];
+/// The numbers of commands and tables in each format. Table 0 is not part of a snapshot, and only an upgrade writes table 26.
+const COMMANDS_AND_TABLES: [(usize, usize); 3] = [(37, 19), (44, 25), (48, 29)];
 /// The first byte of a record with texts for people.
 const UNHASHED: &str = "82";
 
@@ -91,6 +91,39 @@ fn commands_of_version_2() -> Vec<Value> {
         json!({"RemoveBans": {"bans": [["", subjects[0]]], "only_expired": false}}),
         json!({"ApplyConfiguration": {"steps": [[null, set], [0, authenticator("applied", "Next")]], "deletes_users": false, "objects": ["text"]}}),
         json!({"DeleteNamespace": "acme"}),
+    ]
+}
+
+/// They follow [`commands_of_version_2`].
+fn commands_of_version_3() -> Vec<Value> {
+    let group = json!({"chain": "global", "namespace": "", "kind": "Group", "name": "sensors"});
+    let set_group = |acl: Value| {
+        let sets = json!([["Group", "sensors", acl]]);
+        json!({"SetRuleSets": {"chain": "global", "namespace": "", "sets": sets, "only_new": false}})
+    };
+    let matched = [
+        json!({"Versioned": {"Authenticator": owner("fleet")}}),
+        json!({"Versioned": {"Order": "global"}}),
+        json!({"Versioned": {"Rules": "global"}}),
+        json!({"Versioned": "Settings"}),
+        json!({"RuleSet": group}),
+    ];
+    let matches = matched.map(|object| json!({"object": object, "revision": 4}));
+    vec![
+        json!({"UpdateChainRules": {"chain": "global", "denies_forgotten": true, "client_id_prefix": "${namespace}:"}}),
+        json!({"UpdateSettings": {"change": {"exempt_networks": ["10.0.0.0/8", "fd00::/8"]}}}),
+        json!({"ImportUsers": {
+            "owner": owner("users"), "on_conflict": "Replace", "rows": [["e", user("12", true, false)]], "stated_fields": [5],
+        }}),
+        set_group(rules()),
+        json!({"RecordMatches": {"objects": matches}}),
+        set_group(json!([])),
+        json!({"CreateUsers": {"users": [[
+            {"chain": "global", "authenticator": "fleet/acme", "user_id": "again"}, user("13", false, false),
+        ]]}}),
+        json!({"EndLogins": owner("fleet")}),
+        json!({"AnnounceEndOfTickets": null}),
+        json!({"ConfirmRemoval": 4}),
     ]
 }
 
@@ -212,7 +245,7 @@ fn entry(index: u64, envelope: Envelope) -> CommittedEntry {
 }
 
 /// The keys and values in a snapshot file, after its header.
-fn records_in(file: &[u8]) -> Result<Vec<(String, String)>> {
+pub(crate) fn records_in(file: &[u8]) -> Result<Vec<(String, String)>> {
     let content = zstd::decode_all(&file[8..file.len() - 32])?;
     let (mut rest, mut parts) = (content.as_slice(), Vec::new());
     while let Some((length, after)) = rest.split_first_chunk::<4>() {
@@ -275,6 +308,11 @@ fn commands_outcomes_and_records_keep_the_bytes_of_format_2() -> Result<()> {
     has_all_lines("format-2/encodings.txt", &encodings(2)?)
 }
 
+#[test]
+fn commands_outcomes_and_records_keep_the_bytes_of_format_3() -> Result<()> {
+    has_all_lines("format-3/encodings.txt", &encodings(3)?)
+}
+
 /// Applies all samples in a cluster of this version. From version 2 on, texts for people are left out, because they can change.
 fn encodings(version: u32) -> Result<Vec<String>> {
     let folder = tempfile::tempdir()?;
@@ -287,6 +325,9 @@ fn encodings(version: u32) -> Result<Vec<String>> {
     let mut accepted = accepted_commands();
     if version > 1 {
         accepted.extend(commands_of_version_2());
+    }
+    if version > 2 {
+        accepted.extend(commands_of_version_3());
     }
     let commands = accepted.iter().cloned().chain(refused_commands());
     let mut envelopes: Vec<_> = (1..)

@@ -12,7 +12,7 @@ use crate::sample::{RELEASES, SampleNode, data, has_all_lines};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_routes_and_metrics_of_each_release_are_served() -> Result<()> {
-    let mut node = SampleNode::with_folder("format-2").await?;
+    let mut node = SampleNode::with_folder("format-3").await?;
     // Only a port with a certificate has its metrics.
     let (folder, certificate) = (tempfile::tempdir()?, Authority::new("test")?.server(&["localhost"])?);
     for (name, pem) in [("CERT", &certificate.certificate), ("KEY", &certificate.key)] {

@@ -6,12 +6,17 @@ use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
+use cluster_tests::clock::ShiftedClock;
 use cluster_tests::{Cluster, Options, node_binary, wait_for};
 use serde_json::Value;
 use tokio::io::AsyncWriteExt as _;
 
 /// The folders with the surface, the metrics and the routes of each release.
-pub(crate) const RELEASES: [&str; 2] = ["0.1.0", "0.2.0"];
+pub(crate) const RELEASES: [&str; 3] = ["0.1.0", "0.2.0", "0.3.0"];
+
+/// The date of a node with a sample, so that no test changes with time. It is eight days after the newest sample was written. Its saved
+/// logins last 30 days, and for one week after its upgrade the node would guess who a client is.
+const DATE: &str = "2027-01-07T12:00:00Z";
 
 pub(crate) fn data(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("data/releases").join(name)
@@ -49,13 +54,16 @@ pub(crate) fn has_all_lines(list: &str, today: &[String]) -> Result<()> {
 pub(crate) struct SampleNode {
     pub cluster: Cluster,
     pub admin_key: String,
+    _clock: ShiftedClock,
 }
 
 impl SampleNode {
     /// A stopped node without a data folder.
     pub(crate) async fn new(format: &str) -> Result<Self> {
+        let mut cluster = Options::new(node_binary!(), 1).prepare().await?;
         Ok(Self {
-            cluster: Options::new(node_binary!(), 1).prepare().await?,
+            _clock: ShiftedClock::set(cluster.node_mut(1)?, DATE.parse()?)?,
+            cluster,
             admin_key: fs::read_to_string(data(format).join("admin-key"))?.trim().to_owned(),
         })
     }

@@ -1,5 +1,6 @@
 //! The data folders and backups of the formats from 1 on, each written by a build of its own.
 
+use std::collections::BTreeSet;
 use std::fs;
 
 use anyhow::{Result, ensure};
@@ -11,6 +12,7 @@ use portcullis_store::journal::Journal;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::encodings::records_in;
 use crate::sample::{SampleNode, data, unpack};
 
 const FORMATS: [&str; 3] = ["format-1", "format-2", "format-3"];
@@ -132,6 +134,20 @@ fn the_snapshot_and_the_log_of_each_format_give_the_state_that_the_release_had()
             (expected.revision, expected.state_hash)
         );
     }
+    Ok(())
+}
+
+/// A sample that lacks a table would prove nothing about it.
+#[test]
+fn the_backup_of_format_3_has_records_in_every_table() -> Result<()> {
+    /// A setup token cannot exist beside an account.
+    const SETUP_TOKEN: u8 = 12;
+    const LAST_TABLE: u8 = 30;
+    let mut empty: BTreeSet<u8> = (1..=LAST_TABLE).collect();
+    for (key, _) in records_in(&fs::read(data("format-3/backup.snap"))?)? {
+        empty.remove(&hex::decode(key)?[0]);
+    }
+    assert_eq!(empty, BTreeSet::from([SETUP_TOKEN]));
     Ok(())
 }
 

@@ -1,0 +1,31 @@
+//! Gives a node another date, by a small C library that is preloaded into the node.
+
+use std::path::Path;
+
+use anyhow::Result;
+use jiff::Timestamp;
+use tempfile::TempDir;
+
+use crate::process::Node;
+use crate::shim;
+
+const SOURCE: &str = include_str!("shim/clock.c");
+
+/// The library. It must exist whenever the node starts.
+#[derive(Debug)]
+pub struct ShiftedClock {
+    _folder: TempDir,
+}
+
+impl ShiftedClock {
+    /// From its next start on, the node has a wall clock that shows `time` now, and keeps running.
+    pub fn set(node: &mut Node, time: Timestamp) -> Result<Self> {
+        let folder = tempfile::tempdir()?;
+        let library = folder.path().join("clock.so");
+        shim::compile(SOURCE, &library)?;
+        let offset = time.as_second() - Timestamp::now().as_second();
+        node.set_environment("LD_PRELOAD", &library);
+        node.set_environment("CLOCK_OFFSET", Path::new(&offset.to_string()));
+        Ok(Self { _folder: folder })
+    }
+}
