@@ -7,4 +7,4 @@ labels:
     includeSelectors: true
 images:
   # Set newName to the image in your registry.
-  - { name: portcullis, newName: portcullis, newTag: 0.3.0 }
+  - { name: portcullis, newName: portcullis, newTag: 0.4.0 }
