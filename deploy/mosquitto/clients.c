@@ -5,13 +5,11 @@
 /* How often the plugin looks for expired clients at most. */
 #define EXPIRY_INTERVAL_MS 100
 
-static const char *or_empty(const char *text)
-{
+static const char *or_empty(const char *text) {
     return text ? text : "";
 }
 
-struct client_names names_of(struct mosquitto *connection)
-{
+struct client_names names_of(struct mosquitto *connection) {
     return (struct client_names){
         .username = or_empty(mosquitto_client_username(connection)),
         .id = or_empty(mosquitto_client_id(connection)),
@@ -19,8 +17,7 @@ struct client_names names_of(struct mosquitto *connection)
     };
 }
 
-cJSON *new_request(struct plugin *plugin, struct client_names names)
-{
+cJSON *new_request(struct plugin *plugin, struct client_names names) {
     cJSON *request = cJSON_CreateObject();
     add_text(request, "listener", plugin->listener);
     add_text(request, "namespace", plugin->namespace);
@@ -30,30 +27,30 @@ cJSON *new_request(struct plugin *plugin, struct client_names names)
     return request;
 }
 
-static int compare_clients(const void *one, const void *other)
-{
+static int compare_clients(const void *one, const void *other) {
     const struct client *a = one, *b = other;
     return memcmp(&a->connection, &b->connection, sizeof a->connection);
 }
 
 /* Mosquitto's record of a connection has more than 512 bytes, so neighbours in memory get different slots. */
-static struct client **recent_slot(struct plugin *plugin, const struct mosquitto *connection)
-{
+static struct client **recent_slot(struct plugin *plugin, const struct mosquitto *connection) {
     return &plugin->recent_clients[(uintptr_t)connection / 512 % RECENT_CLIENT_SLOTS];
 }
 
-struct client *find_client(struct plugin *plugin, struct mosquitto *connection)
-{
+struct client *find_client(struct plugin *plugin, struct mosquitto *connection) {
     struct client **recent = recent_slot(plugin, connection);
-    if (*recent && (*recent)->connection == connection) return *recent;
+    if (*recent && (*recent)->connection == connection) {
+        return *recent;
+    }
     struct client **found = tfind(&(struct client){.connection = connection}, &plugin->clients, compare_clients);
-    if (!found) return NULL;
+    if (!found) {
+        return NULL;
+    }
     *recent = *found;
     return *found;
 }
 
-static void free_client(void *pointer)
-{
+static void free_client(void *pointer) {
     struct client *client = pointer;
     free(client->id);
     free(client->pending_address);
@@ -63,23 +60,24 @@ static void free_client(void *pointer)
     free(client);
 }
 
-void free_clients(struct plugin *plugin)
-{
+void free_clients(struct plugin *plugin) {
     tdestroy(plugin->clients, free_client);
 }
 
-static void clear_expiry(struct client *client)
-{
-    if (client->link) *client->link = client->next;
-    if (client->next) client->next->link = client->link;
+static void clear_expiry(struct client *client) {
+    if (client->link) {
+        *client->link = client->next;
+    }
+    if (client->next) {
+        client->next->link = client->link;
+    }
     client->next = NULL;
     client->link = NULL;
     client->expires_at = NEVER;
 }
 
 /* The caller frees the record. */
-static void remove_client(struct plugin *plugin, struct client *client)
-{
+static void remove_client(struct plugin *plugin, struct client *client) {
     *recent_slot(plugin, client->connection) = NULL;
     tdelete(client, &plugin->clients, compare_clients);
     plugin->client_count--;
@@ -87,21 +85,23 @@ static void remove_client(struct plugin *plugin, struct client *client)
     free_lease(plugin, client->lease);
 }
 
-void forget_client(struct plugin *plugin, struct mosquitto *connection)
-{
+void forget_client(struct plugin *plugin, struct mosquitto *connection) {
     struct client *client = find_client(plugin, connection);
-    if (!client) return;
+    if (!client) {
+        return;
+    }
     remove_client(plugin, client);
     free_client(client);
 }
 
 /* Replaces the record of a connection. Returns NULL if memory is short. */
-struct client *new_client(struct plugin *plugin, struct mosquitto *connection, bool is_pending)
-{
+struct client *new_client(struct plugin *plugin, struct mosquitto *connection, bool is_pending) {
     const char *id = mosquitto_client_id(connection), *address = mosquitto_client_address(connection);
     forget_client(plugin, connection);
     struct client *client = malloc(sizeof *client);
-    if (!client) return NULL;
+    if (!client) {
+        return NULL;
+    }
     *client = (struct client){
         .connection = connection,
         .id = strdup(id ? id : ""),
@@ -111,7 +111,8 @@ struct client *new_client(struct plugin *plugin, struct mosquitto *connection, b
         .expires_at = NEVER,
         .names = new_request(plugin, names_of(connection)),
     };
-    if (client->id && client->names && (client->pending_address || !is_pending) && tsearch(client, &plugin->clients, compare_clients)) {
+    if (client->id && client->names && (client->pending_address || !is_pending)
+        && tsearch(client, &plugin->clients, compare_clients)) {
         plugin->client_count++;
         return client;
     }
@@ -119,9 +120,9 @@ struct client *new_client(struct plugin *plugin, struct mosquitto *connection, b
     return NULL;
 }
 
-/* Completes a login with the node's response. The expiry must not be early, or the client could reconnect with the same token. */
-void admit_client(struct plugin *plugin, struct client *client, const cJSON *response)
-{
+/* Completes a login with the node's response. The expiry must not be early, or the client could reconnect with the same
+ * token. */
+void admit_client(struct plugin *plugin, struct client *client, const cJSON *response) {
     const cJSON *time_left = cJSON_GetObjectItem(response, "expires_in_ms");
     free(client->pending_address);
     client->pending_address = NULL;
@@ -134,52 +135,68 @@ void admit_client(struct plugin *plugin, struct client *client, const cJSON *res
     add_text(client->names, "session", text_of(response, "session"));
     note_login(plugin, client);
     begin_lease(plugin, client, response);
-    if (!cJSON_IsNumber(time_left) || !(time_left->valuedouble >= 0 && time_left->valuedouble < 1e15)) return;
+    if (!cJSON_IsNumber(time_left) || !(time_left->valuedouble >= 0 && time_left->valuedouble < 1e15)) {
+        return;
+    }
     client->expires_at = now_ms() + (int64_t)time_left->valuedouble;
     plugin->next_expiry = least(plugin->next_expiry, client->expires_at);
-    if ((client->next = plugin->expiring)) client->next->link = &client->next;
+    if ((client->next = plugin->expiring)) {
+        client->next->link = &client->next;
+    }
     client->link = &plugin->expiring;
     plugin->expiring = client;
 }
 
 /* The record of a connection that Mosquitto asks about, or NULL if the client is offline.
  *
- * With `use_identity_as_username`, a client is connected without a login, and the plugin first hears of it now. It gets a record too, so
- * that a revocation disconnects it. */
-struct client *find_asking_client(struct plugin *plugin, struct mosquitto *connection)
-{
+ * With `use_identity_as_username`, a client is connected without a login, and the plugin first hears of it now. It gets
+ * a record too, so that a revocation disconnects it. */
+struct client *find_asking_client(struct plugin *plugin, struct mosquitto *connection) {
     struct client *client = find_client(plugin, connection);
     const char *id = mosquitto_client_id(connection);
     /* A record with another ID is that of an earlier connection in the same memory. */
-    if (client && (!id || !strcmp(id, client->id))) return client;
-    if (client) forget_client(plugin, connection);
+    if (client && (!id || !strcmp(id, client->id))) {
+        return client;
+    }
+    if (client) {
+        forget_client(plugin, connection);
+    }
     X509 *certificate = mosquitto_client_certificate(connection);
     X509_free(certificate);
-    if (!certificate || !id || plugin->is_disconnecting) return NULL;
+    if (!certificate || !id || plugin->is_disconnecting) {
+        return NULL;
+    }
     client = new_client(plugin, connection, false);
-    if (client) suspect_client(plugin, client);
+    if (client) {
+        suspect_client(plugin, client);
+    }
     return client;
 }
 
 /* Whether a connection has begun a login and not completed it.
  *
  * Mosquitto publishes the will of such a client when it disconnects, under the name that it has claimed. So its record
- * stays until another connection gets the same memory. That one may have no login, if its certificate gives its name. */
-bool is_stranger(struct plugin *plugin, struct mosquitto *connection)
-{
+ * stays until another connection gets the same memory. That one may have no login, if its certificate gives its name.
+ */
+bool is_stranger(struct plugin *plugin, struct mosquitto *connection) {
     struct client *client = find_client(plugin, connection);
-    if (!client || !client->pending_address) return false;
+    if (!client || !client->pending_address) {
+        return false;
+    }
     const char *id = mosquitto_client_id(connection), *address = mosquitto_client_address(connection);
-    if ((!id || !strcmp(id, client->id)) && (!address || !strcmp(address, client->pending_address))) return true;
+    if ((!id || !strcmp(id, client->id)) && (!address || !strcmp(address, client->pending_address))) {
+        return true;
+    }
     forget_client(plugin, connection);
     return false;
 }
 
-void end_connection(struct plugin *plugin, struct mosquitto *connection)
-{
+void end_connection(struct plugin *plugin, struct mosquitto *connection) {
     note_departure(plugin, connection);
     struct client *client = find_client(plugin, connection);
-    if (client && client->lease) hand_over_lease(plugin, client->lease, !mosquitto_client_clean_session(connection));
+    if (client && client->lease) {
+        hand_over_lease(plugin, client->lease, !mosquitto_client_clean_session(connection));
+    }
     /* A delayed login gets this event only with its denial, and then has no will. */
     bool may_have_will = client && client->pending_address && client->auth_method && !client->has_left;
     if (may_have_will) {
@@ -190,10 +207,11 @@ void end_connection(struct plugin *plugin, struct mosquitto *connection)
 }
 
 /* Without its will, which the holder of a stolen device has chosen. */
-void disconnect_revoked_client(struct plugin *plugin, struct client *client)
-{
+void disconnect_revoked_client(struct plugin *plugin, struct client *client) {
     char *id = strdup(client->id);
-    if (!id) return;
+    if (!id) {
+        return;
+    }
     forget_client(plugin, client->connection);
     mosquitto_log_printf(MOSQ_LOG_NOTICE, "portcullis: client %s is revoked", id);
     plugin->is_disconnecting = true;
@@ -203,10 +221,11 @@ void disconnect_revoked_client(struct plugin *plugin, struct client *client)
 }
 
 /* The clients send their will, and their session queues messages. */
-void disconnect_expired_clients(struct plugin *plugin)
-{
+void disconnect_expired_clients(struct plugin *plugin) {
     int64_t now = now_ms(), next_expiry = NEVER;
-    if (now < plugin->next_expiry) return;
+    if (now < plugin->next_expiry) {
+        return;
+    }
     struct client *expired = NULL;
     for (struct client *client = plugin->expiring, *next; client; client = next) {
         next = client->next;

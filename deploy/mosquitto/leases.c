@@ -2,68 +2,84 @@
 
 #include "leases.h"
 
-/* Mosquitto does not report the end of every session. Beyond this size, the least recently used offline leases are dropped. */
+/* Mosquitto does not report the end of every session. Beyond this size, the least recently used offline leases are
+ * dropped. */
 #define MAX_OFFLINE_BYTES (64 << 20)
 /* No time that a node sends is longer, and a sum of such times cannot overflow. */
 #define MAX_MILLIS 1e15
 
 /* Lists */
 
-static int compare_lists(const void *one, const void *other)
-{
+static int compare_lists(const void *one, const void *other) {
     return strcmp(((const struct topic_list *)one)->text, ((const struct topic_list *)other)->text);
 }
 
 /* Returns NULL if memory is short. */
-static struct topic_list *share_list(struct leases *leases, const char *text)
-{
+static struct topic_list *share_list(struct leases *leases, const char *text) {
     size_t bytes = sizeof(struct topic_list) + strlen(text) + 1;
     struct topic_list *list = malloc(bytes);
-    if (!list) return NULL;
+    if (!list) {
+        return NULL;
+    }
     *list = (struct topic_list){.text = strcpy((char *)(list + 1), text), .bytes = bytes};
     struct topic_list **stored = tsearch(list, &leases->lists, compare_lists);
-    if (!stored || *stored != list) free(list);
-    if (!stored) return NULL;
+    if (!stored || *stored != list) {
+        free(list);
+    }
+    if (!stored) {
+        return NULL;
+    }
     (*stored)->users++;
     return *stored;
 }
 
-static void replace_list(struct leases *leases, struct lease *lease, struct topic_list *list)
-{
+static void replace_list(struct leases *leases, struct lease *lease, struct topic_list *list) {
     struct topic_list *old = lease->list;
     lease->list = list;
-    if (list && !lease->client) leases->offline_bytes += list->bytes;
-    if (!old) return;
-    if (!lease->client) leases->offline_bytes -= old->bytes;
-    if (--old->users) return;
+    if (list && !lease->client) {
+        leases->offline_bytes += list->bytes;
+    }
+    if (!old) {
+        return;
+    }
+    if (!lease->client) {
+        leases->offline_bytes -= old->bytes;
+    }
+    if (--old->users) {
+        return;
+    }
     tdelete(old, &leases->lists, compare_lists);
     free(old);
 }
 
 /* Finding leases */
 
-/* A pair of names can have one lease with an address and one without. So a login finds both. A lease begins with its names. */
-static int compare_names(const void *one, const void *other)
-{
+/* A pair of names can have one lease with an address and one without. So a login finds both. A lease begins with its
+ * names. */
+static int compare_names(const void *one, const void *other) {
     const struct client_names *a = one;
     const struct client_names *b = other;
     int order = strcmp(a->id, b->id);
-    if (!order) order = strcmp(a->username, b->username);
+    if (!order) {
+        order = strcmp(a->username, b->username);
+    }
     return order ? order : !*a->address - !*b->address;
 }
 
-static bool has_names(const struct lease *lease, struct client_names names)
-{
+static bool has_names(const struct lease *lease, struct client_names names) {
     return !compare_names(&lease->names, &names) && !strcmp(lease->names.address, names.address);
 }
 
 /* Returns NULL if leases are turned off, or if memory is short. */
-static struct lease *new_lease(struct plugin *plugin, struct client *client, struct client_names names)
-{
-    if (!plugin->cache_ms) return NULL;
+static struct lease *new_lease(struct plugin *plugin, struct client *client, struct client_names names) {
+    if (!plugin->cache_ms) {
+        return NULL;
+    }
     size_t bytes = sizeof(struct lease) + strlen(names.username) + strlen(names.id) + strlen(names.address) + 3;
     struct lease *lease = malloc(bytes);
-    if (!lease) return NULL;
+    if (!lease) {
+        return NULL;
+    }
     *lease = (struct lease){.client = client, .bytes = bytes, .used_at = now_ms(), .refresh_at = NEVER};
     char *id = stpcpy(lease->text, names.username) + 1;
     char *address = stpcpy(id, names.id) + 1;
@@ -72,13 +88,16 @@ static struct lease *new_lease(struct plugin *plugin, struct client *client, str
     return lease;
 }
 
-void free_lease(struct plugin *plugin, struct lease *lease)
-{
+void free_lease(struct plugin *plugin, struct lease *lease) {
     struct leases *leases = plugin->leases;
-    if (!lease) return;
+    if (!lease) {
+        return;
+    }
     replace_list(leases, lease, NULL);
     stop_wanting(leases, lease);
-    if (lease->batch_slot) *lease->batch_slot = NULL;
+    if (lease->batch_slot) {
+        *lease->batch_slot = NULL;
+    }
     if (lease->client) {
         lease->client->lease = NULL;
         TAILQ_REMOVE(&leases->connected, lease, by_use);
@@ -91,30 +110,35 @@ void free_lease(struct plugin *plugin, struct lease *lease)
 }
 
 /* Finds or creates the lease of a connection. Mosquitto and other plugins can change its names after the login. */
-struct lease *lease_of_client(struct plugin *plugin, struct client *client, struct client_names names)
-{
-    if (client->lease && has_names(client->lease, names)) return client->lease;
+struct lease *lease_of_client(struct plugin *plugin, struct client *client, struct client_names names) {
+    if (client->lease && has_names(client->lease, names)) {
+        return client->lease;
+    }
     free_lease(plugin, client->lease);
     struct lease *lease = new_lease(plugin, client, names);
-    if (lease) TAILQ_INSERT_TAIL(&plugin->leases->connected, lease, by_use);
+    if (lease) {
+        TAILQ_INSERT_TAIL(&plugin->leases->connected, lease, by_use);
+    }
     client->lease = lease;
     return lease;
 }
 
-static struct lease *find_offline_lease(struct leases *leases, struct client_names names)
-{
+static struct lease *find_offline_lease(struct leases *leases, struct client_names names) {
     /* The retained messages of a sender mostly follow each other. */
     struct lease *last = TAILQ_LAST(&leases->offline, lease_queue);
-    if (last && !compare_names(&last->names, &names)) return last;
+    if (last && !compare_names(&last->names, &names)) {
+        return last;
+    }
     struct lease **found = tfind(&names, &leases->offline_by_names, compare_names);
     return found ? *found : NULL;
 }
 
 /* Finds or creates the lease of a client without a connection. It can free other such leases. */
-struct lease *offline_lease(struct plugin *plugin, struct client_names names)
-{
+struct lease *offline_lease(struct plugin *plugin, struct client_names names) {
     struct leases *leases = plugin->leases;
-    while (leases->offline_bytes > MAX_OFFLINE_BYTES) free_lease(plugin, TAILQ_FIRST(&leases->offline));
+    while (leases->offline_bytes > MAX_OFFLINE_BYTES) {
+        free_lease(plugin, TAILQ_FIRST(&leases->offline));
+    }
     struct lease *lease = find_offline_lease(leases, names);
     if (lease && !strcmp(lease->names.address, names.address)) {
         TAILQ_REMOVE(&leases->offline, lease, by_use);
@@ -133,25 +157,34 @@ struct lease *offline_lease(struct plugin *plugin, struct client_names names)
 }
 
 /* Fetches a lease in the background, because Mosquitto can later ask about thousands of such clients at once. */
-void prepare_offline_lease(struct plugin *plugin, struct client_names names)
-{
-    if (!plugin->has_ticks) return;
+void prepare_offline_lease(struct plugin *plugin, struct client_names names) {
+    if (!plugin->has_ticks) {
+        return;
+    }
     struct lease *lease = offline_lease(plugin, names);
-    if (!lease) return;
+    if (!lease) {
+        return;
+    }
     lease->used_at = now_ms();
     lease->is_kept = true;
-    if (lease->list || lease->refresh_at != NEVER) return;
+    if (lease->list || lease->refresh_at != NEVER) {
+        return;
+    }
     lease->refresh_at = 0;
     want_lease(plugin->leases, lease);
 }
 
-/* The list of a connection that ends decides about its will and its session, until a node has sent the list for its names. */
-void hand_over_lease(struct plugin *plugin, const struct lease *of_connection, bool keeps_session)
-{
+/* The list of a connection that ends decides about its will and its session, until a node has sent the list for its
+ * names. */
+void hand_over_lease(struct plugin *plugin, const struct lease *of_connection, bool keeps_session) {
     struct leases *leases = plugin->leases;
-    if (!of_connection->list || !plugin->has_ticks) return;
+    if (!of_connection->list || !plugin->has_ticks) {
+        return;
+    }
     struct lease *lease = offline_lease(plugin, of_connection->names);
-    if (!lease) return;
+    if (!lease) {
+        return;
+    }
     of_connection->list->users++;
     replace_list(leases, lease, of_connection->list);
     strcpy(lease->epoch, of_connection->epoch);
@@ -165,42 +198,51 @@ void hand_over_lease(struct plugin *plugin, const struct lease *of_connection, b
 
 /* Reading leases */
 
-static int64_t millis_in(const cJSON *fields, const char *name, int64_t otherwise)
-{
+static int64_t millis_in(const cJSON *fields, const char *name, int64_t otherwise) {
     const cJSON *number = cJSON_GetObjectItemCaseSensitive(fields, name);
-    if (!cJSON_IsNumber(number)) return otherwise;
-    if (number->valuedouble > MAX_MILLIS) return (int64_t)MAX_MILLIS;
+    if (!cJSON_IsNumber(number)) {
+        return otherwise;
+    }
+    if (number->valuedouble > MAX_MILLIS) {
+        return (int64_t)MAX_MILLIS;
+    }
     return number->valuedouble > 0 ? (int64_t)number->valuedouble : 0;
 }
 
 /* Returns false if the lease has no room for all buckets. */
-static bool read_buckets(struct lease *lease, const cJSON *fields)
-{
+static bool read_buckets(struct lease *lease, const cJSON *fields) {
     const cJSON *bucket;
     lease->bucket_count = 0;
     cJSON_ArrayForEach(bucket, cJSON_GetObjectItemCaseSensitive(fields, "buckets")) {
-        if (lease->bucket_count == MAX_LEASE_BUCKETS) return false;
+        if (lease->bucket_count == MAX_LEASE_BUCKETS) {
+            return false;
+        }
         lease->buckets[lease->bucket_count++] = (uint16_t)bucket->valueint;
     }
     return true;
 }
 
-/* Whether a response comes from a node that lags behind the present list. Such a node must not bring earlier rights back. */
-bool is_older_lease(const struct lease *lease, const cJSON *fields)
-{
+/* Whether a response comes from a node that lags behind the present list. Such a node must not bring earlier rights
+ * back. */
+bool is_older_lease(const struct lease *lease, const cJSON *fields) {
     const cJSON *revision = cJSON_GetObjectItemCaseSensitive(fields, "revision");
-    if (!lease || !lease->list || !cJSON_IsNumber(revision)) return false;
+    if (!lease || !lease->list || !cJSON_IsNumber(revision)) {
+        return false;
+    }
     return revision->valuedouble < lease->revision && !strcmp(text_of(fields, "epoch"), lease->epoch);
 }
 
 /* Takes the lease from a node's response, if that has one. */
-void read_lease(struct plugin *plugin, struct lease *lease, const cJSON *fields, int64_t asked_at)
-{
+void read_lease(struct plugin *plugin, struct lease *lease, const cJSON *fields, int64_t asked_at) {
     struct leases *leases = plugin->leases;
     const cJSON *revision = cJSON_GetObjectItemCaseSensitive(fields, "revision");
     const char *epoch = text_of(fields, "epoch");
-    if (!lease || !cJSON_IsNumber(revision) || strlen(epoch) >= EPOCH_BYTES) return;
-    if (is_older_lease(lease, fields)) return;
+    if (!lease || !cJSON_IsNumber(revision) || strlen(epoch) >= EPOCH_BYTES) {
+        return;
+    }
+    if (is_older_lease(lease, fields)) {
+        return;
+    }
 
     replace_list(leases, lease, share_list(leases, text_of(fields, "list")));
     strcpy(lease->epoch, epoch);
@@ -221,31 +263,35 @@ void read_lease(struct plugin *plugin, struct lease *lease, const cJSON *fields,
 }
 
 /* Takes the lease of an allowed login. */
-void begin_lease(struct plugin *plugin, struct client *client, const cJSON *response)
-{
+void begin_lease(struct plugin *plugin, struct client *client, const cJSON *response) {
     struct client_names names = {
         .username = text_of(client->names, "username"),
         .id = client->id,
         .address = text_of(client->names, "peer_host"),
     };
     free_lease(plugin, client->lease);
-    read_lease(plugin, lease_of_client(plugin, client, names), cJSON_GetObjectItemCaseSensitive(response, "lease"), now_ms());
+    read_lease(
+        plugin, lease_of_client(plugin, client, names), cJSON_GetObjectItemCaseSensitive(response, "lease"), now_ms()
+    );
 
     /* The nodes now take these names for this login, whose token can have other rules than the last one. */
     free_lease(plugin, find_offline_lease(plugin->leases, names));
     names.address = "";
     struct lease *as_sender = find_offline_lease(plugin->leases, names);
-    if (!as_sender) return;
+    if (!as_sender) {
+        return;
+    }
     free_lease(plugin, as_sender);
     prepare_offline_lease(plugin, names);
 }
 
 /* Start and stop */
 
-bool start_leases(struct plugin *plugin)
-{
+bool start_leases(struct plugin *plugin) {
     struct leases *leases = plugin->leases = calloc(1, sizeof *leases);
-    if (!leases) return false;
+    if (!leases) {
+        return false;
+    }
     TAILQ_INIT(&leases->connected);
     TAILQ_INIT(&leases->offline);
     TAILQ_INIT(&leases->wanted);
@@ -253,11 +299,16 @@ bool start_leases(struct plugin *plugin)
 }
 
 /* Call it before the clients are freed. */
-void free_leases(struct plugin *plugin)
-{
+void free_leases(struct plugin *plugin) {
     struct leases *leases = plugin->leases;
-    if (!leases) return;
-    while (!TAILQ_EMPTY(&leases->connected)) free_lease(plugin, TAILQ_FIRST(&leases->connected));
-    while (!TAILQ_EMPTY(&leases->offline)) free_lease(plugin, TAILQ_FIRST(&leases->offline));
+    if (!leases) {
+        return;
+    }
+    while (!TAILQ_EMPTY(&leases->connected)) {
+        free_lease(plugin, TAILQ_FIRST(&leases->connected));
+    }
+    while (!TAILQ_EMPTY(&leases->offline)) {
+        free_lease(plugin, TAILQ_FIRST(&leases->offline));
+    }
     free(leases);
 }

@@ -1,6 +1,7 @@
 /* Leases: the lists with which the plugin decides about messages, and how long each may be used.
  *
- * A list counts for `cache_ms` after a node has confirmed it. Each poll for revocations confirms all lists that no change has touched. */
+ * A list counts for `cache_ms` after a node has confirmed it. Each poll for revocations confirms all lists that no
+ * change has touched. */
 
 #ifndef PORTCULLIS_LEASES_H
 #define PORTCULLIS_LEASES_H

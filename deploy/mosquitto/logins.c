@@ -1,12 +1,14 @@
 /* Sends logins to the nodes, and limits the time that the broker waits for them.
  *
- * The broker waits for a login while its budget lasts. After that the request continues in the background, and the login is
- * delayed or abandoned. A delayed client gets its CONNACK later. An abandoned one is refused, but the node remembers the
- * verified password, so the client's retry is quick. Only a node's response to a connection's own request admits it. */
+ * The broker waits for a login while its budget lasts. After that the request continues in the background, and the
+ * login is delayed or abandoned. A delayed client gets its CONNACK later. An abandoned one is refused, but the node
+ * remembers the verified password, so the client's retry is quick. Only a node's response to a connection's own request
+ * admits it. */
 
 #include "plugin.h"
 
-/* Requests in flight. Clients that have logged in before have twice as many, so they do not queue behind first logins. */
+/* Requests in flight. Clients that have logged in before have twice as many, so they do not queue behind first logins.
+ */
 #define MAX_REQUESTS 32
 #define SLOTS (2 * MAX_REQUESTS)
 #define MAX_QUEUED 1024
@@ -20,7 +22,11 @@
 #define RESERVE_US 50000
 #define KNOWN_SLOTS (1 << 18)
 
-enum login_state { AWAITED, DELAYED, ABANDONED };
+enum login_state {
+    AWAITED,
+    DELAYED,
+    ABANDONED
+};
 
 struct login {
     enum login_state state;
@@ -72,22 +78,22 @@ struct logins {
     int64_t next_warning;
 };
 
-/* A tree of the delayed logins by client ID. Mosquitto knows them only by that ID, so the plugins of all listeners share it. */
+/* A tree of the delayed logins by client ID. Mosquitto knows them only by that ID, so the plugins of all listeners
+ * share it. */
 static void *delayed_logins;
 
-static int compare_client_ids(const void *one, const void *other)
-{
+static int compare_client_ids(const void *one, const void *other) {
     return strcmp(((const struct login *)one)->client_id, ((const struct login *)other)->client_id);
 }
 
-static void abandon(struct login *login)
-{
-    if (login->state == DELAYED) tdelete(login, &delayed_logins, compare_client_ids);
+static void abandon(struct login *login) {
+    if (login->state == DELAYED) {
+        tdelete(login, &delayed_logins, compare_client_ids);
+    }
     login->state = ABANDONED;
 }
 
-static void free_login(struct login *login)
-{
+static void free_login(struct login *login) {
     abandon(login);
     cJSON_free(login->body);
     cJSON_Delete(login->response);
@@ -95,18 +101,18 @@ static void free_login(struct login *login)
     free(login);
 }
 
-static void push(struct login_queue *queue, struct login *login)
-{
+static void push(struct login_queue *queue, struct login *login) {
     login->next = NULL;
     *(queue->first ? &queue->last->next : &queue->first) = login;
     queue->last = login;
     queue->length++;
 }
 
-static struct login *pop(struct login_queue *queue)
-{
+static struct login *pop(struct login_queue *queue) {
     struct login *login = queue->first;
-    if (!login) return NULL;
+    if (!login) {
+        return NULL;
+    }
     queue->first = login->next;
     queue->length--;
     return login;
@@ -114,8 +120,7 @@ static struct login *pop(struct login_queue *queue)
 
 /* Clients that have logged in before */
 
-static uint64_t tag_of(const cJSON *request)
-{
+static uint64_t tag_of(const cJSON *request) {
     uint64_t tag = 0;
     const char *fields[] = {text_of(request, "username"), text_of(request, "password")};
     for (int i = 0; i < 2; i++) {
@@ -126,44 +131,49 @@ static uint64_t tag_of(const cJSON *request)
     return tag;
 }
 
-static bool is_known(const struct logins *logins, uint64_t tag)
-{
+static bool is_known(const struct logins *logins, uint64_t tag) {
     return logins->known[tag % KNOWN_SLOTS] == tag >> 32;
 }
 
-static void set_known(struct logins *logins, uint64_t tag, bool value)
-{
-    if (value || is_known(logins, tag)) logins->known[tag % KNOWN_SLOTS] = value ? (uint32_t)(tag >> 32) : 0;
+static void set_known(struct logins *logins, uint64_t tag, bool value) {
+    if (value || is_known(logins, tag)) {
+        logins->known[tag % KNOWN_SLOTS] = value ? (uint32_t)(tag >> 32) : 0;
+    }
 }
 
 /* Requests */
 
 /* The node to ask next, or NULL if the round is over. Avoided nodes are asked only if no other one has responded. */
-static struct node *next_node(struct plugin *plugin, const struct login *login)
-{
+static struct node *next_node(struct plugin *plugin, const struct login *login) {
     struct node *avoided = NULL;
     for (int attempt = 0; attempt < plugin->node_count; attempt++) {
         int index = (plugin->current_node + attempt) % plugin->node_count;
-        if (login->asked_nodes & 1u << index) continue;
-        if (now_ms() >= plugin->nodes[index].avoided_until) return &plugin->nodes[index];
-        if (!avoided && !login->has_reached_node) avoided = &plugin->nodes[index];
+        if (login->asked_nodes & 1u << index) {
+            continue;
+        }
+        if (now_ms() >= plugin->nodes[index].avoided_until) {
+            return &plugin->nodes[index];
+        }
+        if (!avoided && !login->has_reached_node) {
+            avoided = &plugin->nodes[index];
+        }
     }
     return avoided;
 }
 
-static long request_timeout_ms(const struct plugin *plugin)
-{
+static long request_timeout_ms(const struct plugin *plugin) {
     return (long)greatest(plugin->timeout_ms, REQUEST_TIMEOUT_MS);
 }
 
-static void end_round(struct plugin *plugin, struct slot *slot)
-{
+static void end_round(struct plugin *plugin, struct slot *slot) {
     struct logins *logins = plugin->logins;
     struct login *login = slot->login;
     slot->login = NULL;
     logins->used_slots--;
     login->has_ended = true;
-    if (login->response) set_known(logins, login->tag, is_allowed(login->response));
+    if (login->response) {
+        set_known(logins, login->tag, is_allowed(login->response));
+    }
     if (login->state == ABANDONED) {
         free_login(login);
     } else if (login->state == DELAYED) {
@@ -173,8 +183,7 @@ static void end_round(struct plugin *plugin, struct slot *slot)
     }
 }
 
-static void ask_next_node(struct plugin *plugin, struct slot *slot)
-{
+static void ask_next_node(struct plugin *plugin, struct slot *slot) {
     struct login *login = slot->login;
     struct node *node = now_ms() - login->started < DEADLINE_MS ? next_node(plugin, login) : NULL;
     if (node && prepare_transfer(plugin, &slot->transfer, node, "login", login->body, request_timeout_ms(plugin))
@@ -186,10 +195,11 @@ static void ask_next_node(struct plugin *plugin, struct slot *slot)
 }
 
 /* Begins to ask the nodes in turn. A slot must be free. */
-static void begin_round(struct plugin *plugin, struct login *login)
-{
+static void begin_round(struct plugin *plugin, struct login *login) {
     struct slot *slot = plugin->logins->slots;
-    while (slot->login) slot++;
+    while (slot->login) {
+        slot++;
+    }
     slot->login = login;
     plugin->logins->used_slots++;
     login->asked_nodes = 0;
@@ -197,8 +207,7 @@ static void begin_round(struct plugin *plugin, struct login *login)
     ask_next_node(plugin, slot);
 }
 
-static void end_request(struct plugin *plugin, struct slot *slot, CURLcode error)
-{
+static void end_request(struct plugin *plugin, struct slot *slot, CURLcode error) {
     curl_multi_remove_handle(plugin->logins->multi, slot->transfer.curl);
     slot->login->response = read_decision(plugin, &slot->transfer, error);
     slot->login->has_reached_node |= slot->transfer.status != 0;
@@ -209,44 +218,56 @@ static void end_request(struct plugin *plugin, struct slot *slot, CURLcode error
     }
 }
 
-/* A slow hash and a node that hangs look the same. A request that needs no work tells them apart: any status will do. */
-static void probe_quiet_node(struct plugin *plugin)
-{
+/* A slow hash and a node that hangs look the same. A request that needs no work tells them apart: any status will do.
+ */
+static void probe_quiet_node(struct plugin *plugin) {
     struct logins *logins = plugin->logins;
-    if (logins->is_probing || !logins->used_slots || plugin->node_count == 1) return;
+    if (logins->is_probing || !logins->used_slots || plugin->node_count == 1) {
+        return;
+    }
     int64_t now = now_ms();
     for (struct slot *slot = logins->slots; slot < logins->slots + SLOTS; slot++) {
-        if (!slot->login) continue;
+        if (!slot->login) {
+            continue;
+        }
         struct node *node = slot->transfer.node;
-        if (now - greatest(slot->transfer.started, node->last_response) < plugin->timeout_ms / 2) continue;
-        if (now < node->avoided_until) continue;
+        if (now - greatest(slot->transfer.started, node->last_response) < plugin->timeout_ms / 2) {
+            continue;
+        }
+        if (now < node->avoided_until) {
+            continue;
+        }
         logins->is_probing = prepare_transfer(plugin, &logins->probe, node, "probe", "", plugin->timeout_ms)
-                             && !curl_multi_add_handle(logins->multi, logins->probe.curl);
+            && !curl_multi_add_handle(logins->multi, logins->probe.curl);
         return;
     }
 }
 
 /* If the node hangs and another one may work, its logins move on. */
-static void end_probe(struct plugin *plugin, CURLcode error)
-{
+static void end_probe(struct plugin *plugin, CURLcode error) {
     struct logins *logins = plugin->logins;
     struct node *node = logins->probe.node;
     curl_multi_remove_handle(logins->multi, logins->probe.curl);
     logins->is_probing = false;
-    if (error && node->last_response > logins->probe.started) return;
+    if (error && node->last_response > logins->probe.started) {
+        return;
+    }
     record_response(plugin, &logins->probe, error);
     for (int index = 0; error && index < plugin->node_count; index++) {
-        if (plugin->nodes[index].silent_since) continue;
+        if (plugin->nodes[index].silent_since) {
+            continue;
+        }
         plugin->current_node = index;
         for (struct slot *slot = logins->slots; slot < logins->slots + SLOTS; slot++) {
-            if (slot->login && slot->transfer.node == node) end_request(plugin, slot, error);
+            if (slot->login && slot->transfer.node == node) {
+                end_request(plugin, slot, error);
+            }
         }
         return;
     }
 }
 
-static void send_queued(struct plugin *plugin)
-{
+static void send_queued(struct plugin *plugin) {
     struct logins *logins = plugin->logins;
     int64_t now = now_ms();
     for (struct login *login; (login = logins->queued.first);) {
@@ -261,8 +282,7 @@ static void send_queued(struct plugin *plugin)
 }
 
 /* Sends and receives what it can without waiting. */
-static void poll_requests(struct plugin *plugin)
-{
+static void poll_requests(struct plugin *plugin) {
     struct logins *logins = plugin->logins;
     int count;
     curl_multi_perform(logins->multi, &count);
@@ -272,26 +292,30 @@ static void poll_requests(struct plugin *plugin)
             continue;
         }
         struct slot *slot = logins->slots;
-        while (slot->transfer.curl != message->easy_handle) slot++;
+        while (slot->transfer.curl != message->easy_handle) {
+            slot++;
+        }
         end_request(plugin, slot, message->data.result);
     }
     probe_quiet_node(plugin);
     logins->last_poll = now_ms();
 }
 
-static bool has_requests(const struct logins *logins)
-{
+static bool has_requests(const struct logins *logins) {
     return logins->used_slots || logins->queued.length || logins->is_probing;
 }
 
 /* Advances the requests in the background, at most once in a millisecond. */
-static void poll_background(struct plugin *plugin)
-{
-    if (!has_requests(plugin->logins) || now_ms() == plugin->logins->last_poll) return;
+static void poll_background(struct plugin *plugin) {
+    if (!has_requests(plugin->logins) || now_ms() == plugin->logins->last_poll) {
+        return;
+    }
     poll_requests(plugin);
     int used_slots = plugin->logins->used_slots;
     send_queued(plugin);
-    if (plugin->logins->used_slots > used_slots) poll_requests(plugin);
+    if (plugin->logins->used_slots > used_slots) {
+        poll_requests(plugin);
+    }
 }
 
 /* Waiting */
@@ -299,24 +323,27 @@ static void poll_background(struct plugin *plugin)
 /* How long the broker may wait for a login that begins now.
  *
  * In a series of slow logins, each gets half of what is left. So a quick login between them still has time. */
-static int64_t allowed_wait_ms(struct plugin *plugin, int64_t now, bool has_priority)
-{
+static int64_t allowed_wait_ms(struct plugin *plugin, int64_t now, bool has_priority) {
     struct logins *logins = plugin->logins;
     int64_t capacity = plugin->timeout_ms * 1000 + RESERVE_US;
     int64_t refill = (now - logins->refilled_at_us) * plugin->login_ms_per_second / 1000;
     logins->budget_us = least(capacity, logins->budget_us + refill);
     logins->refilled_at_us = now;
-    if (logins->budget_us == capacity) return plugin->timeout_ms;
+    if (logins->budget_us == capacity) {
+        return plugin->timeout_ms;
+    }
     return least(plugin->timeout_ms, (logins->budget_us - (has_priority ? 0 : RESERVE_US)) / 2 / 1000);
 }
 
-/* Blocks the broker until the login's round has ended, or until `end`. While no node responds, it retries for `pause_ms`. */
-static void wait_for(struct plugin *plugin, struct login *login, int64_t end)
-{
+/* Blocks the broker until the login's round has ended, or until `end`. While no node responds, it retries for
+ * `pause_ms`. */
+static void wait_for(struct plugin *plugin, struct login *login, int64_t end) {
     for (;;) {
         poll_requests(plugin);
         int64_t now = now_ms();
-        if (now >= end) return;
+        if (now >= end) {
+            return;
+        }
         if (!login->has_ended) {
             curl_multi_poll(plugin->logins->multi, NULL, 0, (int)least(end - now, RETRY_INTERVAL_MS), NULL);
         } else if (!login->has_reached_node && now + RETRY_INTERVAL_MS < least(end, login->started + plugin->pause_ms)) {
@@ -328,58 +355,73 @@ static void wait_for(struct plugin *plugin, struct login *login, int64_t end)
     }
 }
 
-static bool is_outage(const struct plugin *plugin)
-{
+static bool is_outage(const struct plugin *plugin) {
     for (int index = 0; index < plugin->node_count; index++) {
-        if (!plugin->nodes[index].silent_since) return false;
+        if (!plugin->nodes[index].silent_since) {
+            return false;
+        }
     }
     return true;
 }
 
 /* Whether the same client's earlier attempt is still in the background. */
-static bool is_repeated(const struct logins *logins, const struct login *login)
-{
+static bool is_repeated(const struct logins *logins, const struct login *login) {
     for (const struct login *other = logins->queued.first; other; other = other->next) {
-        if (other->tag == login->tag && !strcmp(other->body, login->body)) return true;
+        if (other->tag == login->tag && !strcmp(other->body, login->body)) {
+            return true;
+        }
     }
     for (const struct slot *slot = logins->slots; slot < logins->slots + SLOTS; slot++) {
-        if (slot->login && slot->login->tag == login->tag && !strcmp(slot->login->body, login->body)) return true;
+        if (slot->login && slot->login->tag == login->tag && !strcmp(slot->login->body, login->body)) {
+            return true;
+        }
     }
     return false;
 }
 
-static bool delay(struct plugin *plugin, struct login *login, struct mosquitto *connection)
-{
+static bool delay(struct plugin *plugin, struct login *login, struct mosquitto *connection) {
     const char *id = mosquitto_client_id(connection);
-    if (!id || !(login->client_id = strdup(id))) return false;
-    /* Mosquitto refuses an ID while it has a delayed login, so that client has left. Its result must not admit this one. */
+    if (!id || !(login->client_id = strdup(id))) {
+        return false;
+    }
+    /* Mosquitto refuses an ID while it has a delayed login, so that client has left. Its result must not admit this
+     * one. */
     struct login **earlier = tfind(login, &delayed_logins, compare_client_ids);
-    if (earlier) abandon(*earlier);
+    if (earlier) {
+        abandon(*earlier);
+    }
     struct client *client = new_client(plugin, connection, true);
-    if (!client || !tsearch(login, &delayed_logins, compare_client_ids)) return false;
+    if (!client || !tsearch(login, &delayed_logins, compare_client_ids)) {
+        return false;
+    }
     login->state = DELAYED;
     login->connection = connection;
     login->number = client->login;
     return true;
 }
 
-static void count_refusal(struct logins *logins)
-{
+static void count_refusal(struct logins *logins) {
     logins->refusals++;
-    if (now_ms() < logins->next_warning) return;
-    mosquitto_log_printf(MOSQ_LOG_WARNING,
-                         "portcullis: logins take longer than plugin_opt_timeout_ms or plugin_opt_login_ms_per_second allow; "
-                         "clients must retry (%ld since the start)", logins->refusals);
+    if (now_ms() < logins->next_warning) {
+        return;
+    }
+    mosquitto_log_printf(
+        MOSQ_LOG_WARNING,
+        "portcullis: logins take longer than plugin_opt_timeout_ms or plugin_opt_login_ms_per_second allow; "
+        "clients must retry (%ld since the start)",
+        logins->refusals
+    );
     logins->next_warning = now_ms() + 1000;
 }
 
 /* Delays or abandons a login for which the broker cannot wait. */
-static int send_to_background(struct plugin *plugin, struct login *login, bool is_sent, struct mosquitto *delayable)
-{
+static int send_to_background(struct plugin *plugin, struct login *login, bool is_sent, struct mosquitto *delayable) {
     struct logins *logins = plugin->logins;
     bool has_room = is_sent || logins->queued.length < MAX_QUEUED, is_unavailable = is_outage(plugin);
     bool is_delayed = has_room && delayable && !is_unavailable && delay(plugin, login, delayable);
-    if (!is_delayed) abandon(login);
+    if (!is_delayed) {
+        abandon(login);
+    }
     if (!is_sent) {
         if (is_delayed || (has_room && !is_repeated(logins, login))) {
             push(&logins->queued, login);
@@ -387,24 +429,32 @@ static int send_to_background(struct plugin *plugin, struct login *login, bool i
             free_login(login);
         }
     }
-    if (is_delayed) return ERR_AUTH_DELAYED;
-    if (is_unavailable) return ERR_SERVER_UNAVAILABLE;
+    if (is_delayed) {
+        return ERR_AUTH_DELAYED;
+    }
+    if (is_unavailable) {
+        return ERR_SERVER_UNAVAILABLE;
+    }
     count_refusal(logins);
     return ERR_SERVER_BUSY;
 }
 
-/* Sends a login or a step of an exchange, and deletes the request. `delayable` is the connection if its login may be delayed.
+/* Sends a login or a step of an exchange, and deletes the request. `delayable` is the connection if its login may be
+ * delayed.
  *
  * Returns MOSQ_ERR_SUCCESS with the node's response, ERR_AUTH_DELAYED, ERR_SERVER_BUSY or ERR_SERVER_UNAVAILABLE. */
-int log_in(struct plugin *plugin, cJSON *request, struct mosquitto *delayable, cJSON **response)
-{
+int log_in(struct plugin *plugin, cJSON *request, struct mosquitto *delayable, cJSON **response) {
     struct logins *logins = plugin->logins;
     struct login *login = calloc(1, sizeof *login);
     /* The steps of SCRAM need no slow hash. */
     bool is_exchange = *text_of(request, "auth_method");
     cJSON_AddNumberToObject(request, "timeout_ms", (double)(request_timeout_ms(plugin) * 3 / 4));
-    if (plugin->cache_ms) cJSON_AddTrueToObject(request, "wants_lease");
-    if (login) *login = (struct login){.body = cJSON_PrintUnformatted(request), .tag = tag_of(request), .started = now_ms()};
+    if (plugin->cache_ms) {
+        cJSON_AddTrueToObject(request, "wants_lease");
+    }
+    if (login) {
+        *login = (struct login){.body = cJSON_PrintUnformatted(request), .tag = tag_of(request), .started = now_ms()};
+    }
     cJSON_Delete(request);
     *response = NULL;
     if (!login || !login->body) {
@@ -416,38 +466,47 @@ int log_in(struct plugin *plugin, cJSON *request, struct mosquitto *delayable, c
     poll_background(plugin);
     bool has_priority = is_exchange || is_known(logins, login->tag);
     int64_t started_us = now_us(), wait_ms = allowed_wait_ms(plugin, started_us, has_priority);
-    bool is_next = logins->used_slots < MAX_REQUESTS && (!logins->queued.first || logins->queued.first->retry_at > now_ms());
+    bool is_next =
+        logins->used_slots < MAX_REQUESTS && (!logins->queued.first || logins->queued.first->retry_at > now_ms());
     bool is_sent = wait_ms > 0 && (has_priority ? logins->used_slots < SLOTS : is_next);
     if (is_sent) {
         begin_round(plugin, login);
         wait_for(plugin, login, started_us / 1000 + wait_ms);
         logins->budget_us -= greatest(0, now_us() - started_us - (login->response ? FREE_US : 0));
     }
-    if (!login->has_ended) return send_to_background(plugin, login, is_sent, delayable);
+    if (!login->has_ended) {
+        return send_to_background(plugin, login, is_sent, delayable);
+    }
     *response = login->response;
     login->response = NULL;
     free_login(login);
     return *response ? MOSQ_ERR_SUCCESS : ERR_SERVER_UNAVAILABLE;
 }
 
-static void complete_delayed(struct plugin *plugin, struct login *login)
-{
+static void complete_delayed(struct plugin *plugin, struct login *login) {
     struct client *client = find_client(plugin, login->connection);
     bool is_admitted = client && client->login == login->number && is_allowed(login->response);
     /* First, because Mosquitto checks the messages of a resumed session before it returns. */
-    if (is_admitted) admit_client(plugin, client, login->response);
-    if (!login->response) mosquitto_log_printf(MOSQ_LOG_WARNING, "portcullis: no node has decided about client %s", login->client_id);
+    if (is_admitted) {
+        admit_client(plugin, client, login->response);
+    }
+    if (!login->response) {
+        mosquitto_log_printf(MOSQ_LOG_WARNING, "portcullis: no node has decided about client %s", login->client_id);
+    }
     mosquitto_complete_basic_auth(login->client_id, is_admitted ? MOSQ_ERR_SUCCESS : MOSQ_ERR_AUTH);
     /* The client has left. The expiry of its login must not disconnect another client with its ID. */
-    if (is_admitted && mosquitto_client(login->client_id) != login->connection) forget_client(plugin, login->connection);
+    if (is_admitted && mosquitto_client(login->client_id) != login->connection) {
+        forget_client(plugin, login->connection);
+    }
 }
 
 /* Call it from a tick only. Returns whether logins remain in the background. */
-bool continue_logins(struct plugin *plugin)
-{
+bool continue_logins(struct plugin *plugin) {
     poll_background(plugin);
     for (struct login *login; (login = pop(&plugin->logins->finished));) {
-        if (login->state == DELAYED) complete_delayed(plugin, login);
+        if (login->state == DELAYED) {
+            complete_delayed(plugin, login);
+        }
         free_login(login);
     }
     return has_requests(plugin->logins);
@@ -455,29 +514,41 @@ bool continue_logins(struct plugin *plugin)
 
 /* Start and stop */
 
-bool start_logins(struct plugin *plugin)
-{
+bool start_logins(struct plugin *plugin) {
     struct logins *logins = plugin->logins = calloc(1, sizeof *logins);
-    if (!logins || !(logins->multi = curl_multi_init())) return false;
+    if (!logins || !(logins->multi = curl_multi_init())) {
+        return false;
+    }
     curl_multi_setopt(logins->multi, CURLMOPT_MAXCONNECTS, SLOTS + 1L);
     logins->budget_us = plugin->timeout_ms * 1000 + RESERVE_US;
     logins->refilled_at_us = now_us();
     return true;
 }
 
-void free_logins(struct plugin *plugin)
-{
+void free_logins(struct plugin *plugin) {
     struct logins *logins = plugin->logins;
-    if (!logins) return;
-    for (struct slot *slot = logins->slots; slot < logins->slots + SLOTS; slot++) {
-        if (slot->login) curl_multi_remove_handle(logins->multi, slot->transfer.curl);
-        free_transfer(&slot->transfer);
-        if (slot->login) free_login(slot->login);
+    if (!logins) {
+        return;
     }
-    if (logins->is_probing) curl_multi_remove_handle(logins->multi, logins->probe.curl);
+    for (struct slot *slot = logins->slots; slot < logins->slots + SLOTS; slot++) {
+        if (slot->login) {
+            curl_multi_remove_handle(logins->multi, slot->transfer.curl);
+        }
+        free_transfer(&slot->transfer);
+        if (slot->login) {
+            free_login(slot->login);
+        }
+    }
+    if (logins->is_probing) {
+        curl_multi_remove_handle(logins->multi, logins->probe.curl);
+    }
     free_transfer(&logins->probe);
-    while (logins->queued.first) free_login(pop(&logins->queued));
-    while (logins->finished.first) free_login(pop(&logins->finished));
+    while (logins->queued.first) {
+        free_login(pop(&logins->queued));
+    }
+    while (logins->finished.first) {
+        free_login(pop(&logins->finished));
+    }
     curl_multi_cleanup(logins->multi);
     free(logins);
 }

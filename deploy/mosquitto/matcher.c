@@ -8,63 +8,86 @@
 /* A line begins with its verdict and two hex digits. */
 #define HEAD_BYTES 3
 
-static bool is_level(const char *filter, char wildcard)
-{
+static bool is_level(const char *filter, char wildcard) {
     return filter[0] == wildcard && (filter[1] == '/' || filter[1] == '\n');
 }
 
 /* The filter ends with a line feed. MQTT 5, section 4.7, has the rules. */
-static bool filter_matches(const char *filter, const char *topic)
-{
-    if (*filter == '\n') return true;
-    if (*topic == '$' && (*filter == '+' || *filter == '#')) return false;
+static bool filter_matches(const char *filter, const char *topic) {
+    if (*filter == '\n') {
+        return true;
+    }
+    if (*topic == '$' && (*filter == '+' || *filter == '#')) {
+        return false;
+    }
     for (;;) {
-        if (is_level(filter, '#')) return true;
+        if (is_level(filter, '#')) {
+            return true;
+        }
         if (is_level(filter, '+')) {
             filter++;
-            while (*topic && *topic != '/') topic++;
+            while (*topic && *topic != '/') {
+                topic++;
+            }
         }
         for (; *filter != '/' && *filter != '\n'; filter++, topic++) {
-            if (*filter != *topic) return false;
+            if (*filter != *topic) {
+                return false;
+            }
         }
-        if (*filter == '\n') return *topic == '\0';
+        if (*filter == '\n') {
+            return *topic == '\0';
+        }
         /* `#` also matches the level above it. */
-        if (*topic == '\0') return is_level(filter + 1, '#');
-        if (*topic != '/') return false;
+        if (*topic == '\0') {
+            return is_level(filter + 1, '#');
+        }
+        if (*topic != '/') {
+            return false;
+        }
         filter++;
         topic++;
     }
 }
 
-static unsigned hex_digit(char digit)
-{
+static unsigned hex_digit(char digit) {
     return (unsigned)(digit <= '9' ? digit - '0' : digit - 'a' + 10);
 }
 
 /* The verdict of the first line of a section that matches. */
-static enum verdict match_section(const char *line, const struct message *message)
-{
+static enum verdict match_section(const char *line, const struct message *message) {
     int bit = message->is_delivery ? DELIVERY_BIT : 2 * message->qos + message->retain;
     for (;;) {
         const char *end = strchr(line, '\n');
-        if (!end || end - line < HEAD_BYTES) return ASK_NODE;
+        if (!end || end - line < HEAD_BYTES) {
+            return ASK_NODE;
+        }
         unsigned messages = hex_digit(line[1]) * 16 + hex_digit(line[2]);
-        if (messages & 1u << bit && filter_matches(line + HEAD_BYTES, message->topic)) break;
+        if (messages & 1u << bit && filter_matches(line + HEAD_BYTES, message->topic)) {
+            break;
+        }
         line = end + 1;
     }
-    if (*line == '+') return ALLOW;
+    if (*line == '+') {
+        return ALLOW;
+    }
     return *line == '-' ? DENY : ASK_NODE;
 }
 
-enum verdict match_message(const char *list, const struct message *message)
-{
-    if (!*message->topic || strpbrk(message->topic, "+#") || message->qos < 0 || message->qos > 2) return ASK_NODE;
+enum verdict match_message(const char *list, const struct message *message) {
+    if (!*message->topic || strpbrk(message->topic, "+#") || message->qos < 0 || message->qos > 2) {
+        return ASK_NODE;
+    }
     const char *section = list;
     do {
         enum verdict verdict = match_section(section, message);
-        if (verdict != ALLOW) return verdict;
+        if (verdict != ALLOW) {
+            return verdict;
+        }
         const char *end = strstr(section, "\n\n");
-        if (!end) return ASK_NODE;
+        if (!end) {
+            return ASK_NODE;
+        }
         section = end + 2;
     } while (*section);
     return ALLOW;

@@ -5,7 +5,11 @@
 
 #include <stdbool.h>
 
-enum verdict { ALLOW, DENY, ASK_NODE };
+enum verdict {
+    ALLOW,
+    DENY,
+    ASK_NODE
+};
 
 struct message {
     const char *topic;

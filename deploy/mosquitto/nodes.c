@@ -7,13 +7,16 @@
 /* After this time without a failed request, the next one begins a new outage. */
 #define OUTAGE_GAP_MS 10000
 
-static size_t receive(char *data, size_t size, size_t count, void *userdata)
-{
+static size_t receive(char *data, size_t size, size_t count, void *userdata) {
     struct transfer *transfer = userdata;
     size_t bytes = size * count;
-    if (bytes >= MAX_RESPONSE_BYTES - transfer->response_bytes) return 0;
+    if (bytes >= MAX_RESPONSE_BYTES - transfer->response_bytes) {
+        return 0;
+    }
     char *response = realloc(transfer->response, transfer->response_bytes + bytes + 1);
-    if (!response) return 0;
+    if (!response) {
+        return 0;
+    }
     memcpy(response + transfer->response_bytes, data, bytes);
     transfer->response = response;
     transfer->response_bytes += bytes;
@@ -21,31 +24,44 @@ static size_t receive(char *data, size_t size, size_t count, void *userdata)
     return bytes;
 }
 
-static CURL *new_handle(struct plugin *plugin, struct transfer *transfer)
-{
+static CURL *new_handle(struct plugin *plugin, struct transfer *transfer) {
     CURL *curl = curl_easy_init();
-    if (!curl) return NULL;
+    if (!curl) {
+        return NULL;
+    }
     curl_easy_setopt(curl, CURLOPT_HTTPHEADER, plugin->headers);
     curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, receive);
     curl_easy_setopt(curl, CURLOPT_WRITEDATA, transfer);
     curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
-    if (plugin->ca_file) curl_easy_setopt(curl, CURLOPT_CAINFO, plugin->ca_file);
+    if (plugin->ca_file) {
+        curl_easy_setopt(curl, CURLOPT_CAINFO, plugin->ca_file);
+    }
     /* Passwords must not go to a proxy that the environment names. */
     curl_easy_setopt(curl, CURLOPT_PROXY, "");
 #if LIBCURL_VERSION_NUM >= 0x075700
     /* Otherwise a slow DNS lookup can outlast the timeout. */
     curl_easy_setopt(curl, CURLOPT_QUICK_EXIT, 1L);
-    /* With a folder of CAs beside the file, curl reads the file again for each connection. A system's file takes 70 ms. */
-    if (plugin->ca_file || curl_version_info(CURLVERSION_NOW)->cainfo) curl_easy_setopt(curl, CURLOPT_CAPATH, NULL);
+    /* With a folder of CAs beside the file, curl reads the file again for each connection. A system's file takes 70 ms.
+     */
+    if (plugin->ca_file || curl_version_info(CURLVERSION_NOW)->cainfo) {
+        curl_easy_setopt(curl, CURLOPT_CAPATH, NULL);
+    }
 #endif
     return curl;
 }
 
 /* `body` must last until the transfer ends. Returns false if memory is short. */
-bool prepare_transfer(struct plugin *plugin, struct transfer *transfer, struct node *node, const char *endpoint, const char *body,
-                      long timeout_ms)
-{
-    if (!transfer->curl && !(transfer->curl = new_handle(plugin, transfer))) return false;
+bool prepare_transfer(
+    struct plugin *plugin,
+    struct transfer *transfer,
+    struct node *node,
+    const char *endpoint,
+    const char *body,
+    long timeout_ms
+) {
+    if (!transfer->curl && !(transfer->curl = new_handle(plugin, transfer))) {
+        return false;
+    }
     char url[2048];
     snprintf(url, sizeof url, "%s/mosquitto/%s", node->url, endpoint);
     curl_easy_setopt(transfer->curl, CURLOPT_POSTFIELDS, body);
@@ -57,21 +73,21 @@ bool prepare_transfer(struct plugin *plugin, struct transfer *transfer, struct n
     return !curl_easy_setopt(transfer->curl, CURLOPT_URL, url);
 }
 
-void free_transfer(struct transfer *transfer)
-{
+void free_transfer(struct transfer *transfer) {
     curl_easy_cleanup(transfer->curl);
     free(transfer->response);
 }
 
 /* Records whether the node has responded to a transfer that has ended. */
-void record_response(struct plugin *plugin, struct transfer *transfer, CURLcode error)
-{
+void record_response(struct plugin *plugin, struct transfer *transfer, CURLcode error) {
     struct node *node = transfer->node;
     int64_t now = now_ms();
     if (error) {
         /* The broker has not waited for the rest of a request in the background. */
         int64_t started = greatest(transfer->started, now - plugin->timeout_ms);
-        if (!node->silent_since) node->silent_since = started;
+        if (!node->silent_since) {
+            node->silent_since = started;
+        }
         /* A short pause must not become a long one. */
         node->avoided_until = now + least(BACKOFF_FACTOR * (now - started), (now - node->silent_since) / 2);
     } else {
@@ -82,8 +98,7 @@ void record_response(struct plugin *plugin, struct transfer *transfer, CURLcode 
 }
 
 /* Returns the response to a transfer that has ended, or NULL if it has no decision. */
-cJSON *read_decision(struct plugin *plugin, struct transfer *transfer, CURLcode error)
-{
+cJSON *read_decision(struct plugin *plugin, struct transfer *transfer, CURLcode error) {
     record_response(plugin, transfer, error);
     const char *text = transfer->response_bytes ? transfer->response : "";
     cJSON *response = transfer->status == 200 ? cJSON_Parse(text) : NULL;
@@ -93,25 +108,29 @@ cJSON *read_decision(struct plugin *plugin, struct transfer *transfer, CURLcode 
         plugin->last_failure = 0;
     } else if (now_ms() >= plugin->next_warning) {
         const char *why = error ? curl_easy_strerror(error) : text;
-        mosquitto_log_printf(MOSQ_LOG_WARNING, "portcullis: %s: %.*s", transfer->node->url, (int)strcspn(why, "\r\n"), why);
+        mosquitto_log_printf(
+            MOSQ_LOG_WARNING, "portcullis: %s: %.*s", transfer->node->url, (int)strcspn(why, "\r\n"), why
+        );
         plugin->next_warning = now_ms() + 1000;
     }
     return response;
 }
 
-void sleep_before_retry(void)
-{
+void sleep_before_retry(void) {
     nanosleep(&(struct timespec){.tv_nsec = RETRY_INTERVAL_MS * 1000000L}, NULL);
 }
 
 /* Asks the first node that has responded since its last failure. */
-static cJSON *ask_once(struct plugin *plugin, const char *body)
-{
+static cJSON *ask_once(struct plugin *plugin, const char *body) {
     struct transfer *transfer = &plugin->topic_transfer;
     for (int attempt = 0; attempt < plugin->node_count; attempt++) {
         struct node *node = &plugin->nodes[(plugin->current_node + attempt) % plugin->node_count];
-        if (node->silent_since && node->last_poll_response < node->avoided_until) continue;
-        if (!prepare_transfer(plugin, transfer, node, "authorize", body, plugin->timeout_ms)) return NULL;
+        if (node->silent_since && node->last_poll_response < node->avoided_until) {
+            continue;
+        }
+        if (!prepare_transfer(plugin, transfer, node, "authorize", body, plugin->timeout_ms)) {
+            return NULL;
+        }
         return read_decision(plugin, transfer, curl_easy_perform(transfer->curl));
     }
     return NULL;
@@ -119,23 +138,35 @@ static cJSON *ask_once(struct plugin *plugin, const char *body)
 
 /* Asks the nodes in turn, while the broker waits.
  *
- * At the start of an outage it keeps asking for `pause_ms`. Mosquitto cannot postpone a delivery, so giving up loses a message. */
-cJSON *ask_about_topic(struct plugin *plugin, const char *body, enum patience patience)
-{
-    if (patience == WITHOUT_PAUSE) return ask_once(plugin, body);
+ * At the start of an outage it keeps asking for `pause_ms`. Mosquitto cannot postpone a delivery, so giving up loses a
+ * message. */
+cJSON *ask_about_topic(struct plugin *plugin, const char *body, enum patience patience) {
+    if (patience == WITHOUT_PAUSE) {
+        return ask_once(plugin, body);
+    }
     struct transfer *transfer = &plugin->topic_transfer;
     int64_t started = now_ms();
-    if (!plugin->last_failure || started - plugin->last_failure > OUTAGE_GAP_MS) plugin->pause_end = started + plugin->pause_ms;
+    if (!plugin->last_failure || started - plugin->last_failure > OUTAGE_GAP_MS) {
+        plugin->pause_end = started + plugin->pause_ms;
+    }
     for (bool is_retry = false;; is_retry = true) {
         bool is_refused = false;
         for (int attempt = 0; attempt < plugin->node_count; attempt++) {
             struct node *node = &plugin->nodes[(plugin->current_node + attempt) % plugin->node_count];
             int64_t now = now_ms();
-            if (now - started > plugin->timeout_ms / 10 && (is_refused || now >= plugin->pause_end)) break;
-            if (now < node->avoided_until && !is_retry) continue;
-            if (!prepare_transfer(plugin, transfer, node, "authorize", body, plugin->timeout_ms)) return NULL;
+            if (now - started > plugin->timeout_ms / 10 && (is_refused || now >= plugin->pause_end)) {
+                break;
+            }
+            if (now < node->avoided_until && !is_retry) {
+                continue;
+            }
+            if (!prepare_transfer(plugin, transfer, node, "authorize", body, plugin->timeout_ms)) {
+                return NULL;
+            }
             cJSON *response = read_decision(plugin, transfer, curl_easy_perform(transfer->curl));
-            if (response) return response;
+            if (response) {
+                return response;
+            }
             is_refused |= transfer->status && transfer->status != 503;
         }
         if (is_refused) {

@@ -23,7 +23,8 @@
 #include <openssl/sha.h>
 #include <openssl/x509.h>
 
-/* Parts of Mosquitto 2.1. They are declared here, so that one build serves both versions. With 2.0 the functions are NULL. */
+/* Parts of Mosquitto 2.1. They are declared here, so that one build serves both versions. With 2.0 the functions are
+ * NULL. */
 __attribute__((weak)) void mosquitto_complete_basic_auth(const char *client_id, int result);
 __attribute__((weak)) struct mosquitto *mosquitto_client(const char *client_id);
 #define ERR_AUTH_DELAYED (-5)
@@ -63,7 +64,8 @@ struct transfer {
     char *response;
 };
 
-/* No name is NULL. The address is empty for the sender of a retained message, and for a session from the persistence file. */
+/* No name is NULL. The address is empty for the sender of a retained message, and for a session from the persistence
+ * file. */
 struct client_names {
     const char *username;
     const char *id;
@@ -85,7 +87,8 @@ struct client {
     /* These two tell a reload from a new login. The number is `reload_count` at the last password check. */
     uint64_t last_reload;
     unsigned char password_hash[SHA256_DIGEST_LENGTH];
-    /* The login can be the check of an offline session. Mosquitto does not report its end, so the record can outlive it. */
+    /* The login can be the check of an offline session. Mosquitto does not report its end, so the record can outlive
+     * it. */
     bool may_be_offline;
     /* The state of a SCRAM exchange, or NULL. */
     char *auth_method;
@@ -93,7 +96,8 @@ struct client {
     /* Set if the login expires. The client is then in the list of such clients. */
     int64_t expires_at;
     struct client *next, **link;
-    /* The body of a check of this client: its names, and the session with its ticket that the node has returned for its login. */
+    /* The body of a check of this client: its names, and the session with its ticket that the node has returned for its
+     * login. */
     cJSON *names;
     /* Whether a node must be asked if it is revoked. */
     bool is_suspect;
@@ -116,7 +120,10 @@ struct report_budget {
 };
 
 /* Whether the broker keeps asking at the start of an outage. */
-enum patience { WITH_PAUSE, WITHOUT_PAUSE };
+enum patience {
+    WITH_PAUSE,
+    WITHOUT_PAUSE
+};
 
 struct plugin {
     mosquitto_plugin_id_t *id;
@@ -154,7 +161,8 @@ struct plugin {
     bool is_reloading;
     /* Mosquitto 2.0.11 has no ticks with `per_listener_settings`. */
     bool has_ticks;
-    /* Whether Mosquitto has asked about the sender of a retained message. By default it does not, despite its manual. */
+    /* Whether Mosquitto has asked about the sender of a retained message. By default it does not, despite its manual.
+     */
     bool checks_retain_source;
     /* A tree of struct departure. */
     void *departures;
@@ -169,58 +177,60 @@ struct plugin {
     struct cached_decision cache[CACHE_SLOTS];
 };
 
-static inline int64_t now_us(void)
-{
+static inline int64_t now_us(void) {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
     return (int64_t)now.tv_sec * 1000000 + now.tv_nsec / 1000;
 }
 
-static inline int64_t now_ms(void)
-{
+static inline int64_t now_ms(void) {
     return now_us() / 1000;
 }
 
-static inline int64_t least(int64_t one, int64_t other)
-{
+static inline int64_t least(int64_t one, int64_t other) {
     return one < other ? one : other;
 }
 
-static inline int64_t greatest(int64_t one, int64_t other)
-{
+static inline int64_t greatest(int64_t one, int64_t other) {
     return one > other ? one : other;
 }
 
 /* Empty if the field is missing. */
-static inline const char *text_of(const cJSON *object, const char *name)
-{
+static inline const char *text_of(const cJSON *object, const char *name) {
     const char *text = cJSON_GetStringValue(cJSON_GetObjectItem(object, name));
     return text ? text : "";
 }
 
-static inline void add_text(cJSON *request, const char *name, const char *text)
-{
-    if (text) cJSON_AddStringToObject(request, name, text);
+static inline void add_text(cJSON *request, const char *name, const char *text) {
+    if (text) {
+        cJSON_AddStringToObject(request, name, text);
+    }
 }
 
-static inline bool is_allowed(const cJSON *response)
-{
+static inline bool is_allowed(const cJSON *response) {
     return !strcmp(text_of(response, "result"), "allow");
 }
 
 /* After MOSQ_ERR_UNKNOWN, Mosquitto closes the connection without blaming the client. */
-static inline int result_of(const cJSON *response, int denied)
-{
+static inline int result_of(const cJSON *response, int denied) {
     const char *result = text_of(response, "result");
-    if (!strcmp(result, "allow")) return MOSQ_ERR_SUCCESS;
+    if (!strcmp(result, "allow")) {
+        return MOSQ_ERR_SUCCESS;
+    }
     return strcmp(result, "deny") ? MOSQ_ERR_UNKNOWN : denied;
 }
 
 #pragma GCC visibility push(hidden)
 
 /* nodes.c */
-bool prepare_transfer(struct plugin *plugin, struct transfer *transfer, struct node *node, const char *endpoint, const char *body,
-                      long timeout_ms);
+bool prepare_transfer(
+    struct plugin *plugin,
+    struct transfer *transfer,
+    struct node *node,
+    const char *endpoint,
+    const char *body,
+    long timeout_ms
+);
 void record_response(struct plugin *plugin, struct transfer *transfer, CURLcode error);
 cJSON *read_decision(struct plugin *plugin, struct transfer *transfer, CURLcode error);
 void sleep_before_retry(void);

@@ -1,24 +1,29 @@
-/* A plugin for Mosquitto 2.0 and 2.1 that lets Portcullis decide logins and permissions. docs/mosquitto.md lists its options.
+/* A plugin for Mosquitto 2.0 and 2.1 that lets Portcullis decide logins and permissions. docs/mosquitto.md lists its
+ * options.
  *
- * Mosquitto calls it on its only thread. So the broker waits only briefly for a node, slow logins continue in the background,
- * and the plugin decides about messages by itself. This file has the events and the options. */
+ * Mosquitto calls it on its only thread. So the broker waits only briefly for a node, slow logins continue in the
+ * background, and the plugin decides about messages by itself. This file has the events and the options. */
 
 #include "leases.h"
 
-/* The time until the next tick while logins are in the background. Builds with WebSockets ignore it, and tick every 100 ms. */
+/* The time until the next tick while logins are in the background. Builds with WebSockets ignore it, and tick every 100
+ * ms. */
 #define TICK_MS 5
 /* An idle Mosquitto 2.1 would otherwise sleep for seconds, and let its leases run out. */
 #define IDLE_TICK_MS 100
 
 /* Adds the certificate whose key the client has proved in the TLS handshake. Returns whether it has one. */
-static bool add_certificate(cJSON *request, struct mosquitto *connection)
-{
+static bool add_certificate(cJSON *request, struct mosquitto *connection) {
     X509 *certificate = mosquitto_client_certificate(connection);
-    if (!certificate) return false;
+    if (!certificate) {
+        return false;
+    }
     unsigned char *der = NULL;
     int length = i2d_X509(certificate, &der);
     unsigned char *base64 = length > 0 ? malloc((size_t)length / 3 * 4 + 5) : NULL;
-    if (base64) EVP_EncodeBlock(base64, der, length);
+    if (base64) {
+        EVP_EncodeBlock(base64, der, length);
+    }
     add_text(request, "certificate", (const char *)base64);
     free(base64);
     OPENSSL_free(der);
@@ -27,22 +32,21 @@ static bool add_certificate(cJSON *request, struct mosquitto *connection)
 }
 
 /* A client that has proved a name need not send it. */
-static int take_proven_name(struct mosquitto *connection, const cJSON *response)
-{
+static int take_proven_name(struct mosquitto *connection, const cJSON *response) {
     const char *claimed = mosquitto_client_username(connection), *proven = text_of(response, "username");
     return *proven && !(claimed && *claimed) ? mosquitto_set_username(connection, proven) : MOSQ_ERR_SUCCESS;
 }
 
 /* Events */
 
-static int on_tick(struct plugin *plugin, struct mosquitto_evt_tick *event)
-{
+static int on_tick(struct plugin *plugin, struct mosquitto_evt_tick *event) {
     end_reload(plugin);
     disconnect_expired_clients(plugin);
     bool is_busy = follow_revocations(plugin);
     is_busy |= continue_logins(plugin);
     int next_tick_ms = is_busy ? TICK_MS : IDLE_TICK_MS;
-    /* Mosquitto 2.1 adds the time to this field. If a packet woke it before that, it would skip the tick and sleep for seconds. */
+    /* Mosquitto 2.1 adds the time to this field. If a packet woke it before that, it would skip the tick and sleep for
+     * seconds. */
     event->now_s = 0;
 #if LIBMOSQUITTO_VERSION_NUMBER < 2001000
     /* Mosquitto 2.0 does not read this field. 2.1 calls it `next_ms`. */
@@ -54,18 +58,23 @@ static int on_tick(struct plugin *plugin, struct mosquitto_evt_tick *event)
 }
 
 /* The reason code of MQTT 5 for a denial. */
-static int reason_of(const cJSON *response)
-{
+static int reason_of(const cJSON *response) {
     const char *reason = text_of(response, "reason");
-    if (!strcmp(reason, "LOCKED") || !strcmp(reason, "BANNED")) return ERR_BANNED;
+    if (!strcmp(reason, "LOCKED") || !strcmp(reason, "BANNED")) {
+        return ERR_BANNED;
+    }
     return strcmp(reason, "RATE_LIMITED") ? MOSQ_ERR_AUTH : ERR_CONNECTION_RATE_EXCEEDED;
 }
 
-static int on_password(struct plugin *plugin, struct mosquitto_evt_basic_auth *event)
-{
-    if (keep_session(plugin, event)) return MOSQ_ERR_SUCCESS;
-    if (ensure_username(event->client)) return MOSQ_ERR_NOMEM;
-    bool is_2_1 = mosquitto_complete_basic_auth && mosquitto_client, is_mqtt_5 = mosquitto_client_protocol_version(event->client) == 5;
+static int on_password(struct plugin *plugin, struct mosquitto_evt_basic_auth *event) {
+    if (keep_session(plugin, event)) {
+        return MOSQ_ERR_SUCCESS;
+    }
+    if (ensure_username(event->client)) {
+        return MOSQ_ERR_NOMEM;
+    }
+    bool is_2_1 = mosquitto_complete_basic_auth && mosquitto_client,
+         is_mqtt_5 = mosquitto_client_protocol_version(event->client) == 5;
     /* Mosquitto 2.0 sends no reason codes. For MQTT 3, 2.1 would turn each of them into "not authorized". */
     bool has_reason_codes = is_2_1 && is_mqtt_5;
     /* Mosquitto 2.1.2 uses freed memory if a client with a Will Delay Interval disconnects while its login is delayed.
@@ -75,11 +84,17 @@ static int on_password(struct plugin *plugin, struct mosquitto_evt_basic_auth *e
     cJSON *request = new_request(plugin, names_of(event->client)), *response;
     add_text(request, "password", event->password);
     /* A delayed login cannot set the user name. */
-    if (add_certificate(request, event->client) && !event->username) may_delay = false;
+    if (add_certificate(request, event->client) && !event->username) {
+        may_delay = false;
+    }
     int result = log_in(plugin, request, may_delay ? event->client : NULL, &response);
-    if (result) return result == ERR_AUTH_DELAYED || has_reason_codes ? result : MOSQ_ERR_UNKNOWN;
+    if (result) {
+        return result == ERR_AUTH_DELAYED || has_reason_codes ? result : MOSQ_ERR_UNKNOWN;
+    }
     result = result_of(response, has_reason_codes ? reason_of(response) : MOSQ_ERR_AUTH);
-    if (result == MOSQ_ERR_SUCCESS) result = take_proven_name(event->client, response);
+    if (result == MOSQ_ERR_SUCCESS) {
+        result = take_proven_name(event->client, response);
+    }
     if (result == MOSQ_ERR_SUCCESS) {
         struct client *client = new_client(plugin, event->client, false);
         if (client) {
@@ -94,17 +109,17 @@ static int on_password(struct plugin *plugin, struct mosquitto_evt_basic_auth *e
 }
 
 /* Sets the message for the client. Mosquitto frees it. */
-static void set_auth_data(struct mosquitto_evt_extended_auth *event, const char *base64)
-{
+static void set_auth_data(struct mosquitto_evt_extended_auth *event, const char *base64) {
     size_t length = strlen(base64);
-    if (length == 0 || !(event->data_out = malloc(length))) return;
+    if (length == 0 || !(event->data_out = malloc(length))) {
+        return;
+    }
     int bytes = EVP_DecodeBlock(event->data_out, (const unsigned char *)base64, (int)length);
     int padding = (int)(length - strcspn(base64, "="));
     event->data_out_len = (uint16_t)(bytes > padding ? bytes - padding : 0);
 }
 
-static int on_exchange(struct plugin *plugin, struct mosquitto_evt_extended_auth *event, bool is_start)
-{
+static int on_exchange(struct plugin *plugin, struct mosquitto_evt_extended_auth *event, bool is_start) {
     static unsigned char auth_data[UINT16_MAX / 3 * 4 + 1];
     struct client *client = find_client(plugin, event->client);
     if (is_start) {
@@ -115,7 +130,9 @@ static int on_exchange(struct plugin *plugin, struct mosquitto_evt_extended_auth
             client->is_admitted = is_reauthentication;
         }
     }
-    if (!client || !client->auth_method) return MOSQ_ERR_AUTH;
+    if (!client || !client->auth_method) {
+        return MOSQ_ERR_AUTH;
+    }
 
     EVP_EncodeBlock(auth_data, event->data_in, event->data_in_len);
     cJSON *request = new_request(plugin, names_of(event->client));
@@ -143,45 +160,59 @@ static int on_exchange(struct plugin *plugin, struct mosquitto_evt_extended_auth
 }
 
 static const int EVENTS[] = {
-    MOSQ_EVT_BASIC_AUTH, MOSQ_EVT_EXT_AUTH_START, MOSQ_EVT_EXT_AUTH_CONTINUE, MOSQ_EVT_ACL_CHECK,
-    MOSQ_EVT_DISCONNECT, MOSQ_EVT_TICK, MOSQ_EVT_RELOAD, EVT_CLIENT_OFFLINE,
+    MOSQ_EVT_BASIC_AUTH,
+    MOSQ_EVT_EXT_AUTH_START,
+    MOSQ_EVT_EXT_AUTH_CONTINUE,
+    MOSQ_EVT_ACL_CHECK,
+    MOSQ_EVT_DISCONNECT,
+    MOSQ_EVT_TICK,
+    MOSQ_EVT_RELOAD,
+    EVT_CLIENT_OFFLINE,
 };
 
-static int on_event(int kind, void *event, void *plugin)
-{
+static int on_event(int kind, void *event, void *plugin) {
     switch (kind) {
-    case MOSQ_EVT_BASIC_AUTH: return on_password(plugin, event);
-    case MOSQ_EVT_EXT_AUTH_START: return on_exchange(plugin, event, true);
-    case MOSQ_EVT_EXT_AUTH_CONTINUE: return on_exchange(plugin, event, false);
-    case MOSQ_EVT_ACL_CHECK: return on_topic(plugin, event);
-    case MOSQ_EVT_TICK: return on_tick(plugin, event);
-    case MOSQ_EVT_RELOAD: return begin_reload(plugin);
-    case MOSQ_EVT_DISCONNECT:
-    case EVT_CLIENT_OFFLINE:
-        /* Both events begin with the same fields. */
-        end_connection(plugin, ((struct mosquitto_evt_disconnect *)event)->client);
-        return MOSQ_ERR_SUCCESS;
-    default: return MOSQ_ERR_UNKNOWN;
+        case MOSQ_EVT_BASIC_AUTH:
+            return on_password(plugin, event);
+        case MOSQ_EVT_EXT_AUTH_START:
+            return on_exchange(plugin, event, true);
+        case MOSQ_EVT_EXT_AUTH_CONTINUE:
+            return on_exchange(plugin, event, false);
+        case MOSQ_EVT_ACL_CHECK:
+            return on_topic(plugin, event);
+        case MOSQ_EVT_TICK:
+            return on_tick(plugin, event);
+        case MOSQ_EVT_RELOAD:
+            return begin_reload(plugin);
+        case MOSQ_EVT_DISCONNECT:
+        case EVT_CLIENT_OFFLINE:
+            /* Both events begin with the same fields. */
+            end_connection(plugin, ((struct mosquitto_evt_disconnect *)event)->client);
+            return MOSQ_ERR_SUCCESS;
+        default:
+            return MOSQ_ERR_UNKNOWN;
     }
 }
 
 /* Start and stop */
 
-static bool read_number(const char *text, long min, long max, long *number)
-{
+static bool read_number(const char *text, long min, long max, long *number) {
     char *end;
     *number = strtol(text, &end, 10);
     return !*end && min <= *number && *number <= max;
 }
 
 /* Returns what is wrong with the option, or NULL. */
-static const char *set_option(struct plugin *plugin, const char *name, const char *value)
-{
+static const char *set_option(struct plugin *plugin, const char *name, const char *value) {
     if (!strcmp(name, "url") && !plugin->urls) {
         char *rest = plugin->urls = strdup(value);
         for (char *url; rest && (url = strtok_r(rest, " ", &rest));) {
-            if (plugin->node_count == MAX_NODES) return "may have at most 8 addresses";
-            if (url[strlen(url) - 1] == '/') url[strlen(url) - 1] = '\0';
+            if (plugin->node_count == MAX_NODES) {
+                return "may have at most 8 addresses";
+            }
+            if (url[strlen(url) - 1] == '/') {
+                url[strlen(url) - 1] = '\0';
+            }
             plugin->nodes[plugin->node_count++].url = url;
         }
     } else if (!strcmp(name, "api_key") && !plugin->headers) {
@@ -191,44 +222,64 @@ static const char *set_option(struct plugin *plugin, const char *name, const cha
     } else if (!strcmp(name, "listener") && !plugin->listener) {
         plugin->listener = strdup(value);
     } else if (!strcmp(name, "namespace") && !plugin->namespace) {
-        if (!(plugin->namespace = strdup(value))) return "does not fit into memory";
+        if (!(plugin->namespace = strdup(value))) {
+            return "does not fit into memory";
+        }
     } else if (!strcmp(name, "ca_file")) {
         free(plugin->ca_file);
-        if (!(plugin->ca_file = strdup(value))) return "does not fit into memory";
+        if (!(plugin->ca_file = strdup(value))) {
+            return "does not fit into memory";
+        }
     } else if (!strcmp(name, "timeout_ms")) {
-        if (!read_number(value, 10, 60000, &plugin->timeout_ms)) return "must be between 10 and 60000";
+        if (!read_number(value, 10, 60000, &plugin->timeout_ms)) {
+            return "must be between 10 and 60000";
+        }
     } else if (!strcmp(name, "login_ms_per_second")) {
-        if (!read_number(value, 10, 1000, &plugin->login_ms_per_second)) return "must be between 10 and 1000";
+        if (!read_number(value, 10, 1000, &plugin->login_ms_per_second)) {
+            return "must be between 10 and 1000";
+        }
     } else if (!strcmp(name, "cache_ms")) {
-        if (!read_number(value, 0, 3600000, &plugin->cache_ms)) return "must be between 0 and 3600000";
+        if (!read_number(value, 0, 3600000, &plugin->cache_ms)) {
+            return "must be between 0 and 3600000";
+        }
     } else if (!strcmp(name, "pause_ms")) {
-        if (!read_number(value, 0, 60000, &plugin->pause_ms)) return "must be between 0 and 60000";
+        if (!read_number(value, 0, 60000, &plugin->pause_ms)) {
+            return "must be between 0 and 60000";
+        }
     } else if (!strcmp(name, "stale_ms")) {
-        if (!read_number(value, 0, 3600000, &plugin->stale_ms)) return "must be between 0 and 3600000";
+        if (!read_number(value, 0, 3600000, &plugin->stale_ms)) {
+            return "must be between 0 and 3600000";
+        }
     } else if (!strcmp(name, "shared_subscriptions")) {
         plugin->refuses_shared = !strcmp(value, "false");
-        if (!plugin->refuses_shared && strcmp(value, "true")) return "must be true or false";
+        if (!plugin->refuses_shared && strcmp(value, "true")) {
+            return "must be true or false";
+        }
     } else if (!strcmp(name, "filter_subscriptions")) {
         plugin->filter_subscriptions = !strcmp(value, "true");
-        if (!plugin->filter_subscriptions && strcmp(value, "false")) return "must be true or false";
+        if (!plugin->filter_subscriptions && strcmp(value, "false")) {
+            return "must be true or false";
+        }
     } else {
         return "is unknown or repeated";
     }
     return NULL;
 }
 
-int mosquitto_plugin_version(int count, const int *versions)
-{
+int mosquitto_plugin_version(int count, const int *versions) {
     for (int i = 0; i < count; i++) {
-        if (versions[i] == 5) return 5;
+        if (versions[i] == 5) {
+            return 5;
+        }
     }
     return -1;
 }
 
-int mosquitto_plugin_init(mosquitto_plugin_id_t *id, void **userdata, struct mosquitto_opt *options, int count)
-{
+int mosquitto_plugin_init(mosquitto_plugin_id_t *id, void **userdata, struct mosquitto_opt *options, int count) {
     struct plugin *plugin = *userdata = calloc(1, sizeof *plugin);
-    if (!plugin) return MOSQ_ERR_NOMEM;
+    if (!plugin) {
+        return MOSQ_ERR_NOMEM;
+    }
     plugin->id = id;
     plugin->timeout_ms = 250;
     plugin->login_ms_per_second = 250;
@@ -248,20 +299,28 @@ int mosquitto_plugin_init(mosquitto_plugin_id_t *id, void **userdata, struct mos
         return MOSQ_ERR_INVAL;
     }
     plugin->headers = curl_slist_append(plugin->headers, "Content-Type: application/json");
-    if (!plugin->headers || curl_global_init(CURL_GLOBAL_DEFAULT) || !start_logins(plugin) || !start_revocations(plugin)) return MOSQ_ERR_NOMEM;
-    if (!start_leases(plugin)) return MOSQ_ERR_NOMEM;
+    if (!plugin->headers || curl_global_init(CURL_GLOBAL_DEFAULT) || !start_logins(plugin)
+        || !start_revocations(plugin)) {
+        return MOSQ_ERR_NOMEM;
+    }
+    if (!start_leases(plugin)) {
+        return MOSQ_ERR_NOMEM;
+    }
     for (size_t i = 0; i < sizeof EVENTS / sizeof *EVENTS; i++) {
         int error = mosquitto_callback_register(id, EVENTS[i], on_event, NULL, plugin);
-        if (error && EVENTS[i] != EVT_CLIENT_OFFLINE) return error;
+        if (error && EVENTS[i] != EVT_CLIENT_OFFLINE) {
+            return error;
+        }
     }
     return MOSQ_ERR_SUCCESS;
 }
 
-int mosquitto_plugin_cleanup(void *userdata, struct mosquitto_opt *options, int count)
-{
+int mosquitto_plugin_cleanup(void *userdata, struct mosquitto_opt *options, int count) {
     (void)options, (void)count;
     struct plugin *plugin = userdata;
-    if (!plugin) return MOSQ_ERR_SUCCESS;
+    if (!plugin) {
+        return MOSQ_ERR_SUCCESS;
+    }
     for (size_t i = 0; i < sizeof EVENTS / sizeof *EVENTS; i++) {
         mosquitto_callback_unregister(plugin->id, EVENTS[i], on_event, NULL);
     }

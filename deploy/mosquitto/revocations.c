@@ -1,7 +1,8 @@
 /* Disconnects clients that an operator has revoked. The broker never waits for these requests.
  *
- * The plugin asks every node for new revocations, so a frozen one delays nothing. A revocation makes the clients with its name
- * suspects. The next request lists them, and the node says which are revoked. The same requests renew and fetch leases. */
+ * The plugin asks every node for new revocations, so a frozen one delays nothing. A revocation makes the clients with
+ * its name suspects. The next request lists them, and the node says which are revoked. The same requests renew and
+ * fetch leases. */
 
 #include "leases.h"
 
@@ -52,36 +53,42 @@ struct search {
     size_t count;
 };
 
-static int compare_names(const void *one, const void *other)
-{
+static int compare_names(const void *one, const void *other) {
     return strcmp(*(const char *const *)one, *(const char *const *)other);
 }
 
-static void suspect_if_named(const void *node, VISIT visit, void *data)
-{
+static void suspect_if_named(const void *node, VISIT visit, void *data) {
     struct client *client = *(struct client *const *)node;
     const struct search *search = data;
-    if ((visit != postorder && visit != leaf) || client->pending_address) return;
+    if ((visit != postorder && visit != leaf) || client->pending_address) {
+        return;
+    }
     /* A session is the revision, the ticket or the authenticator, and the proven name, with spaces between them. */
     const char *authenticator = strchr(text_of(client->names, "session"), ' ');
     const char *subject = authenticator ? strchr(authenticator + 1, ' ') : NULL;
     const char *own[] = {client->id, text_of(client->names, "username"), subject ? subject + 1 : ""};
     for (int i = 0; i < 3; i++) {
-        client->is_suspect |= !search->names || bsearch(&own[i], search->names, search->count, sizeof *own, compare_names);
+        client->is_suspect |=
+            !search->names || bsearch(&own[i], search->names, search->count, sizeof *own, compare_names);
     }
 }
 
-static void find_suspects(struct plugin *plugin, const cJSON *response)
-{
+static void find_suspects(struct plugin *plugin, const cJSON *response) {
     const cJSON *names = cJSON_GetObjectItem(response, "names"), *name;
     struct search search = {0};
     if (!cJSON_IsTrue(cJSON_GetObjectItem(response, "everybody"))) {
-        if (!cJSON_GetArraySize(names)) return;
+        if (!cJSON_GetArraySize(names)) {
+            return;
+        }
         search.names = calloc((size_t)cJSON_GetArraySize(names), sizeof *search.names);
         cJSON_ArrayForEach(name, names) {
-            if (search.names && cJSON_IsString(name)) search.names[search.count++] = name->valuestring;
+            if (search.names && cJSON_IsString(name)) {
+                search.names[search.count++] = name->valuestring;
+            }
         }
-        if (search.names) qsort((void *)search.names, search.count, sizeof *search.names, compare_names);
+        if (search.names) {
+            qsort((void *)search.names, search.count, sizeof *search.names, compare_names);
+        }
     }
     twalk_r(plugin->clients, suspect_if_named, &search);
     free((void *)search.names);
@@ -89,14 +96,12 @@ static void find_suspects(struct plugin *plugin, const cJSON *response)
 }
 
 /* The next request asks whether this client is revoked. */
-void suspect_client(struct plugin *plugin, struct client *client)
-{
+void suspect_client(struct plugin *plugin, struct client *client) {
     client->is_suspect = plugin->revocations->has_suspects = true;
 }
 
 /* A node that lags can admit a client whose revocation the plugin has seen already. */
-void note_login(struct plugin *plugin, struct client *client)
-{
+void note_login(struct plugin *plugin, struct client *client) {
     client->is_suspect = strtod(text_of(client->names, "session"), NULL) < plugin->revocations->revision;
     plugin->revocations->has_suspects |= client->is_suspect;
 }
@@ -110,64 +115,85 @@ struct batch {
     bool is_full;
 };
 
-static void add_if_suspect(const void *node, VISIT visit, void *data)
-{
+static void add_if_suspect(const void *node, VISIT visit, void *data) {
     struct client *client = *(struct client *const *)node;
     struct batch *batch = data;
-    if ((visit != postorder && visit != leaf) || batch->is_full || !client->is_suspect) return;
+    if ((visit != postorder && visit != leaf) || batch->is_full || !client->is_suspect) {
+        return;
+    }
     batch->is_full = batch->watch->batch_length == MAX_BATCH || batch->bytes > MAX_BATCH_BYTES
-                     || !cJSON_AddItemReferenceToArray(batch->clients, client->names);
-    if (batch->is_full) return;
+        || !cJSON_AddItemReferenceToArray(batch->clients, client->names);
+    if (batch->is_full) {
+        return;
+    }
     const cJSON *field;
-    cJSON_ArrayForEach(field, client->names) batch->bytes += strlen(field->valuestring) + 20;
+    cJSON_ArrayForEach(field, client->names) {
+        batch->bytes += strlen(field->valuestring) + 20;
+    }
     client->is_suspect = false;
     batch->watch->batch[batch->watch->batch_length++] = (struct suspect){client->connection, client->login};
 }
 
 /* Disconnects the revoked clients of a request. Without a response they all stay suspects. */
-static void end_batch(struct plugin *plugin, struct watch *watch, const cJSON *response)
-{
+static void end_batch(struct plugin *plugin, struct watch *watch, const cJSON *response) {
     bool is_revoked[MAX_BATCH] = {false};
     const cJSON *position;
     cJSON_ArrayForEach(position, cJSON_GetObjectItem(response, "revoked")) {
-        if (position->valueint >= 0 && position->valueint < MAX_BATCH) is_revoked[position->valueint] = true;
+        if (position->valueint >= 0 && position->valueint < MAX_BATCH) {
+            is_revoked[position->valueint] = true;
+        }
     }
     for (int i = 0; i < watch->batch_length; i++) {
         struct client *client = find_client(plugin, watch->batch[i].connection);
-        if (!client || client->login != watch->batch[i].login) continue;
-        if (!response) client->is_suspect = plugin->revocations->has_suspects = true;
-        if (is_revoked[i]) disconnect_revoked_client(plugin, client);
+        if (!client || client->login != watch->batch[i].login) {
+            continue;
+        }
+        if (!response) {
+            client->is_suspect = plugin->revocations->has_suspects = true;
+        }
+        if (is_revoked[i]) {
+            disconnect_revoked_client(plugin, client);
+        }
     }
     watch->batch_length = 0;
-    if (watch->has_lease_batch) end_lease_batch(plugin, response, watch->transfer.started);
+    if (watch->has_lease_batch) {
+        end_lease_batch(plugin, response, watch->transfer.started);
+    }
     watch->has_lease_batch = false;
 }
 
-static bool can_fetch_leases(const struct plugin *plugin, const struct watch *watch)
-{
+static bool can_fetch_leases(const struct plugin *plugin, const struct watch *watch) {
     return watch->is_current && watch->issues_leases && needs_lease_batch(plugin->leases);
 }
 
-static void begin_request(struct plugin *plugin, int index)
-{
+static void begin_request(struct plugin *plugin, int index) {
     struct revocations *state = plugin->revocations;
     struct watch *watch = &state->watches[index];
     cJSON *request = cJSON_CreateObject();
     watch->after = state->revision;
     watch->next_poll = now_ms() + POLL_INTERVAL_MS;
-    if (watch->after >= 0) cJSON_AddNumberToObject(request, "after", watch->after);
+    if (watch->after >= 0) {
+        cJSON_AddNumberToObject(request, "after", watch->after);
+    }
     if (state->has_suspects && watch->is_current) {
         struct batch batch = {.watch = watch, .clients = cJSON_AddArrayToObject(request, "clients")};
         twalk_r(plugin->clients, add_if_suspect, &batch);
         state->has_suspects = batch.is_full;
     }
-    if (plugin->cache_ms) cJSON_AddTrueToObject(request, "wants_lease");
+    if (plugin->cache_ms) {
+        cJSON_AddTrueToObject(request, "wants_lease");
+    }
     watch->has_lease_batch = can_fetch_leases(plugin, watch);
-    if (watch->has_lease_batch) begin_lease_batch(plugin, request);
+    if (watch->has_lease_batch) {
+        begin_lease_batch(plugin, request);
+    }
     watch->is_current = false;
     watch->body = cJSON_PrintUnformatted(request);
     cJSON_Delete(request);
-    if (watch->body && prepare_transfer(plugin, &watch->transfer, &plugin->nodes[index], "revocations", watch->body, POLL_TIMEOUT_MS)
+    if (watch->body
+        && prepare_transfer(
+            plugin, &watch->transfer, &plugin->nodes[index], "revocations", watch->body, POLL_TIMEOUT_MS
+        )
         && !curl_multi_add_handle(state->multi, watch->transfer.curl)) {
         return;
     }
@@ -176,83 +202,107 @@ static void begin_request(struct plugin *plugin, int index)
     end_batch(plugin, watch, NULL);
 }
 
-static void end_request(struct plugin *plugin, struct watch *watch, CURLcode error)
-{
+static void end_request(struct plugin *plugin, struct watch *watch, CURLcode error) {
     struct revocations *state = plugin->revocations;
     long status = 0;
     curl_easy_getinfo(watch->transfer.curl, CURLINFO_RESPONSE_CODE, &status);
     curl_multi_remove_handle(state->multi, watch->transfer.curl);
     cJSON_free(watch->body);
     watch->body = NULL;
-    cJSON *response = !error && status == 200 ? cJSON_ParseWithLength(watch->transfer.response, watch->transfer.response_bytes) : NULL;
+    cJSON *response = !error && status == 200
+        ? cJSON_ParseWithLength(watch->transfer.response, watch->transfer.response_bytes)
+        : NULL;
     const cJSON *revision = cJSON_GetObjectItem(response, "revision");
     bool is_list = cJSON_IsNumber(revision);
-    if (!is_list && !error && status != 503) watch->next_poll = now_ms() + REFUSED_INTERVAL_MS;
+    if (!is_list && !error && status != 503) {
+        watch->next_poll = now_ms() + REFUSED_INTERVAL_MS;
+    }
     /* A node goes back only if the cluster was restored from a backup. */
     bool is_restored = is_list && revision->valuedouble < watch->after;
     bool is_latest = is_restored || (is_list && revision->valuedouble >= state->revision);
-    if (is_latest) renew_leases(plugin, response, state->revision, watch->transfer.started);
+    if (is_latest) {
+        renew_leases(plugin, response, state->revision, watch->transfer.started);
+    }
     if (is_restored || (is_list && revision->valuedouble > state->revision)) {
         find_suspects(plugin, response);
         state->revision = revision->valuedouble;
-        if (cJSON_IsTrue(cJSON_GetObjectItem(response, "has_more"))) watch->next_poll = 0;
+        if (cJSON_IsTrue(cJSON_GetObjectItem(response, "has_more"))) {
+            watch->next_poll = 0;
+        }
     }
     watch->is_current = is_list;
     watch->issues_leases = cJSON_HasObjectItem(response, "changes");
-    if (is_list) watch->transfer.node->last_poll_response = now_ms();
+    if (is_list) {
+        watch->transfer.node->last_poll_response = now_ms();
+    }
     end_batch(plugin, watch, is_list ? response : NULL);
     cJSON_Delete(response);
 }
 
 /* Call it from a tick only. Returns whether the next tick should come soon. */
-bool follow_revocations(struct plugin *plugin)
-{
+bool follow_revocations(struct plugin *plugin) {
     struct revocations *state = plugin->revocations;
     /* A busy broker ticks thousands of times a second. */
-    if (now_ms() - state->last_tick < MIN_TICK_MS) return true;
+    if (now_ms() - state->last_tick < MIN_TICK_MS) {
+        return true;
+    }
     state->last_tick = now_ms();
     int count, running = 0;
     curl_multi_perform(state->multi, &count);
     for (CURLMsg *message; (message = curl_multi_info_read(state->multi, &count));) {
         struct watch *watch = state->watches;
-        while (watch->transfer.curl != message->easy_handle) watch++;
+        while (watch->transfer.curl != message->easy_handle) {
+            watch++;
+        }
         end_request(plugin, watch, message->data.result);
     }
     /* The node with the newest response gets the suspects, because an older one can have frozen since. */
     int newest = -1;
     for (int index = 0; index < plugin->node_count; index++) {
         struct watch *watch = &state->watches[index];
-        if (watch->is_current && (newest < 0 || watch->next_poll > state->watches[newest].next_poll)) newest = index;
+        if (watch->is_current && (newest < 0 || watch->next_poll > state->watches[newest].next_poll)) {
+            newest = index;
+        }
     }
-    if (newest >= 0 && (state->has_suspects || can_fetch_leases(plugin, &state->watches[newest]))) begin_request(plugin, newest);
+    if (newest >= 0 && (state->has_suspects || can_fetch_leases(plugin, &state->watches[newest]))) {
+        begin_request(plugin, newest);
+    }
     bool has_clients = plugin->client_count || !TAILQ_EMPTY(&plugin->leases->offline);
     int64_t now = now_ms();
     for (int index = 0; index < plugin->node_count; index++) {
         struct watch *watch = &state->watches[index];
-        if (has_clients && !watch->body && now >= watch->next_poll) begin_request(plugin, index);
+        if (has_clients && !watch->body && now >= watch->next_poll) {
+            begin_request(plugin, index);
+        }
         running += watch->body && now - watch->transfer.started < POLL_INTERVAL_MS / 4;
     }
-    if (running) curl_multi_perform(state->multi, &count);
+    if (running) {
+        curl_multi_perform(state->multi, &count);
+    }
     return running;
 }
 
 /* Start and stop */
 
-bool start_revocations(struct plugin *plugin)
-{
+bool start_revocations(struct plugin *plugin) {
     struct revocations *state = plugin->revocations = calloc(1, sizeof *state);
-    if (!state || !(state->multi = curl_multi_init())) return false;
+    if (!state || !(state->multi = curl_multi_init())) {
+        return false;
+    }
     curl_multi_setopt(state->multi, CURLMOPT_MAXCONNECTS, (long)MAX_NODES);
     state->revision = -1;
     return true;
 }
 
-void free_revocations(struct plugin *plugin)
-{
+void free_revocations(struct plugin *plugin) {
     struct revocations *state = plugin->revocations;
-    if (!state) return;
+    if (!state) {
+        return;
+    }
     for (struct watch *watch = state->watches; watch < state->watches + MAX_NODES; watch++) {
-        if (watch->body) curl_multi_remove_handle(state->multi, watch->transfer.curl);
+        if (watch->body) {
+            curl_multi_remove_handle(state->multi, watch->transfer.curl);
+        }
         free_transfer(&watch->transfer);
         cJSON_free(watch->body);
     }

@@ -1,14 +1,17 @@
-/* Decides about topics. The client's lease decides about messages. A node decides about subscriptions, and where no lease does. */
+/* Decides about topics. The client's lease decides about messages. A node decides about subscriptions, and where no
+ * lease does. */
 
 #include "leases.h"
 #include "matcher.h"
 
 /* How long the plugin may take to disconnect a client whose login has expired. */
 #define EXPIRY_MARGIN_MS 1000
-/* Some denials of a list go to a node: one of each client in this interval, and so many publications and deliveries of all clients. */
+/* Some denials of a list go to a node: one of each client in this interval, and so many publications and deliveries of
+ * all clients. */
 #define REPORT_INTERVAL_MS 1000
 #define MAX_REPORTS 20
-/* This part of the budget is kept for the first denied topics of clients, so that clients that keep trying cannot hide them. */
+/* This part of the budget is kept for the first denied topics of clients, so that clients that keep trying cannot hide
+ * them. */
 #define RESERVED_REPORTS 10
 /* A rule source has failed. The node works, so the plugin refuses this one access and does not remember that. */
 #define UNDECIDED_BY_SOURCE (-100)
@@ -27,20 +30,20 @@ struct question {
 /* Leases */
 
 /* Whether a node has confirmed the list within `max_age_ms`. */
-static bool has_list(const struct plugin *plugin, const struct lease *lease, int64_t now, int64_t max_age_ms)
-{
-    return lease && lease->list && now < lease->expires_at && now < last_confirmation(plugin->leases, lease) + max_age_ms;
+static bool has_list(const struct plugin *plugin, const struct lease *lease, int64_t now, int64_t max_age_ms) {
+    return lease && lease->list && now < lease->expires_at
+        && now < last_confirmation(plugin->leases, lease) + max_age_ms;
 }
 
-static double revision_of(const struct lease *lease)
-{
+static double revision_of(const struct lease *lease) {
     return lease ? lease->revision : 0;
 }
 
-static enum verdict match_list(const struct question *question)
-{
+static enum verdict match_list(const struct question *question) {
     const struct mosquitto_evt_acl_check *event = question->event;
-    if (event->access == MOSQ_ACL_SUBSCRIBE) return ASK_NODE;
+    if (event->access == MOSQ_ACL_SUBSCRIBE) {
+        return ASK_NODE;
+    }
     struct message message = {
         .topic = event->topic,
         .is_delivery = event->access == MOSQ_ACL_READ,
@@ -50,44 +53,58 @@ static enum verdict match_list(const struct question *question)
     return match_message(question->lease->list->text, &message);
 }
 
-static enum verdict ask_list(const struct plugin *plugin, const struct question *question, int64_t now, int64_t max_age_ms)
-{
+static enum verdict ask_list(
+    const struct plugin *plugin, const struct question *question, int64_t now, int64_t max_age_ms
+) {
     return has_list(plugin, question->lease, now, max_age_ms) ? match_list(question) : ASK_NODE;
 }
 
-static int result_of_verdict(enum verdict verdict)
-{
+static int result_of_verdict(enum verdict verdict) {
     return verdict == ALLOW ? MOSQ_ERR_SUCCESS : MOSQ_ERR_ACL_DENIED;
 }
 
-static struct lease *find_lease(struct plugin *plugin, const struct question *question)
-{
+static struct lease *find_lease(struct plugin *plugin, const struct question *question) {
     struct client_names names = names_of(question->event->client);
-    if (question->client) return lease_of_client(plugin, question->client, names);
-    if (question->event->access == MOSQ_ACL_SUBSCRIBE) return NULL;
+    if (question->client) {
+        return lease_of_client(plugin, question->client, names);
+    }
+    if (question->event->access == MOSQ_ACL_SUBSCRIBE) {
+        return NULL;
+    }
     struct lease *lease = offline_lease(plugin, names);
     bool is_will = question->event->access == MOSQ_ACL_WRITE && *names.address;
-    if (lease && !is_will) lease->is_kept = true;
-    if (question->event->access == MOSQ_ACL_WRITE && !is_will) plugin->checks_retain_source = true;
+    if (lease && !is_will) {
+        lease->is_kept = true;
+    }
+    if (question->event->access == MOSQ_ACL_WRITE && !is_will) {
+        plugin->checks_retain_source = true;
+    }
     return lease;
 }
 
 /* Nodes */
 
 /* Returns NULL if memory is short. */
-static char *print_question(struct plugin *plugin, const struct question *question, bool wants_lease)
-{
+static char *print_question(struct plugin *plugin, const struct question *question, bool wants_lease) {
     const struct mosquitto_evt_acl_check *event = question->event;
     bool is_subscription = event->access == MOSQ_ACL_SUBSCRIBE;
     cJSON *request = new_request(plugin, names_of(event->client));
     add_text(request, "action", event->access == MOSQ_ACL_READ ? "receive" : is_subscription ? "subscribe" : "publish");
     add_text(request, "topic", event->topic);
-    if (question->client) add_text(request, "session", text_of(question->client->names, "session"));
+    if (question->client) {
+        add_text(request, "session", text_of(question->client->names, "session"));
+    }
     cJSON_AddNumberToObject(request, "qos", event->qos);
     cJSON_AddBoolToObject(request, "retain", event->retain);
-    if (is_subscription && plugin->filter_subscriptions) cJSON_AddTrueToObject(request, "filters_deliveries");
-    if (question->is_offline) cJSON_AddTrueToObject(request, "is_offline");
-    if (wants_lease) cJSON_AddTrueToObject(request, "wants_lease");
+    if (is_subscription && plugin->filter_subscriptions) {
+        cJSON_AddTrueToObject(request, "filters_deliveries");
+    }
+    if (question->is_offline) {
+        cJSON_AddTrueToObject(request, "is_offline");
+    }
+    if (wants_lease) {
+        cJSON_AddTrueToObject(request, "wants_lease");
+    }
     cJSON_AddNumberToObject(request, "timeout_ms", (double)(plugin->timeout_ms * 3 / 4));
     char *body = cJSON_PrintUnformatted(request);
     cJSON_Delete(request);
@@ -95,8 +112,7 @@ static char *print_question(struct plugin *plugin, const struct question *questi
 }
 
 /* Returns MOSQ_ERR_UNKNOWN if no node has decided, or UNDECIDED_BY_SOURCE. */
-static int ask_node(struct plugin *plugin, const struct question *question, bool wants_lease, enum patience patience)
-{
+static int ask_node(struct plugin *plugin, const struct question *question, bool wants_lease, enum patience patience) {
     /* The lease of a connection must not lose its expiry. */
     bool takes_lease = question->lease && !(question->client && question->is_offline);
     char *body = print_question(plugin, question, wants_lease && takes_lease);
@@ -105,100 +121,144 @@ static int ask_node(struct plugin *plugin, const struct question *question, bool
     const cJSON *lease = cJSON_GetObjectItemCaseSensitive(response, "lease");
     read_lease(plugin, question->lease, lease, question->asked_at);
     /* No revocation announces that a user has expired, or that the nodes have forgotten a login. */
-    if (question->client && cJSON_IsTrue(cJSON_GetObjectItem(response, "is_cut_off"))) suspect_client(plugin, question->client);
+    if (question->client && cJSON_IsTrue(cJSON_GetObjectItem(response, "is_cut_off"))) {
+        suspect_client(plugin, question->client);
+    }
     int result = result_of(response, MOSQ_ERR_ACL_DENIED);
-    if (is_older_lease(question->lease, lease) && match_list(question) == DENY) result = MOSQ_ERR_ACL_DENIED;
-    if (cJSON_IsTrue(cJSON_GetObjectItem(response, "is_undecided"))) result = UNDECIDED_BY_SOURCE;
+    if (is_older_lease(question->lease, lease) && match_list(question) == DENY) {
+        result = MOSQ_ERR_ACL_DENIED;
+    }
+    if (cJSON_IsTrue(cJSON_GetObjectItem(response, "is_undecided"))) {
+        result = UNDECIDED_BY_SOURCE;
+    }
     cJSON_Delete(response);
     return result;
 }
 
-/* Takes a recent decision about the same question, or asks a node. During an outage, older lists and decisions count. */
-static int decide_without_list(struct plugin *plugin, const struct question *question)
-{
+/* Takes a recent decision about the same question, or asks a node. During an outage, older lists and decisions count.
+ */
+static int decide_without_list(struct plugin *plugin, const struct question *question) {
     int64_t now = question->asked_at;
-    struct cached_decision decision = {.login = question->client ? question->client->login : 0, .expires_at = now + plugin->cache_ms};
+    struct cached_decision decision = {
+        .login = question->client ? question->client->login : 0, .expires_at = now + plugin->cache_ms};
     unsigned char *hash = decision.request_hash;
     char *body = print_question(plugin, question, false);
     bool is_hashed = body && SHA256((const unsigned char *)body, strlen(body), hash);
     cJSON_free(body);
-    if (!is_hashed) return MOSQ_ERR_NOMEM;
+    if (!is_hashed) {
+        return MOSQ_ERR_NOMEM;
+    }
     struct cached_decision *slot = &plugin->cache[(hash[0] << 8 | hash[1]) % CACHE_SLOTS];
     bool is_cached = slot->login == decision.login && !memcmp(slot->request_hash, hash, SHA256_DIGEST_LENGTH);
-    if (is_cached && now < slot->expires_at && slot->revision == revision_of(question->lease)) return slot->result;
+    if (is_cached && now < slot->expires_at && slot->revision == revision_of(question->lease)) {
+        return slot->result;
+    }
 
     /* A rule that has just allowed a subscription must also allow the retained messages that follow it. */
-    bool wants_lease = question->event->access == MOSQ_ACL_SUBSCRIBE || !has_list(plugin, question->lease, now, plugin->cache_ms);
+    bool wants_lease =
+        question->event->access == MOSQ_ACL_SUBSCRIBE || !has_list(plugin, question->lease, now, plugin->cache_ms);
     decision.result = ask_node(plugin, question, wants_lease, WITH_PAUSE);
-    if (decision.result == UNDECIDED_BY_SOURCE) return MOSQ_ERR_ACL_DENIED;
+    if (decision.result == UNDECIDED_BY_SOURCE) {
+        return MOSQ_ERR_ACL_DENIED;
+    }
     if (decision.result != MOSQ_ERR_UNKNOWN) {
         decision.revision = revision_of(question->lease);
         /* A cached decision must not outlive the list that has come with it. */
-        if (ask_list(plugin, question, now, plugin->cache_ms) == ASK_NODE) *slot = decision;
+        if (ask_list(plugin, question, now, plugin->cache_ms) == ASK_NODE) {
+            *slot = decision;
+        }
         return decision.result;
     }
-    if (!plugin->last_failure || !plugin->cache_ms) return MOSQ_ERR_UNKNOWN;
+    if (!plugin->last_failure || !plugin->cache_ms) {
+        return MOSQ_ERR_UNKNOWN;
+    }
     enum verdict stale = ask_list(plugin, question, now_ms(), plugin->cache_ms + plugin->stale_ms);
-    if (stale != ASK_NODE) return result_of_verdict(stale);
+    if (stale != ASK_NODE) {
+        return result_of_verdict(stale);
+    }
     return is_cached && now_ms() < slot->expires_at + plugin->stale_ms ? slot->result : MOSQ_ERR_UNKNOWN;
 }
 
 /* Returns true once for each of the first topics to which the client may not publish. */
-static bool take_first_report(struct lease *lease, const char *topic)
-{
-    if (lease->first_report_count == MAX_FIRST_REPORTS) return false;
+static bool take_first_report(struct lease *lease, const char *topic) {
+    if (lease->first_report_count == MAX_FIRST_REPORTS) {
+        return false;
+    }
     uint32_t hash = 0;
-    for (const char *letter = topic; *letter; letter++) hash = hash * 257 + (unsigned char)*letter;
+    for (const char *letter = topic; *letter; letter++) {
+        hash = hash * 257 + (unsigned char)*letter;
+    }
     for (int index = 0; index < lease->first_report_count; index++) {
-        if (lease->first_reports[index] == hash) return false;
+        if (lease->first_reports[index] == hash) {
+            return false;
+        }
     }
     lease->first_reports[lease->first_report_count++] = hash;
     return true;
 }
 
-/* Takes a report from the budgets of the client and the broker. Filtered deliveries are frequent, so they have a budget of their own. */
-static bool take_report(struct plugin *plugin, const struct question *question)
-{
-    struct report_budget *budget = question->event->access == MOSQ_ACL_READ ? &plugin->delivery_reports : &plugin->publication_reports;
+/* Takes a report from the budgets of the client and the broker. Filtered deliveries are frequent, so they have a budget
+ * of their own. */
+static bool take_report(struct plugin *plugin, const struct question *question) {
+    struct report_budget *budget =
+        question->event->access == MOSQ_ACL_READ ? &plugin->delivery_reports : &plugin->publication_reports;
     int64_t now = question->asked_at;
-    if (now >= budget->refill_at) *budget = (struct report_budget){.left = MAX_REPORTS, .refill_at = now + REPORT_INTERVAL_MS};
-    if (!budget->left) return false;
+    if (now >= budget->refill_at) {
+        *budget = (struct report_budget){.left = MAX_REPORTS, .refill_at = now + REPORT_INTERVAL_MS};
+    }
+    if (!budget->left) {
+        return false;
+    }
     bool is_publication = question->event->access == MOSQ_ACL_WRITE;
     bool is_first = is_publication && take_first_report(question->lease, question->event->topic);
     int reserved = is_publication ? RESERVED_REPORTS : 0;
-    if (!is_first && (budget->left <= reserved || now < question->lease->next_report)) return false;
+    if (!is_first && (budget->left <= reserved || now < question->lease->next_report)) {
+        return false;
+    }
     budget->left--;
     question->lease->next_report = now + REPORT_INTERVAL_MS;
     return true;
 }
 
-static int decide(struct plugin *plugin, const struct question *question)
-{
+static int decide(struct plugin *plugin, const struct question *question) {
     enum verdict verdict = ask_list(plugin, question, question->asked_at, plugin->cache_ms);
     if (verdict == DENY && take_report(plugin, question)) {
-        /* The node logs and lists the denial with its rule. It also sends the present list, so a new right applies at once. */
+        /* The node logs and lists the denial with its rule. It also sends the present list, so a new right applies at
+         * once. */
         ask_node(plugin, question, true, WITHOUT_PAUSE);
         verdict = ask_list(plugin, question, question->asked_at, plugin->cache_ms);
     }
     return verdict == ASK_NODE ? decide_without_list(plugin, question) : result_of_verdict(verdict);
 }
 
-int on_topic(struct plugin *plugin, const struct mosquitto_evt_acl_check *event)
-{
+int on_topic(struct plugin *plugin, const struct mosquitto_evt_acl_check *event) {
     bool is_delivery = event->access == MOSQ_ACL_READ;
     bool is_subscription = event->access == MOSQ_ACL_SUBSCRIBE;
-    if (event->access == MOSQ_ACL_UNSUBSCRIBE) return MOSQ_ERR_SUCCESS;
-    if (is_subscription && plugin->keeps_subscriptions) return MOSQ_ERR_SUCCESS;
-    if (is_stranger(plugin, event->client)) return MOSQ_ERR_ACL_DENIED;
-    if (is_subscription && plugin->refuses_shared && !strncmp(event->topic, "$share/", 7)) return MOSQ_ERR_ACL_DENIED;
+    if (event->access == MOSQ_ACL_UNSUBSCRIBE) {
+        return MOSQ_ERR_SUCCESS;
+    }
+    if (is_subscription && plugin->keeps_subscriptions) {
+        return MOSQ_ERR_SUCCESS;
+    }
+    if (is_stranger(plugin, event->client)) {
+        return MOSQ_ERR_ACL_DENIED;
+    }
+    if (is_subscription && plugin->refuses_shared && !strncmp(event->topic, "$share/", 7)) {
+        return MOSQ_ERR_ACL_DENIED;
+    }
     struct client *client = find_asking_client(plugin, event->client);
     int64_t now = now_ms();
     bool has_expired = client && now >= client->expires_at;
     /* The next tick disconnects the client. Mosquitto 2.0.11 has no ticks with `per_listener_settings`. */
-    if (has_expired && !is_delivery) return MOSQ_ERR_UNKNOWN;
-    if (has_expired && now - client->expires_at > EXPIRY_MARGIN_MS) return MOSQ_ERR_ACL_DENIED;
+    if (has_expired && !is_delivery) {
+        return MOSQ_ERR_UNKNOWN;
+    }
+    if (has_expired && now - client->expires_at > EXPIRY_MARGIN_MS) {
+        return MOSQ_ERR_ACL_DENIED;
+    }
 
-    /* Around the expiry only this clock decides, because a message that the node denies before the disconnect is lost. */
+    /* Around the expiry only this clock decides, because a message that the node denies before the disconnect is lost.
+     */
     bool is_ending = client && now >= client->expires_at - EXPIRY_MARGIN_MS;
     bool is_leaving = !client && plugin->is_disconnecting;
     struct question question = {
@@ -208,11 +268,15 @@ int on_topic(struct plugin *plugin, const struct mosquitto_evt_acl_check *event)
         .asked_at = now,
     };
     question.lease = find_lease(plugin, &question);
-    if (question.lease) question.lease->used_at = now;
+    if (question.lease) {
+        question.lease->used_at = now;
+    }
     int result = decide(plugin, &question);
 
-    /* With `check_retain_source`, Mosquitto asks before each delivery of a retained message about its sender, without an address. */
-    if (plugin->checks_retain_source && client && event->access == MOSQ_ACL_WRITE && event->retain && result == MOSQ_ERR_SUCCESS) {
+    /* With `check_retain_source`, Mosquitto asks before each delivery of a retained message about its sender, without
+     * an address. */
+    if (plugin->checks_retain_source && client && event->access == MOSQ_ACL_WRITE && event->retain
+        && result == MOSQ_ERR_SUCCESS) {
         struct client_names sender = names_of(event->client);
         sender.address = "";
         prepare_offline_lease(plugin, sender);
