@@ -50,8 +50,7 @@ struct client *find_client(struct plugin *plugin, struct mosquitto *connection) 
     return *found;
 }
 
-static void free_client(void *pointer) {
-    struct client *client = pointer;
+static void free_client(struct client *client) {
     free(client->id);
     free(client->pending_address);
     free(client->auth_method);
@@ -60,19 +59,8 @@ static void free_client(void *pointer) {
     free(client);
 }
 
-void free_clients(struct plugin *plugin) {
-    tdestroy(plugin->clients, free_client);
-}
-
 static void clear_expiry(struct client *client) {
-    if (client->link) {
-        *client->link = client->next;
-    }
-    if (client->next) {
-        client->next->link = client->link;
-    }
-    client->next = NULL;
-    client->link = NULL;
+    list_remove(&client->among_expiring);
     client->expires_at = NEVER;
 }
 
@@ -80,7 +68,7 @@ static void clear_expiry(struct client *client) {
 static void remove_client(struct plugin *plugin, struct client *client) {
     *recent_slot(plugin, client->connection) = NULL;
     tdelete(client, &plugin->clients, compare_clients);
-    plugin->client_count--;
+    list_remove(&client->among_all);
     clear_expiry(client);
     free_lease(plugin, client->lease);
 }
@@ -92,6 +80,13 @@ void forget_client(struct plugin *plugin, struct mosquitto *connection) {
     }
     remove_client(plugin, client);
     free_client(client);
+}
+
+void free_clients(struct plugin *plugin) {
+    while (list_first(&plugin->all_clients)) {
+        struct client *client = list_first(&plugin->all_clients);
+        forget_client(plugin, client->connection);
+    }
 }
 
 /* Replaces the record of a connection. Returns NULL if memory is short. */
@@ -113,7 +108,7 @@ struct client *new_client(struct plugin *plugin, struct mosquitto *connection, b
     };
     if (client->id && client->names && (client->pending_address || !is_pending)
         && tsearch(client, &plugin->clients, compare_clients)) {
-        plugin->client_count++;
+        list_append(&plugin->all_clients, &client->among_all, client);
         return client;
     }
     free_client(client);
@@ -140,11 +135,7 @@ void admit_client(struct plugin *plugin, struct client *client, const cJSON *res
     }
     client->expires_at = now_ms() + (int64_t)time_left->valuedouble;
     plugin->next_expiry = least(plugin->next_expiry, client->expires_at);
-    if ((client->next = plugin->expiring)) {
-        client->next->link = &client->next;
-    }
-    client->link = &plugin->expiring;
-    plugin->expiring = client;
+    list_append(&plugin->expiring, &client->among_expiring, client);
 }
 
 /* The record of a connection that Mosquitto asks about, or NULL if the client is offline.
@@ -226,22 +217,23 @@ void disconnect_expired_clients(struct plugin *plugin) {
     if (now < plugin->next_expiry) {
         return;
     }
-    struct client *expired = NULL;
-    for (struct client *client = plugin->expiring, *next; client; client = next) {
-        next = client->next;
+    struct list expired;
+    list_init(&expired);
+    struct client *next;
+    for (struct client *client = list_first(&plugin->expiring); client; client = next) {
+        next = list_next(&client->among_expiring);
         if (now < client->expires_at) {
             next_expiry = least(next_expiry, client->expires_at);
             continue;
         }
         remove_client(plugin, client);
-        client->next = expired;
-        expired = client;
+        list_append(&expired, &client->among_expiring, client);
     }
     plugin->next_expiry = greatest(next_expiry, now + EXPIRY_INTERVAL_MS);
     /* Only after the walk, because Mosquitto calls the plugin while it disconnects a client. */
-    while (expired) {
-        struct client *client = expired;
-        expired = client->next;
+    while (list_first(&expired)) {
+        struct client *client = list_first(&expired);
+        list_remove(&client->among_expiring);
         mosquitto_log_printf(MOSQ_LOG_NOTICE, "portcullis: the login of client %s has expired", client->id);
         /* Mosquitto then checks the client's subscriptions again, and removes those that are denied. */
         plugin->is_disconnecting = true;

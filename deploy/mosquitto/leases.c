@@ -94,16 +94,15 @@ void free_lease(struct plugin *plugin, struct lease *lease) {
         return;
     }
     replace_list(leases, lease, NULL);
-    stop_wanting(leases, lease);
+    list_remove(&lease->among_wanted);
+    list_remove(&lease->by_use);
     if (lease->batch_slot) {
         *lease->batch_slot = NULL;
     }
     if (lease->client) {
         lease->client->lease = NULL;
-        TAILQ_REMOVE(&leases->connected, lease, by_use);
     } else {
         tdelete(lease, &leases->offline_by_names, compare_names);
-        TAILQ_REMOVE(&leases->offline, lease, by_use);
         leases->offline_bytes -= lease->bytes;
     }
     free(lease);
@@ -117,7 +116,7 @@ struct lease *lease_of_client(struct plugin *plugin, struct client *client, stru
     free_lease(plugin, client->lease);
     struct lease *lease = new_lease(plugin, client, names);
     if (lease) {
-        TAILQ_INSERT_TAIL(&plugin->leases->connected, lease, by_use);
+        list_append(&plugin->leases->connected, &lease->by_use, lease);
     }
     client->lease = lease;
     return lease;
@@ -125,7 +124,7 @@ struct lease *lease_of_client(struct plugin *plugin, struct client *client, stru
 
 static struct lease *find_offline_lease(struct leases *leases, struct client_names names) {
     /* The retained messages of a sender mostly follow each other. */
-    struct lease *last = TAILQ_LAST(&leases->offline, lease_queue);
+    struct lease *last = list_last(&leases->offline);
     if (last && !compare_names(&last->names, &names)) {
         return last;
     }
@@ -137,12 +136,12 @@ static struct lease *find_offline_lease(struct leases *leases, struct client_nam
 struct lease *offline_lease(struct plugin *plugin, struct client_names names) {
     struct leases *leases = plugin->leases;
     while (leases->offline_bytes > MAX_OFFLINE_BYTES) {
-        free_lease(plugin, TAILQ_FIRST(&leases->offline));
+        free_lease(plugin, list_first(&leases->offline));
     }
     struct lease *lease = find_offline_lease(leases, names);
     if (lease && !strcmp(lease->names.address, names.address)) {
-        TAILQ_REMOVE(&leases->offline, lease, by_use);
-        TAILQ_INSERT_TAIL(&leases->offline, lease, by_use);
+        list_remove(&lease->by_use);
+        list_append(&leases->offline, &lease->by_use, lease);
         return lease;
     }
     free_lease(plugin, lease);
@@ -151,7 +150,7 @@ struct lease *offline_lease(struct plugin *plugin, struct client_names names) {
         free(lease);
         return NULL;
     }
-    TAILQ_INSERT_TAIL(&leases->offline, lease, by_use);
+    list_append(&leases->offline, &lease->by_use, lease);
     leases->offline_bytes += lease->bytes;
     return lease;
 }
@@ -292,9 +291,9 @@ bool start_leases(struct plugin *plugin) {
     if (!leases) {
         return false;
     }
-    TAILQ_INIT(&leases->connected);
-    TAILQ_INIT(&leases->offline);
-    TAILQ_INIT(&leases->wanted);
+    list_init(&leases->connected);
+    list_init(&leases->offline);
+    list_init(&leases->wanted);
     return true;
 }
 
@@ -304,11 +303,11 @@ void free_leases(struct plugin *plugin) {
     if (!leases) {
         return;
     }
-    while (!TAILQ_EMPTY(&leases->connected)) {
-        free_lease(plugin, TAILQ_FIRST(&leases->connected));
+    while (list_first(&leases->connected)) {
+        free_lease(plugin, list_first(&leases->connected));
     }
-    while (!TAILQ_EMPTY(&leases->offline)) {
-        free_lease(plugin, TAILQ_FIRST(&leases->offline));
+    while (list_first(&leases->offline)) {
+        free_lease(plugin, list_first(&leases->offline));
     }
     free(leases);
 }

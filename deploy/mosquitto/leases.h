@@ -8,8 +8,6 @@
 
 #include "plugin.h"
 
-#include <sys/queue.h>
-
 /* The nodes report changes by the buckets of names. */
 #define BUCKETS 65536
 /* A lease that depends on more names is not renewed. */
@@ -54,27 +52,24 @@ struct lease {
     int bucket_count;
     /* Without this flag, an offline lease serves only a will, and the next sweep frees it. */
     bool is_kept;
-    bool is_wanted;
     /* The place of the lease in the request in flight, or NULL. */
     struct lease **batch_slot;
-    TAILQ_ENTRY(lease) by_use;
-    TAILQ_ENTRY(lease) among_wanted;
+    struct list_node by_use;
+    struct list_node among_wanted;
     /* The size of this record with the text of its names, which follows it. */
     size_t bytes;
     char text[];
 };
 
-TAILQ_HEAD(lease_queue, lease);
-
 struct leases {
-    struct lease_queue connected;
+    struct list connected;
     /* The least recently used lease comes first. */
-    struct lease_queue offline;
+    struct list offline;
     size_t offline_bytes;
     /* Trees of struct lease and of struct topic_list. */
     void *offline_by_names;
     void *lists;
-    struct lease_queue wanted;
+    struct list wanted;
     struct lease *batch[MAX_LEASE_BATCH];
     int batch_length;
     /* What the polls have reported. A list from before one of these revisions can lack a change. */
@@ -85,8 +80,6 @@ struct leases {
     int64_t renewed_at;
     int64_t next_sweep;
 };
-
-#pragma GCC visibility push(hidden)
 
 /* leases.c */
 bool start_leases(struct plugin *plugin);
@@ -103,13 +96,10 @@ void free_leases(struct plugin *plugin);
 /* renewals.c */
 int64_t last_confirmation(const struct leases *leases, const struct lease *lease);
 void want_lease(struct leases *leases, struct lease *lease);
-void stop_wanting(struct leases *leases, struct lease *lease);
 bool can_lack_change(const struct leases *leases, const struct lease *lease);
 void renew_leases(struct plugin *plugin, const cJSON *response, double seen_revision, int64_t asked_at);
 bool needs_lease_batch(const struct leases *leases);
 void begin_lease_batch(struct plugin *plugin, cJSON *request);
 void end_lease_batch(struct plugin *plugin, const cJSON *response, int64_t asked_at);
-
-#pragma GCC visibility pop
 
 #endif

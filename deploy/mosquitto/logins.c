@@ -493,9 +493,9 @@ static void complete_delayed(struct plugin *plugin, struct login *login) {
     if (!login->response) {
         mosquitto_log_printf(MOSQ_LOG_WARNING, "portcullis: no node has decided about client %s", login->client_id);
     }
-    mosquitto_complete_basic_auth(login->client_id, is_admitted ? MOSQ_ERR_SUCCESS : MOSQ_ERR_AUTH);
+    complete_delayed_login(login->client_id, is_admitted ? MOSQ_ERR_SUCCESS : MOSQ_ERR_AUTH);
     /* The client has left. The expiry of its login must not disconnect another client with its ID. */
-    if (is_admitted && mosquitto_client(login->client_id) != login->connection) {
+    if (is_admitted && !is_known_by_id(login->connection, login->client_id)) {
         forget_client(plugin, login->connection);
     }
 }

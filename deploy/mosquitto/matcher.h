@@ -20,6 +20,6 @@ struct message {
 };
 
 /* The verdict for a list or a message that is not valid is ASK_NODE. */
-__attribute__((visibility("hidden"))) enum verdict match_message(const char *list, const struct message *message);
+enum verdict match_message(const char *list, const struct message *message);
 
 #endif

@@ -3,7 +3,11 @@
 #ifndef PORTCULLIS_PLUGIN_H
 #define PORTCULLIS_PLUGIN_H
 
-#define _GNU_SOURCE
+/* The plugin needs only C11 and POSIX, so it also builds with musl. */
+#define _XOPEN_SOURCE 700
+
+#include "list.h"
+
 #include <search.h>
 #include <stdbool.h>
 #include <stdint.h>
@@ -23,10 +27,7 @@
 #include <openssl/sha.h>
 #include <openssl/x509.h>
 
-/* Parts of Mosquitto 2.1. They are declared here, so that one build serves both versions. With 2.0 the functions are
- * NULL. */
-__attribute__((weak)) void mosquitto_complete_basic_auth(const char *client_id, int result);
-__attribute__((weak)) struct mosquitto *mosquitto_client(const char *client_id);
+/* Numbers of Mosquitto 2.1. They are defined here, so that one build serves both versions. */
 #define ERR_AUTH_DELAYED (-5)
 /* These are also the reason codes of MQTT 5. */
 #define ERR_SERVER_UNAVAILABLE 136
@@ -95,7 +96,8 @@ struct client {
     char *exchange;
     /* Set if the login expires. The client is then in the list of such clients. */
     int64_t expires_at;
-    struct client *next, **link;
+    struct list_node among_expiring;
+    struct list_node among_all;
     /* The body of a check of this client: its names, and the session with its ticket that the node has returned for its
      * login. */
     cJSON *names;
@@ -147,12 +149,12 @@ struct plugin {
     /* 0 if the last request got a decision. */
     int64_t last_failure;
     int64_t next_warning;
-    /* A tree of struct client. */
+    /* Each struct client is in this tree, and in this list. */
     void *clients;
+    struct list all_clients;
     /* A shortcut into that tree, because a search takes longer than the decision about a message. */
     struct client *recent_clients[RECENT_CLIENT_SLOTS];
-    long client_count;
-    struct client *expiring;
+    struct list expiring;
     int64_t next_expiry;
     bool is_disconnecting;
     uint64_t login_count;
@@ -220,7 +222,11 @@ static inline int result_of(const cJSON *response, int denied) {
     return strcmp(result, "deny") ? MOSQ_ERR_UNKNOWN : denied;
 }
 
-#pragma GCC visibility push(hidden)
+/* broker.c */
+bool inspect_broker(void);
+bool is_mosquitto_2_1(void);
+bool is_known_by_id(const struct mosquitto *connection, const char *client_id);
+void complete_delayed_login(const char *client_id, int result);
 
 /* nodes.c */
 bool prepare_transfer(
@@ -264,6 +270,7 @@ int ensure_username(struct mosquitto *connection);
 void note_departure(struct plugin *plugin, struct mosquitto *connection);
 void note_password(struct plugin *plugin, struct client *client, const char *password);
 bool keep_session(struct plugin *plugin, const struct mosquitto_evt_basic_auth *event);
+void forget_departures(struct plugin *plugin);
 
 /* revocations.c */
 bool start_revocations(struct plugin *plugin);
@@ -274,7 +281,5 @@ void free_revocations(struct plugin *plugin);
 
 /* topics.c */
 int on_topic(struct plugin *plugin, const struct mosquitto_evt_acl_check *event);
-
-#pragma GCC visibility pop
 
 #endif

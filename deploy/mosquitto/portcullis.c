@@ -73,8 +73,8 @@ static int on_password(struct plugin *plugin, struct mosquitto_evt_basic_auth *e
     if (ensure_username(event->client)) {
         return MOSQ_ERR_NOMEM;
     }
-    bool is_2_1 = mosquitto_complete_basic_auth && mosquitto_client,
-         is_mqtt_5 = mosquitto_client_protocol_version(event->client) == 5;
+    bool is_2_1 = is_mosquitto_2_1();
+    bool is_mqtt_5 = mosquitto_client_protocol_version(event->client) == 5;
     /* Mosquitto 2.0 sends no reason codes. For MQTT 3, 2.1 would turn each of them into "not authorized". */
     bool has_reason_codes = is_2_1 && is_mqtt_5;
     /* Mosquitto 2.1.2 uses freed memory if a client with a Will Delay Interval disconnects while its login is delayed.
@@ -287,6 +287,11 @@ int mosquitto_plugin_init(mosquitto_plugin_id_t *id, void **userdata, struct mos
     plugin->cache_ms = 5000;
     plugin->stale_ms = 10000;
     plugin->next_expiry = NEVER;
+    list_init(&plugin->all_clients);
+    list_init(&plugin->expiring);
+    if (!inspect_broker()) {
+        return MOSQ_ERR_NOMEM;
+    }
     for (int i = 0; i < count; i++) {
         const char *why = set_option(plugin, options[i].key, options[i].value);
         if (why) {
@@ -328,7 +333,7 @@ int mosquitto_plugin_cleanup(void *userdata, struct mosquitto_opt *options, int 
     free_revocations(plugin);
     free_leases(plugin);
     free_clients(plugin);
-    tdestroy(plugin->departures, free);
+    forget_departures(plugin);
     free_transfer(&plugin->topic_transfer);
     curl_slist_free_all(plugin->headers);
     free(plugin->ca_file);

@@ -12,7 +12,7 @@
 int begin_reload(struct plugin *plugin) {
     plugin->reload_count++;
     plugin->is_reloading = true;
-    return mosquitto_client ? MOSQ_ERR_SUCCESS : MOSQ_ERR_PLUGIN_DEFER;
+    return is_mosquitto_2_1() ? MOSQ_ERR_SUCCESS : MOSQ_ERR_PLUGIN_DEFER;
 }
 
 /* Call it from each tick. No event reports the end of a reload. */
@@ -69,6 +69,15 @@ void note_departure(struct plugin *plugin, struct mosquitto *connection) {
     }
 }
 
+void forget_departures(struct plugin *plugin) {
+    /* Each node of a tree begins with its item. */
+    while (plugin->departures) {
+        struct departure *departure = *(struct departure **)plugin->departures;
+        tdelete(departure, &plugin->departures, compare_departures);
+        free(departure);
+    }
+}
+
 /* Records what the next reload needs to recognise an allowed login. */
 void note_password(struct plugin *plugin, struct client *client, const char *password) {
     hash_password(password, client->password_hash);
@@ -81,8 +90,8 @@ void note_password(struct plugin *plugin, struct client *client, const char *pas
 /* Whether the state of Mosquitto proves that it has accepted this connection earlier. */
 static bool has_session(const struct plugin *plugin, struct mosquitto *connection) {
     /* Mosquitto 2.1 finds a connection by its ID only after the login. */
-    if (mosquitto_client) {
-        return mosquitto_client(mosquitto_client_id(connection)) == connection;
+    if (is_mosquitto_2_1()) {
+        return is_known_by_id(connection, mosquitto_client_id(connection));
     }
     if (!plugin->is_reloading) {
         return false;
@@ -119,7 +128,7 @@ static struct client *find_admitted_client(struct plugin *plugin, struct mosquit
 static bool repeats_login(
     const struct plugin *plugin, const struct client *client, const struct mosquitto_evt_basic_auth *event
 ) {
-    if (mosquitto_client || !plugin->is_reloading || client->last_reload == plugin->reload_count) {
+    if (is_mosquitto_2_1() || !plugin->is_reloading || client->last_reload == plugin->reload_count) {
         return false;
     }
     if (client->may_be_offline || !has_name(client, "username", event->username)) {

@@ -20,23 +20,14 @@ int64_t last_confirmation(const struct leases *leases, const struct lease *lease
 
 /* Connected clients come first. */
 void want_lease(struct leases *leases, struct lease *lease) {
-    if (lease->is_wanted || lease->batch_slot) {
+    if (is_listed(&lease->among_wanted) || lease->batch_slot) {
         return;
     }
-    lease->is_wanted = true;
     if (lease->client) {
-        TAILQ_INSERT_HEAD(&leases->wanted, lease, among_wanted);
+        list_prepend(&leases->wanted, &lease->among_wanted, lease);
     } else {
-        TAILQ_INSERT_TAIL(&leases->wanted, lease, among_wanted);
+        list_append(&leases->wanted, &lease->among_wanted, lease);
     }
-}
-
-void stop_wanting(struct leases *leases, struct lease *lease) {
-    if (!lease->is_wanted) {
-        return;
-    }
-    lease->is_wanted = false;
-    TAILQ_REMOVE(&leases->wanted, lease, among_wanted);
 }
 
 /* Changes */
@@ -55,10 +46,10 @@ bool can_lack_change(const struct leases *leases, const struct lease *lease) {
 
 /* A touched list stays in use until its replacement arrives, but for no longer than `cache_ms` after its last
  * confirmation. */
-static void sweep(struct plugin *plugin, struct lease_queue *queue, int64_t now) {
+static void sweep(struct plugin *plugin, struct list *queue, int64_t now) {
     struct leases *leases = plugin->leases;
-    for (struct lease *lease = TAILQ_FIRST(queue), *next; lease; lease = next) {
-        next = TAILQ_NEXT(lease, by_use);
+    for (struct lease *lease = list_first(queue), *next; lease; lease = next) {
+        next = list_next(&lease->by_use);
         if (!lease->client && !lease->is_kept) {
             free_lease(plugin, lease);
             continue;
@@ -121,7 +112,7 @@ void renew_leases(struct plugin *plugin, const cJSON *response, double seen_revi
 
 /* Only one batch is in flight at a time. */
 bool needs_lease_batch(const struct leases *leases) {
-    return !leases->batch_length && !TAILQ_EMPTY(&leases->wanted);
+    return !leases->batch_length && list_first(&leases->wanted);
 }
 
 /* Adds the next wanted leases to a poll. */
@@ -129,9 +120,9 @@ void begin_lease_batch(struct plugin *plugin, cJSON *request) {
     struct leases *leases = plugin->leases;
     cJSON *clients = cJSON_AddArrayToObject(request, "leases");
     size_t bytes = 0;
-    while (clients && !TAILQ_EMPTY(&leases->wanted) && leases->batch_length < MAX_LEASE_BATCH
+    while (clients && list_first(&leases->wanted) && leases->batch_length < MAX_LEASE_BATCH
            && bytes < MAX_LEASE_BATCH_BYTES) {
-        struct lease *lease = TAILQ_FIRST(&leases->wanted);
+        struct lease *lease = list_first(&leases->wanted);
         const char *session = lease->client ? text_of(lease->client->names, "session") : "";
         cJSON *client = new_request(plugin, lease->names);
         if (!client) {
@@ -141,7 +132,7 @@ void begin_lease_batch(struct plugin *plugin, cJSON *request) {
         cJSON_AddBoolToObject(client, "is_offline", !lease->client);
         cJSON_AddItemToArray(clients, client);
         bytes += lease->bytes + strlen(session);
-        stop_wanting(leases, lease);
+        list_remove(&lease->among_wanted);
         lease->batch_slot = &leases->batch[leases->batch_length++];
         *lease->batch_slot = lease;
     }

@@ -57,10 +57,8 @@ static int compare_names(const void *one, const void *other) {
     return strcmp(*(const char *const *)one, *(const char *const *)other);
 }
 
-static void suspect_if_named(const void *node, VISIT visit, void *data) {
-    struct client *client = *(struct client *const *)node;
-    const struct search *search = data;
-    if ((visit != postorder && visit != leaf) || client->pending_address) {
+static void suspect_if_named(struct client *client, const struct search *search) {
+    if (client->pending_address) {
         return;
     }
     /* A session is the revision, the ticket or the authenticator, and the proven name, with spaces between them. */
@@ -90,7 +88,9 @@ static void find_suspects(struct plugin *plugin, const cJSON *response) {
             qsort((void *)search.names, search.count, sizeof *search.names, compare_names);
         }
     }
-    twalk_r(plugin->clients, suspect_if_named, &search);
+    for (struct client *client = list_first(&plugin->all_clients); client; client = list_next(&client->among_all)) {
+        suspect_if_named(client, &search);
+    }
     free((void *)search.names);
     plugin->revocations->has_suspects = true;
 }
@@ -108,30 +108,26 @@ void note_login(struct plugin *plugin, struct client *client) {
 
 /* Requests */
 
-struct batch {
-    struct watch *watch;
-    cJSON *clients;
-    size_t bytes;
-    bool is_full;
-};
-
-static void add_if_suspect(const void *node, VISIT visit, void *data) {
-    struct client *client = *(struct client *const *)node;
-    struct batch *batch = data;
-    if ((visit != postorder && visit != leaf) || batch->is_full || !client->is_suspect) {
-        return;
+/* Moves suspects into a request. Returns whether some are left. */
+static bool add_suspects(struct plugin *plugin, struct watch *watch, cJSON *request) {
+    cJSON *clients = cJSON_AddArrayToObject(request, "clients");
+    size_t bytes = 0;
+    for (struct client *client = list_first(&plugin->all_clients); client; client = list_next(&client->among_all)) {
+        if (!client->is_suspect) {
+            continue;
+        }
+        bool is_full = watch->batch_length == MAX_BATCH || bytes > MAX_BATCH_BYTES;
+        if (is_full || !cJSON_AddItemReferenceToArray(clients, client->names)) {
+            return true;
+        }
+        const cJSON *field;
+        cJSON_ArrayForEach(field, client->names) {
+            bytes += strlen(field->valuestring) + 20;
+        }
+        client->is_suspect = false;
+        watch->batch[watch->batch_length++] = (struct suspect){client->connection, client->login};
     }
-    batch->is_full = batch->watch->batch_length == MAX_BATCH || batch->bytes > MAX_BATCH_BYTES
-        || !cJSON_AddItemReferenceToArray(batch->clients, client->names);
-    if (batch->is_full) {
-        return;
-    }
-    const cJSON *field;
-    cJSON_ArrayForEach(field, client->names) {
-        batch->bytes += strlen(field->valuestring) + 20;
-    }
-    client->is_suspect = false;
-    batch->watch->batch[batch->watch->batch_length++] = (struct suspect){client->connection, client->login};
+    return false;
 }
 
 /* Disconnects the revoked clients of a request. Without a response they all stay suspects. */
@@ -176,9 +172,7 @@ static void begin_request(struct plugin *plugin, int index) {
         cJSON_AddNumberToObject(request, "after", watch->after);
     }
     if (state->has_suspects && watch->is_current) {
-        struct batch batch = {.watch = watch, .clients = cJSON_AddArrayToObject(request, "clients")};
-        twalk_r(plugin->clients, add_if_suspect, &batch);
-        state->has_suspects = batch.is_full;
+        state->has_suspects = add_suspects(plugin, watch, request);
     }
     if (plugin->cache_ms) {
         cJSON_AddTrueToObject(request, "wants_lease");
@@ -267,7 +261,7 @@ bool follow_revocations(struct plugin *plugin) {
     if (newest >= 0 && (state->has_suspects || can_fetch_leases(plugin, &state->watches[newest]))) {
         begin_request(plugin, newest);
     }
-    bool has_clients = plugin->client_count || !TAILQ_EMPTY(&plugin->leases->offline);
+    bool has_clients = list_first(&plugin->all_clients) || list_first(&plugin->leases->offline);
     int64_t now = now_ms();
     for (int index = 0; index < plugin->node_count; index++) {
         struct watch *watch = &state->watches[index];
