@@ -5,6 +5,12 @@
 /* How often the plugin looks for expired clients at most. */
 #define EXPIRY_INTERVAL_MS 100
 
+void start_clients(struct plugin *plugin) {
+    list_init(&plugin->clients.all);
+    list_init(&plugin->clients.expiring);
+    plugin->clients.next_expiry = NEVER;
+}
+
 static const char *or_empty(const char *text) {
     return text ? text : "";
 }
@@ -19,8 +25,8 @@ struct client_names names_of(struct mosquitto *connection) {
 
 cJSON *new_request(struct plugin *plugin, struct client_names names) {
     cJSON *request = cJSON_CreateObject();
-    add_text(request, "listener", plugin->listener);
-    add_text(request, "namespace", plugin->namespace);
+    add_text(request, "listener", plugin->options.listener);
+    add_text(request, "namespace", plugin->options.namespace);
     add_text(request, "username", names.username);
     add_text(request, "client_id", names.id);
     add_text(request, "peer_host", names.address);
@@ -28,13 +34,14 @@ cJSON *new_request(struct plugin *plugin, struct client_names names) {
 }
 
 static int compare_clients(const void *one, const void *other) {
-    const struct client *a = one, *b = other;
+    const struct client *a = one;
+    const struct client *b = other;
     return memcmp(&a->connection, &b->connection, sizeof a->connection);
 }
 
 /* Mosquitto's record of a connection has more than 512 bytes, so neighbours in memory get different slots. */
 static struct client **recent_slot(struct plugin *plugin, const struct mosquitto *connection) {
-    return &plugin->recent_clients[(uintptr_t)connection / 512 % RECENT_CLIENT_SLOTS];
+    return &plugin->clients.recent[(uintptr_t)connection / 512 % RECENT_CLIENT_SLOTS];
 }
 
 struct client *find_client(struct plugin *plugin, struct mosquitto *connection) {
@@ -42,7 +49,8 @@ struct client *find_client(struct plugin *plugin, struct mosquitto *connection) 
     if (*recent && (*recent)->connection == connection) {
         return *recent;
     }
-    struct client **found = tfind(&(struct client){.connection = connection}, &plugin->clients, compare_clients);
+    struct client **found =
+        tfind(&(struct client){.connection = connection}, &plugin->clients.by_connection, compare_clients);
     if (!found) {
         return NULL;
     }
@@ -67,7 +75,7 @@ static void clear_expiry(struct client *client) {
 /* The caller frees the record. */
 static void remove_client(struct plugin *plugin, struct client *client) {
     *recent_slot(plugin, client->connection) = NULL;
-    tdelete(client, &plugin->clients, compare_clients);
+    tdelete(client, &plugin->clients.by_connection, compare_clients);
     list_remove(&client->among_all);
     clear_expiry(client);
     free_lease(plugin, client->lease);
@@ -83,15 +91,16 @@ void forget_client(struct plugin *plugin, struct mosquitto *connection) {
 }
 
 void free_clients(struct plugin *plugin) {
-    while (list_first(&plugin->all_clients)) {
-        struct client *client = list_first(&plugin->all_clients);
+    while (list_first(&plugin->clients.all)) {
+        struct client *client = list_first(&plugin->clients.all);
         forget_client(plugin, client->connection);
     }
 }
 
 /* Replaces the record of a connection. Returns NULL if memory is short. */
 struct client *new_client(struct plugin *plugin, struct mosquitto *connection, bool is_pending) {
-    const char *id = mosquitto_client_id(connection), *address = mosquitto_client_address(connection);
+    const char *id = mosquitto_client_id(connection);
+    const char *address = mosquitto_client_address(connection);
     forget_client(plugin, connection);
     struct client *client = malloc(sizeof *client);
     if (!client) {
@@ -100,15 +109,15 @@ struct client *new_client(struct plugin *plugin, struct mosquitto *connection, b
     *client = (struct client){
         .connection = connection,
         .id = strdup(id ? id : ""),
-        .login = ++plugin->login_count,
+        .login = ++plugin->clients.login_count,
         .pending_address = is_pending ? strdup(address ? address : "") : NULL,
-        .last_reload = plugin->reload_count,
+        .last_reload = plugin->reloads.count,
         .expires_at = NEVER,
         .names = new_request(plugin, names_of(connection)),
     };
     if (client->id && client->names && (client->pending_address || !is_pending)
-        && tsearch(client, &plugin->clients, compare_clients)) {
-        list_append(&plugin->all_clients, &client->among_all, client);
+        && tsearch(client, &plugin->clients.by_connection, compare_clients)) {
+        list_append(&plugin->clients.all, &client->among_all, client);
         return client;
     }
     free_client(client);
@@ -134,8 +143,8 @@ void admit_client(struct plugin *plugin, struct client *client, const cJSON *res
         return;
     }
     client->expires_at = now_ms() + (int64_t)time_left->valuedouble;
-    plugin->next_expiry = least(plugin->next_expiry, client->expires_at);
-    list_append(&plugin->expiring, &client->among_expiring, client);
+    plugin->clients.next_expiry = least(plugin->clients.next_expiry, client->expires_at);
+    list_append(&plugin->clients.expiring, &client->among_expiring, client);
 }
 
 /* The record of a connection that Mosquitto asks about, or NULL if the client is offline.
@@ -154,7 +163,7 @@ struct client *find_asking_client(struct plugin *plugin, struct mosquitto *conne
     }
     X509 *certificate = mosquitto_client_certificate(connection);
     X509_free(certificate);
-    if (!certificate || !id || plugin->is_disconnecting) {
+    if (!certificate || !id || plugin->clients.is_disconnecting) {
         return NULL;
     }
     client = new_client(plugin, connection, false);
@@ -174,7 +183,8 @@ bool is_stranger(struct plugin *plugin, struct mosquitto *connection) {
     if (!client || !client->pending_address) {
         return false;
     }
-    const char *id = mosquitto_client_id(connection), *address = mosquitto_client_address(connection);
+    const char *id = mosquitto_client_id(connection);
+    const char *address = mosquitto_client_address(connection);
     if ((!id || !strcmp(id, client->id)) && (!address || !strcmp(address, client->pending_address))) {
         return true;
     }
@@ -205,22 +215,23 @@ void disconnect_revoked_client(struct plugin *plugin, struct client *client) {
     }
     forget_client(plugin, client->connection);
     mosquitto_log_printf(MOSQ_LOG_NOTICE, "portcullis: client %s is revoked", id);
-    plugin->is_disconnecting = true;
+    plugin->clients.is_disconnecting = true;
     mosquitto_kick_client_by_clientid(id, false);
-    plugin->is_disconnecting = false;
+    plugin->clients.is_disconnecting = false;
     free(id);
 }
 
 /* The clients send their will, and their session queues messages. */
 void disconnect_expired_clients(struct plugin *plugin) {
-    int64_t now = now_ms(), next_expiry = NEVER;
-    if (now < plugin->next_expiry) {
+    int64_t now = now_ms();
+    int64_t next_expiry = NEVER;
+    if (now < plugin->clients.next_expiry) {
         return;
     }
     struct list expired;
     list_init(&expired);
     struct client *next;
-    for (struct client *client = list_first(&plugin->expiring); client; client = next) {
+    for (struct client *client = list_first(&plugin->clients.expiring); client; client = next) {
         next = list_next(&client->among_expiring);
         if (now < client->expires_at) {
             next_expiry = least(next_expiry, client->expires_at);
@@ -229,16 +240,16 @@ void disconnect_expired_clients(struct plugin *plugin) {
         remove_client(plugin, client);
         list_append(&expired, &client->among_expiring, client);
     }
-    plugin->next_expiry = greatest(next_expiry, now + EXPIRY_INTERVAL_MS);
+    plugin->clients.next_expiry = greatest(next_expiry, now + EXPIRY_INTERVAL_MS);
     /* Only after the walk, because Mosquitto calls the plugin while it disconnects a client. */
     while (list_first(&expired)) {
         struct client *client = list_first(&expired);
         list_remove(&client->among_expiring);
         mosquitto_log_printf(MOSQ_LOG_NOTICE, "portcullis: the login of client %s has expired", client->id);
         /* Mosquitto then checks the client's subscriptions again, and removes those that are denied. */
-        plugin->is_disconnecting = true;
+        plugin->clients.is_disconnecting = true;
         mosquitto_kick_client_by_clientid(client->id, true);
-        plugin->is_disconnecting = false;
+        plugin->clients.is_disconnecting = false;
         free_client(client);
     }
 }

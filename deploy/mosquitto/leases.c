@@ -72,7 +72,7 @@ static bool has_names(const struct lease *lease, struct client_names names) {
 
 /* Returns NULL if leases are turned off, or if memory is short. */
 static struct lease *new_lease(struct plugin *plugin, struct client *client, struct client_names names) {
-    if (!plugin->cache_ms) {
+    if (!plugin->options.cache_ms) {
         return NULL;
     }
     size_t bytes = sizeof(struct lease) + strlen(names.username) + strlen(names.id) + strlen(names.address) + 3;
@@ -287,7 +287,8 @@ void begin_lease(struct plugin *plugin, struct client *client, const cJSON *resp
 /* Start and stop */
 
 bool start_leases(struct plugin *plugin) {
-    struct leases *leases = plugin->leases = calloc(1, sizeof *leases);
+    struct leases *leases = calloc(1, sizeof *leases);
+    plugin->leases = leases;
     if (!leases) {
         return false;
     }

@@ -49,7 +49,8 @@ struct login {
 };
 
 struct login_queue {
-    struct login *first, *last;
+    struct login *first;
+    struct login *last;
     int length;
 };
 
@@ -103,7 +104,11 @@ static void free_login(struct login *login) {
 
 static void push(struct login_queue *queue, struct login *login) {
     login->next = NULL;
-    *(queue->first ? &queue->last->next : &queue->first) = login;
+    if (queue->first) {
+        queue->last->next = login;
+    } else {
+        queue->first = login;
+    }
     queue->last = login;
     queue->length++;
 }
@@ -146,23 +151,23 @@ static void set_known(struct logins *logins, uint64_t tag, bool value) {
 /* The node to ask next, or NULL if the round is over. Avoided nodes are asked only if no other one has responded. */
 static struct node *next_node(struct plugin *plugin, const struct login *login) {
     struct node *avoided = NULL;
-    for (int attempt = 0; attempt < plugin->node_count; attempt++) {
-        int index = (plugin->current_node + attempt) % plugin->node_count;
+    for (int attempt = 0; attempt < plugin->nodes.count; attempt++) {
+        int index = (plugin->nodes.current + attempt) % plugin->nodes.count;
         if (login->asked_nodes & 1u << index) {
             continue;
         }
-        if (now_ms() >= plugin->nodes[index].avoided_until) {
-            return &plugin->nodes[index];
+        if (now_ms() >= plugin->nodes.all[index].avoided_until) {
+            return &plugin->nodes.all[index];
         }
         if (!avoided && !login->has_reached_node) {
-            avoided = &plugin->nodes[index];
+            avoided = &plugin->nodes.all[index];
         }
     }
     return avoided;
 }
 
 static long request_timeout_ms(const struct plugin *plugin) {
-    return (long)greatest(plugin->timeout_ms, REQUEST_TIMEOUT_MS);
+    return (long)greatest(plugin->options.timeout_ms, REQUEST_TIMEOUT_MS);
 }
 
 static void end_round(struct plugin *plugin, struct slot *slot) {
@@ -188,7 +193,7 @@ static void ask_next_node(struct plugin *plugin, struct slot *slot) {
     struct node *node = now_ms() - login->started < DEADLINE_MS ? next_node(plugin, login) : NULL;
     if (node && prepare_transfer(plugin, &slot->transfer, node, "login", login->body, request_timeout_ms(plugin))
         && !curl_multi_add_handle(plugin->logins->multi, slot->transfer.curl)) {
-        login->asked_nodes |= 1u << (node - plugin->nodes);
+        login->asked_nodes |= 1u << (node - plugin->nodes.all);
     } else {
         end_round(plugin, slot);
     }
@@ -203,7 +208,8 @@ static void begin_round(struct plugin *plugin, struct login *login) {
     slot->login = login;
     plugin->logins->used_slots++;
     login->asked_nodes = 0;
-    login->has_reached_node = login->has_ended = false;
+    login->has_reached_node = false;
+    login->has_ended = false;
     ask_next_node(plugin, slot);
 }
 
@@ -222,7 +228,7 @@ static void end_request(struct plugin *plugin, struct slot *slot, CURLcode error
  */
 static void probe_quiet_node(struct plugin *plugin) {
     struct logins *logins = plugin->logins;
-    if (logins->is_probing || !logins->used_slots || plugin->node_count == 1) {
+    if (logins->is_probing || !logins->used_slots || plugin->nodes.count == 1) {
         return;
     }
     int64_t now = now_ms();
@@ -231,13 +237,13 @@ static void probe_quiet_node(struct plugin *plugin) {
             continue;
         }
         struct node *node = slot->transfer.node;
-        if (now - greatest(slot->transfer.started, node->last_response) < plugin->timeout_ms / 2) {
+        if (now - greatest(slot->transfer.started, node->last_response) < plugin->options.timeout_ms / 2) {
             continue;
         }
         if (now < node->avoided_until) {
             continue;
         }
-        logins->is_probing = prepare_transfer(plugin, &logins->probe, node, "probe", "", plugin->timeout_ms)
+        logins->is_probing = prepare_transfer(plugin, &logins->probe, node, "probe", "", plugin->options.timeout_ms)
             && !curl_multi_add_handle(logins->multi, logins->probe.curl);
         return;
     }
@@ -253,11 +259,11 @@ static void end_probe(struct plugin *plugin, CURLcode error) {
         return;
     }
     record_response(plugin, &logins->probe, error);
-    for (int index = 0; error && index < plugin->node_count; index++) {
-        if (plugin->nodes[index].silent_since) {
+    for (int index = 0; error && index < plugin->nodes.count; index++) {
+        if (plugin->nodes.all[index].silent_since) {
             continue;
         }
-        plugin->current_node = index;
+        plugin->nodes.current = index;
         for (struct slot *slot = logins->slots; slot < logins->slots + SLOTS; slot++) {
             if (slot->login && slot->transfer.node == node) {
                 end_request(plugin, slot, error);
@@ -270,7 +276,8 @@ static void end_probe(struct plugin *plugin, CURLcode error) {
 static void send_queued(struct plugin *plugin) {
     struct logins *logins = plugin->logins;
     int64_t now = now_ms();
-    for (struct login *login; (login = logins->queued.first);) {
+    while (logins->queued.first) {
+        const struct login *login = logins->queued.first;
         if (now - login->started >= DEADLINE_MS) {
             push(&logins->finished, pop(&logins->queued));
         } else if (logins->used_slots < MAX_REQUESTS && now >= login->retry_at) {
@@ -325,14 +332,14 @@ static void poll_background(struct plugin *plugin) {
  * In a series of slow logins, each gets half of what is left. So a quick login between them still has time. */
 static int64_t allowed_wait_ms(struct plugin *plugin, int64_t now, bool has_priority) {
     struct logins *logins = plugin->logins;
-    int64_t capacity = plugin->timeout_ms * 1000 + RESERVE_US;
-    int64_t refill = (now - logins->refilled_at_us) * plugin->login_ms_per_second / 1000;
+    int64_t capacity = plugin->options.timeout_ms * 1000 + RESERVE_US;
+    int64_t refill = (now - logins->refilled_at_us) * plugin->options.login_ms_per_second / 1000;
     logins->budget_us = least(capacity, logins->budget_us + refill);
     logins->refilled_at_us = now;
     if (logins->budget_us == capacity) {
-        return plugin->timeout_ms;
+        return plugin->options.timeout_ms;
     }
-    return least(plugin->timeout_ms, (logins->budget_us - (has_priority ? 0 : RESERVE_US)) / 2 / 1000);
+    return least(plugin->options.timeout_ms, (logins->budget_us - (has_priority ? 0 : RESERVE_US)) / 2 / 1000);
 }
 
 /* Blocks the broker until the login's round has ended, or until `end`. While no node responds, it retries for
@@ -346,7 +353,7 @@ static void wait_for(struct plugin *plugin, struct login *login, int64_t end) {
         }
         if (!login->has_ended) {
             curl_multi_poll(plugin->logins->multi, NULL, 0, (int)least(end - now, RETRY_INTERVAL_MS), NULL);
-        } else if (!login->has_reached_node && now + RETRY_INTERVAL_MS < least(end, login->started + plugin->pause_ms)) {
+        } else if (!login->has_reached_node && now + RETRY_INTERVAL_MS < least(end, login->started + plugin->options.pause_ms)) {
             sleep_before_retry();
             begin_round(plugin, login);
         } else {
@@ -356,8 +363,8 @@ static void wait_for(struct plugin *plugin, struct login *login, int64_t end) {
 }
 
 static bool is_outage(const struct plugin *plugin) {
-    for (int index = 0; index < plugin->node_count; index++) {
-        if (!plugin->nodes[index].silent_since) {
+    for (int index = 0; index < plugin->nodes.count; index++) {
+        if (!plugin->nodes.all[index].silent_since) {
             return false;
         }
     }
@@ -381,7 +388,11 @@ static bool is_repeated(const struct logins *logins, const struct login *login) 
 
 static bool delay(struct plugin *plugin, struct login *login, struct mosquitto *connection) {
     const char *id = mosquitto_client_id(connection);
-    if (!id || !(login->client_id = strdup(id))) {
+    if (!id) {
+        return false;
+    }
+    login->client_id = strdup(id);
+    if (!login->client_id) {
         return false;
     }
     /* Mosquitto refuses an ID while it has a delayed login, so that client has left. Its result must not admit this
@@ -417,7 +428,8 @@ static void count_refusal(struct logins *logins) {
 /* Delays or abandons a login for which the broker cannot wait. */
 static int send_to_background(struct plugin *plugin, struct login *login, bool is_sent, struct mosquitto *delayable) {
     struct logins *logins = plugin->logins;
-    bool has_room = is_sent || logins->queued.length < MAX_QUEUED, is_unavailable = is_outage(plugin);
+    bool has_room = is_sent || logins->queued.length < MAX_QUEUED;
+    bool is_unavailable = is_outage(plugin);
     bool is_delayed = has_room && delayable && !is_unavailable && delay(plugin, login, delayable);
     if (!is_delayed) {
         abandon(login);
@@ -449,7 +461,7 @@ int log_in(struct plugin *plugin, cJSON *request, struct mosquitto *delayable, c
     /* The steps of SCRAM need no slow hash. */
     bool is_exchange = *text_of(request, "auth_method");
     cJSON_AddNumberToObject(request, "timeout_ms", (double)(request_timeout_ms(plugin) * 3 / 4));
-    if (plugin->cache_ms) {
+    if (plugin->options.cache_ms) {
         cJSON_AddTrueToObject(request, "wants_lease");
     }
     if (login) {
@@ -465,7 +477,8 @@ int log_in(struct plugin *plugin, cJSON *request, struct mosquitto *delayable, c
     /* Mosquitto 2.0.11 has no ticks with `per_listener_settings`. */
     poll_background(plugin);
     bool has_priority = is_exchange || is_known(logins, login->tag);
-    int64_t started_us = now_us(), wait_ms = allowed_wait_ms(plugin, started_us, has_priority);
+    int64_t started_us = now_us();
+    int64_t wait_ms = allowed_wait_ms(plugin, started_us, has_priority);
     bool is_next =
         logins->used_slots < MAX_REQUESTS && (!logins->queued.first || logins->queued.first->retry_at > now_ms());
     bool is_sent = wait_ms > 0 && (has_priority ? logins->used_slots < SLOTS : is_next);
@@ -503,7 +516,8 @@ static void complete_delayed(struct plugin *plugin, struct login *login) {
 /* Call it from a tick only. Returns whether logins remain in the background. */
 bool continue_logins(struct plugin *plugin) {
     poll_background(plugin);
-    for (struct login *login; (login = pop(&plugin->logins->finished));) {
+    while (plugin->logins->finished.first) {
+        struct login *login = pop(&plugin->logins->finished);
         if (login->state == DELAYED) {
             complete_delayed(plugin, login);
         }
@@ -515,12 +529,17 @@ bool continue_logins(struct plugin *plugin) {
 /* Start and stop */
 
 bool start_logins(struct plugin *plugin) {
-    struct logins *logins = plugin->logins = calloc(1, sizeof *logins);
-    if (!logins || !(logins->multi = curl_multi_init())) {
+    struct logins *logins = calloc(1, sizeof *logins);
+    plugin->logins = logins;
+    if (!logins) {
+        return false;
+    }
+    logins->multi = curl_multi_init();
+    if (!logins->multi) {
         return false;
     }
     curl_multi_setopt(logins->multi, CURLMOPT_MAXCONNECTS, SLOTS + 1L);
-    logins->budget_us = plugin->timeout_ms * 1000 + RESERVE_US;
+    logins->budget_us = plugin->options.timeout_ms * 1000 + RESERVE_US;
     logins->refilled_at_us = now_us();
     return true;
 }

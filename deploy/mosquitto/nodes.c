@@ -7,6 +7,13 @@
 /* After this time without a failed request, the next one begins a new outage. */
 #define OUTAGE_GAP_MS 10000
 
+void start_nodes(struct plugin *plugin) {
+    plugin->nodes.count = plugin->options.url_count;
+    for (int index = 0; index < plugin->nodes.count; index++) {
+        plugin->nodes.all[index].url = plugin->options.urls[index];
+    }
+}
+
 static size_t receive(char *data, size_t size, size_t count, void *userdata) {
     struct transfer *transfer = userdata;
     size_t bytes = size * count;
@@ -29,12 +36,12 @@ static CURL *new_handle(struct plugin *plugin, struct transfer *transfer) {
     if (!curl) {
         return NULL;
     }
-    curl_easy_setopt(curl, CURLOPT_HTTPHEADER, plugin->headers);
+    curl_easy_setopt(curl, CURLOPT_HTTPHEADER, plugin->options.headers);
     curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, receive);
     curl_easy_setopt(curl, CURLOPT_WRITEDATA, transfer);
     curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
-    if (plugin->ca_file) {
-        curl_easy_setopt(curl, CURLOPT_CAINFO, plugin->ca_file);
+    if (plugin->options.ca_file) {
+        curl_easy_setopt(curl, CURLOPT_CAINFO, plugin->options.ca_file);
     }
     /* Passwords must not go to a proxy that the environment names. */
     curl_easy_setopt(curl, CURLOPT_PROXY, "");
@@ -43,7 +50,7 @@ static CURL *new_handle(struct plugin *plugin, struct transfer *transfer) {
     curl_easy_setopt(curl, CURLOPT_QUICK_EXIT, 1L);
     /* With a folder of CAs beside the file, curl reads the file again for each connection. A system's file takes 70 ms.
      */
-    if (plugin->ca_file || curl_version_info(CURLVERSION_NOW)->cainfo) {
+    if (plugin->options.ca_file || curl_version_info(CURLVERSION_NOW)->cainfo) {
         curl_easy_setopt(curl, CURLOPT_CAPATH, NULL);
     }
 #endif
@@ -59,7 +66,10 @@ bool prepare_transfer(
     const char *body,
     long timeout_ms
 ) {
-    if (!transfer->curl && !(transfer->curl = new_handle(plugin, transfer))) {
+    if (!transfer->curl) {
+        transfer->curl = new_handle(plugin, transfer);
+    }
+    if (!transfer->curl) {
         return false;
     }
     char url[2048];
@@ -84,14 +94,15 @@ void record_response(struct plugin *plugin, struct transfer *transfer, CURLcode 
     int64_t now = now_ms();
     if (error) {
         /* The broker has not waited for the rest of a request in the background. */
-        int64_t started = greatest(transfer->started, now - plugin->timeout_ms);
+        int64_t started = greatest(transfer->started, now - plugin->options.timeout_ms);
         if (!node->silent_since) {
             node->silent_since = started;
         }
         /* A short pause must not become a long one. */
         node->avoided_until = now + least(BACKOFF_FACTOR * (now - started), (now - node->silent_since) / 2);
     } else {
-        node->silent_since = node->avoided_until = 0;
+        node->silent_since = 0;
+        node->avoided_until = 0;
         node->last_response = now;
         curl_easy_getinfo(transfer->curl, CURLINFO_RESPONSE_CODE, &transfer->status);
     }
@@ -104,14 +115,14 @@ cJSON *read_decision(struct plugin *plugin, struct transfer *transfer, CURLcode 
     cJSON *response = transfer->status == 200 ? cJSON_Parse(text) : NULL;
     if (response) {
         /* The next request goes to this node, because it knows the newest logins. */
-        plugin->current_node = (int)(transfer->node - plugin->nodes);
-        plugin->last_failure = 0;
-    } else if (now_ms() >= plugin->next_warning) {
+        plugin->nodes.current = (int)(transfer->node - plugin->nodes.all);
+        plugin->nodes.last_failure = 0;
+    } else if (now_ms() >= plugin->nodes.next_warning) {
         const char *why = error ? curl_easy_strerror(error) : text;
         mosquitto_log_printf(
             MOSQ_LOG_WARNING, "portcullis: %s: %.*s", transfer->node->url, (int)strcspn(why, "\r\n"), why
         );
-        plugin->next_warning = now_ms() + 1000;
+        plugin->nodes.next_warning = now_ms() + 1000;
     }
     return response;
 }
@@ -122,13 +133,13 @@ void sleep_before_retry(void) {
 
 /* Asks the first node that has responded since its last failure. */
 static cJSON *ask_once(struct plugin *plugin, const char *body) {
-    struct transfer *transfer = &plugin->topic_transfer;
-    for (int attempt = 0; attempt < plugin->node_count; attempt++) {
-        struct node *node = &plugin->nodes[(plugin->current_node + attempt) % plugin->node_count];
+    struct transfer *transfer = &plugin->nodes.topic_transfer;
+    for (int attempt = 0; attempt < plugin->nodes.count; attempt++) {
+        struct node *node = &plugin->nodes.all[(plugin->nodes.current + attempt) % plugin->nodes.count];
         if (node->silent_since && node->last_poll_response < node->avoided_until) {
             continue;
         }
-        if (!prepare_transfer(plugin, transfer, node, "authorize", body, plugin->timeout_ms)) {
+        if (!prepare_transfer(plugin, transfer, node, "authorize", body, plugin->options.timeout_ms)) {
             return NULL;
         }
         return read_decision(plugin, transfer, curl_easy_perform(transfer->curl));
@@ -144,23 +155,23 @@ cJSON *ask_about_topic(struct plugin *plugin, const char *body, enum patience pa
     if (patience == WITHOUT_PAUSE) {
         return ask_once(plugin, body);
     }
-    struct transfer *transfer = &plugin->topic_transfer;
+    struct transfer *transfer = &plugin->nodes.topic_transfer;
     int64_t started = now_ms();
-    if (!plugin->last_failure || started - plugin->last_failure > OUTAGE_GAP_MS) {
-        plugin->pause_end = started + plugin->pause_ms;
+    if (!plugin->nodes.last_failure || started - plugin->nodes.last_failure > OUTAGE_GAP_MS) {
+        plugin->nodes.pause_end = started + plugin->options.pause_ms;
     }
     for (bool is_retry = false;; is_retry = true) {
         bool is_refused = false;
-        for (int attempt = 0; attempt < plugin->node_count; attempt++) {
-            struct node *node = &plugin->nodes[(plugin->current_node + attempt) % plugin->node_count];
+        for (int attempt = 0; attempt < plugin->nodes.count; attempt++) {
+            struct node *node = &plugin->nodes.all[(plugin->nodes.current + attempt) % plugin->nodes.count];
             int64_t now = now_ms();
-            if (now - started > plugin->timeout_ms / 10 && (is_refused || now >= plugin->pause_end)) {
+            if (now - started > plugin->options.timeout_ms / 10 && (is_refused || now >= plugin->nodes.pause_end)) {
                 break;
             }
             if (now < node->avoided_until && !is_retry) {
                 continue;
             }
-            if (!prepare_transfer(plugin, transfer, node, "authorize", body, plugin->timeout_ms)) {
+            if (!prepare_transfer(plugin, transfer, node, "authorize", body, plugin->options.timeout_ms)) {
                 return NULL;
             }
             cJSON *response = read_decision(plugin, transfer, curl_easy_perform(transfer->curl));
@@ -171,11 +182,11 @@ cJSON *ask_about_topic(struct plugin *plugin, const char *body, enum patience pa
         }
         if (is_refused) {
             /* A node that refuses the API key is no outage, so old lists do not apply. */
-            plugin->last_failure = 0;
+            plugin->nodes.last_failure = 0;
             return NULL;
         }
-        if (now_ms() >= plugin->pause_end) {
-            plugin->last_failure = now_ms();
+        if (now_ms() >= plugin->nodes.pause_end) {
+            plugin->nodes.last_failure = now_ms();
             return NULL;
         }
         sleep_before_retry();

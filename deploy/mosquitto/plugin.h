@@ -39,7 +39,6 @@
 
 #define MAX_NODES 8
 #define MAX_RESPONSE_BYTES (4 << 20)
-#define CACHE_SLOTS 65536
 #define RECENT_CLIENT_SLOTS (1 << 16)
 #define RETRY_INTERVAL_MS 20
 #define NEVER INT64_MAX
@@ -85,7 +84,7 @@ struct client {
     bool has_left;
     /* Whether a node has allowed a login of this connection. */
     bool is_admitted;
-    /* These two tell a reload from a new login. The number is `reload_count` at the last password check. */
+    /* These two tell a reload from a new login. The number is `reloads.count` at the last password check. */
     uint64_t last_reload;
     unsigned char password_hash[SHA256_DIGEST_LENGTH];
     /* The login can be the check of an offline session. Mosquitto does not report its end, so the record can outlive
@@ -106,35 +105,21 @@ struct client {
     struct lease *lease;
 };
 
-struct cached_decision {
-    unsigned char request_hash[SHA256_DIGEST_LENGTH];
-    uint64_t login;
-    /* The revision of the client's lease. A newer lease can mean other rights. */
-    double revision;
-    int64_t expires_at;
-    int result;
-};
-
-/* Limits the denials that go to a node although a list has decided. */
-struct report_budget {
-    int left;
-    int64_t refill_at;
-};
-
 /* Whether the broker keeps asking at the start of an outage. */
 enum patience {
     WITH_PAUSE,
     WITHOUT_PAUSE
 };
 
-struct plugin {
-    mosquitto_plugin_id_t *id;
+/* The lines `plugin_opt_…`. They do not change after the start. */
+struct options {
+    /* The text to which `urls` point. */
+    char *url_line;
+    const char *urls[MAX_NODES];
+    int url_count;
+    /* The headers of each request, with the API key. */
     struct curl_slist *headers;
     char *ca_file;
-    char *urls;
-    struct node nodes[MAX_NODES];
-    int node_count;
-    int current_node;
     char *listener;
     char *namespace;
     long timeout_ms;
@@ -144,39 +129,56 @@ struct plugin {
     long stale_ms;
     bool filter_subscriptions;
     bool refuses_shared;
+};
+
+struct nodes {
+    struct node all[MAX_NODES];
+    int count;
+    /* The position of the node that is asked first. */
+    int current;
     /* The broker waits for a node until then. */
     int64_t pause_end;
     /* 0 if the last request got a decision. */
     int64_t last_failure;
     int64_t next_warning;
-    /* Each struct client is in this tree, and in this list. */
-    void *clients;
-    struct list all_clients;
+    struct transfer topic_transfer;
+};
+
+struct clients {
+    /* Each struct client is in this tree, and in the list. */
+    void *by_connection;
+    struct list all;
     /* A shortcut into that tree, because a search takes longer than the decision about a message. */
-    struct client *recent_clients[RECENT_CLIENT_SLOTS];
+    struct client *recent[RECENT_CLIENT_SLOTS];
     struct list expiring;
     int64_t next_expiry;
-    bool is_disconnecting;
     uint64_t login_count;
-    uint64_t reload_count;
+    bool is_disconnecting;
+};
+
+struct reloads {
+    uint64_t count;
     /* Whether a reload has begun since the last tick. */
-    bool is_reloading;
-    /* Mosquitto 2.0.11 has no ticks with `per_listener_settings`. */
-    bool has_ticks;
-    /* Whether Mosquitto has asked about the sender of a retained message. By default it does not, despite its manual.
-     */
-    bool checks_retain_source;
+    bool is_running;
     /* A tree of struct departure. */
     void *departures;
     /* A kick checks the subscriptions of its session again. A reload must neither wait for that nor remove any. */
     bool keeps_subscriptions;
+};
+
+/* Each part belongs to the file of its name. */
+struct plugin {
+    mosquitto_plugin_id_t *id;
+    /* Mosquitto 2.0.11 has no ticks with `per_listener_settings`. */
+    bool has_ticks;
+    struct options options;
+    struct nodes nodes;
+    struct clients clients;
+    struct reloads reloads;
     struct logins *logins;
     struct revocations *revocations;
     struct leases *leases;
-    struct report_budget publication_reports;
-    struct report_budget delivery_reports;
-    struct transfer topic_transfer;
-    struct cached_decision cache[CACHE_SLOTS];
+    struct topics *topics;
 };
 
 static inline int64_t now_us(void) {
@@ -228,7 +230,12 @@ bool is_mosquitto_2_1(void);
 bool is_known_by_id(const struct mosquitto *connection, const char *client_id);
 void complete_delayed_login(const char *client_id, int result);
 
+/* options.c */
+bool read_options(struct options *options, const struct mosquitto_opt *lines, int count);
+void free_options(struct options *options);
+
 /* nodes.c */
+void start_nodes(struct plugin *plugin);
 bool prepare_transfer(
     struct plugin *plugin,
     struct transfer *transfer,
@@ -244,6 +251,7 @@ cJSON *ask_about_topic(struct plugin *plugin, const char *body, enum patience pa
 void free_transfer(struct transfer *transfer);
 
 /* clients.c */
+void start_clients(struct plugin *plugin);
 struct client *new_client(struct plugin *plugin, struct mosquitto *connection, bool is_pending);
 struct client *find_client(struct plugin *plugin, struct mosquitto *connection);
 void admit_client(struct plugin *plugin, struct client *client, const cJSON *response);
@@ -256,6 +264,10 @@ void forget_client(struct plugin *plugin, struct mosquitto *connection);
 void end_connection(struct plugin *plugin, struct mosquitto *connection);
 void disconnect_expired_clients(struct plugin *plugin);
 void free_clients(struct plugin *plugin);
+
+/* credentials.c */
+int on_password(struct plugin *plugin, struct mosquitto_evt_basic_auth *event);
+int on_exchange(struct plugin *plugin, struct mosquitto_evt_extended_auth *event, bool is_start);
 
 /* logins.c */
 bool start_logins(struct plugin *plugin);
@@ -280,6 +292,7 @@ bool follow_revocations(struct plugin *plugin);
 void free_revocations(struct plugin *plugin);
 
 /* topics.c */
+bool start_topics(struct plugin *plugin);
 int on_topic(struct plugin *plugin, const struct mosquitto_evt_acl_check *event);
 
 #endif

@@ -10,15 +10,15 @@
 /* Mosquitto 2.0 reloads further plugins and its own files only after MOSQ_ERR_PLUGIN_DEFER. 2.1 takes that for an
  * error, and stops. */
 int begin_reload(struct plugin *plugin) {
-    plugin->reload_count++;
-    plugin->is_reloading = true;
+    plugin->reloads.count++;
+    plugin->reloads.is_running = true;
     return is_mosquitto_2_1() ? MOSQ_ERR_SUCCESS : MOSQ_ERR_PLUGIN_DEFER;
 }
 
 /* Call it from each tick. No event reports the end of a reload. */
 void end_reload(struct plugin *plugin) {
     plugin->has_ticks = true;
-    plugin->is_reloading = false;
+    plugin->reloads.is_running = false;
 }
 
 /* A reload disconnects a client whose user name is NULL without asking the plugin, unless the broker has
@@ -58,9 +58,9 @@ void note_departure(struct plugin *plugin, struct mosquitto *connection) {
         return;
     }
     departure->connection = connection;
-    departure->reload_count = plugin->reload_count;
+    departure->reload_count = plugin->reloads.count;
     strcpy(departure->client_id, id);
-    struct departure **stored = tsearch(departure, &plugin->departures, compare_departures);
+    struct departure **stored = tsearch(departure, &plugin->reloads.departures, compare_departures);
     if (!stored) {
         free(departure);
     } else if (*stored != departure) {
@@ -71,9 +71,9 @@ void note_departure(struct plugin *plugin, struct mosquitto *connection) {
 
 void forget_departures(struct plugin *plugin) {
     /* Each node of a tree begins with its item. */
-    while (plugin->departures) {
-        struct departure *departure = *(struct departure **)plugin->departures;
-        tdelete(departure, &plugin->departures, compare_departures);
+    while (plugin->reloads.departures) {
+        struct departure *departure = *(struct departure **)plugin->reloads.departures;
+        tdelete(departure, &plugin->reloads.departures, compare_departures);
         free(departure);
     }
 }
@@ -82,9 +82,9 @@ void forget_departures(struct plugin *plugin) {
 void note_password(struct plugin *plugin, struct client *client, const char *password) {
     hash_password(password, client->password_hash);
     struct departure **found =
-        tfind(&(struct departure){.connection = client->connection}, &plugin->departures, compare_departures);
+        tfind(&(struct departure){.connection = client->connection}, &plugin->reloads.departures, compare_departures);
     client->may_be_offline =
-        found && (*found)->reload_count < plugin->reload_count && !strcmp((*found)->client_id, client->id);
+        found && (*found)->reload_count < plugin->reloads.count && !strcmp((*found)->client_id, client->id);
 }
 
 /* Whether the state of Mosquitto proves that it has accepted this connection earlier. */
@@ -93,7 +93,7 @@ static bool has_session(const struct plugin *plugin, struct mosquitto *connectio
     if (is_mosquitto_2_1()) {
         return is_known_by_id(connection, mosquitto_client_id(connection));
     }
-    if (!plugin->is_reloading) {
+    if (!plugin->reloads.is_running) {
         return false;
     }
     /* Between a reload and the next tick, Mosquitto 2.0 reads only from WebSockets. */
@@ -128,7 +128,7 @@ static struct client *find_admitted_client(struct plugin *plugin, struct mosquit
 static bool repeats_login(
     const struct plugin *plugin, const struct client *client, const struct mosquitto_evt_basic_auth *event
 ) {
-    if (is_mosquitto_2_1() || !plugin->is_reloading || client->last_reload == plugin->reload_count) {
+    if (is_mosquitto_2_1() || !plugin->reloads.is_running || client->last_reload == plugin->reloads.count) {
         return false;
     }
     if (client->may_be_offline || !has_name(client, "username", event->username)) {
@@ -149,9 +149,9 @@ static void disconnect_unless_offline(struct plugin *plugin, struct mosquitto *c
     if (!id || !mosquitto_client_address(connection)) {
         return;
     }
-    plugin->keeps_subscriptions = true;
+    plugin->reloads.keeps_subscriptions = true;
     mosquitto_kick_client_by_clientid(id, true);
-    plugin->keeps_subscriptions = false;
+    plugin->reloads.keeps_subscriptions = false;
 }
 
 /* Returns true if the password check is part of a reload, and must succeed without a login. */
@@ -161,7 +161,7 @@ bool keep_session(struct plugin *plugin, const struct mosquitto_evt_basic_auth *
         if (!has_session(plugin, event->client) && !repeats_login(plugin, client, event)) {
             return false;
         }
-        client->last_reload = plugin->reload_count;
+        client->last_reload = plugin->reloads.count;
         return true;
     }
     if (!has_session(plugin, event->client)) {

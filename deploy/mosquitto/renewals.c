@@ -48,7 +48,8 @@ bool can_lack_change(const struct leases *leases, const struct lease *lease) {
  * confirmation. */
 static void sweep(struct plugin *plugin, struct list *queue, int64_t now) {
     struct leases *leases = plugin->leases;
-    for (struct lease *lease = list_first(queue), *next; lease; lease = next) {
+    struct lease *next;
+    for (struct lease *lease = list_first(queue); lease; lease = next) {
         next = list_next(&lease->by_use);
         if (!lease->client && !lease->is_kept) {
             free_lease(plugin, lease);

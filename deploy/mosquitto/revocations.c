@@ -72,13 +72,14 @@ static void suspect_if_named(struct client *client, const struct search *search)
 }
 
 static void find_suspects(struct plugin *plugin, const cJSON *response) {
-    const cJSON *names = cJSON_GetObjectItem(response, "names"), *name;
+    const cJSON *names = cJSON_GetObjectItem(response, "names");
     struct search search = {0};
     if (!cJSON_IsTrue(cJSON_GetObjectItem(response, "everybody"))) {
         if (!cJSON_GetArraySize(names)) {
             return;
         }
         search.names = calloc((size_t)cJSON_GetArraySize(names), sizeof *search.names);
+        const cJSON *name;
         cJSON_ArrayForEach(name, names) {
             if (search.names && cJSON_IsString(name)) {
                 search.names[search.count++] = name->valuestring;
@@ -88,7 +89,7 @@ static void find_suspects(struct plugin *plugin, const cJSON *response) {
             qsort((void *)search.names, search.count, sizeof *search.names, compare_names);
         }
     }
-    for (struct client *client = list_first(&plugin->all_clients); client; client = list_next(&client->among_all)) {
+    for (struct client *client = list_first(&plugin->clients.all); client; client = list_next(&client->among_all)) {
         suspect_if_named(client, &search);
     }
     free((void *)search.names);
@@ -97,7 +98,8 @@ static void find_suspects(struct plugin *plugin, const cJSON *response) {
 
 /* The next request asks whether this client is revoked. */
 void suspect_client(struct plugin *plugin, struct client *client) {
-    client->is_suspect = plugin->revocations->has_suspects = true;
+    client->is_suspect = true;
+    plugin->revocations->has_suspects = true;
 }
 
 /* A node that lags can admit a client whose revocation the plugin has seen already. */
@@ -112,7 +114,7 @@ void note_login(struct plugin *plugin, struct client *client) {
 static bool add_suspects(struct plugin *plugin, struct watch *watch, cJSON *request) {
     cJSON *clients = cJSON_AddArrayToObject(request, "clients");
     size_t bytes = 0;
-    for (struct client *client = list_first(&plugin->all_clients); client; client = list_next(&client->among_all)) {
+    for (struct client *client = list_first(&plugin->clients.all); client; client = list_next(&client->among_all)) {
         if (!client->is_suspect) {
             continue;
         }
@@ -145,7 +147,7 @@ static void end_batch(struct plugin *plugin, struct watch *watch, const cJSON *r
             continue;
         }
         if (!response) {
-            client->is_suspect = plugin->revocations->has_suspects = true;
+            suspect_client(plugin, client);
         }
         if (is_revoked[i]) {
             disconnect_revoked_client(plugin, client);
@@ -174,7 +176,7 @@ static void begin_request(struct plugin *plugin, int index) {
     if (state->has_suspects && watch->is_current) {
         state->has_suspects = add_suspects(plugin, watch, request);
     }
-    if (plugin->cache_ms) {
+    if (plugin->options.cache_ms) {
         cJSON_AddTrueToObject(request, "wants_lease");
     }
     watch->has_lease_batch = can_fetch_leases(plugin, watch);
@@ -186,7 +188,7 @@ static void begin_request(struct plugin *plugin, int index) {
     cJSON_Delete(request);
     if (watch->body
         && prepare_transfer(
-            plugin, &watch->transfer, &plugin->nodes[index], "revocations", watch->body, POLL_TIMEOUT_MS
+            plugin, &watch->transfer, &plugin->nodes.all[index], "revocations", watch->body, POLL_TIMEOUT_MS
         )
         && !curl_multi_add_handle(state->multi, watch->transfer.curl)) {
         return;
@@ -241,7 +243,7 @@ bool follow_revocations(struct plugin *plugin) {
         return true;
     }
     state->last_tick = now_ms();
-    int count, running = 0;
+    int count;
     curl_multi_perform(state->multi, &count);
     for (CURLMsg *message; (message = curl_multi_info_read(state->multi, &count));) {
         struct watch *watch = state->watches;
@@ -252,7 +254,7 @@ bool follow_revocations(struct plugin *plugin) {
     }
     /* The node with the newest response gets the suspects, because an older one can have frozen since. */
     int newest = -1;
-    for (int index = 0; index < plugin->node_count; index++) {
+    for (int index = 0; index < plugin->nodes.count; index++) {
         struct watch *watch = &state->watches[index];
         if (watch->is_current && (newest < 0 || watch->next_poll > state->watches[newest].next_poll)) {
             newest = index;
@@ -261,9 +263,10 @@ bool follow_revocations(struct plugin *plugin) {
     if (newest >= 0 && (state->has_suspects || can_fetch_leases(plugin, &state->watches[newest]))) {
         begin_request(plugin, newest);
     }
-    bool has_clients = list_first(&plugin->all_clients) || list_first(&plugin->leases->offline);
+    bool has_clients = list_first(&plugin->clients.all) || list_first(&plugin->leases->offline);
     int64_t now = now_ms();
-    for (int index = 0; index < plugin->node_count; index++) {
+    int running = 0;
+    for (int index = 0; index < plugin->nodes.count; index++) {
         struct watch *watch = &state->watches[index];
         if (has_clients && !watch->body && now >= watch->next_poll) {
             begin_request(plugin, index);
@@ -279,8 +282,13 @@ bool follow_revocations(struct plugin *plugin) {
 /* Start and stop */
 
 bool start_revocations(struct plugin *plugin) {
-    struct revocations *state = plugin->revocations = calloc(1, sizeof *state);
-    if (!state || !(state->multi = curl_multi_init())) {
+    struct revocations *state = calloc(1, sizeof *state);
+    plugin->revocations = state;
+    if (!state) {
+        return false;
+    }
+    state->multi = curl_multi_init();
+    if (!state->multi) {
         return false;
     }
     curl_multi_setopt(state->multi, CURLMOPT_MAXCONNECTS, (long)MAX_NODES);

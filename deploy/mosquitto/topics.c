@@ -16,6 +16,32 @@
 /* A rule source has failed. The node works, so the plugin refuses this one access and does not remember that. */
 #define UNDECIDED_BY_SOURCE (-100)
 
+#define CACHE_SLOTS 65536
+
+struct cached_decision {
+    unsigned char request_hash[SHA256_DIGEST_LENGTH];
+    uint64_t login;
+    /* The revision of the client's lease. A newer lease can mean other rights. */
+    double revision;
+    int64_t expires_at;
+    int result;
+};
+
+/* Limits the denials that go to a node although a list has decided. */
+struct report_budget {
+    int left;
+    int64_t refill_at;
+};
+
+struct topics {
+    struct cached_decision cache[CACHE_SLOTS];
+    struct report_budget publication_reports;
+    struct report_budget delivery_reports;
+    /* Whether Mosquitto has asked about the sender of a retained message. By default it does not, despite its manual.
+     */
+    bool checks_retain_source;
+};
+
 struct question {
     const struct mosquitto_evt_acl_check *event;
     /* NULL if the client has no connection. Mosquitto then asks about its will, its queue or its retained messages. */
@@ -26,6 +52,11 @@ struct question {
     bool is_offline;
     int64_t asked_at;
 };
+
+bool start_topics(struct plugin *plugin) {
+    plugin->topics = calloc(1, sizeof *plugin->topics);
+    return plugin->topics != NULL;
+}
 
 /* Leases */
 
@@ -77,7 +108,7 @@ static struct lease *find_lease(struct plugin *plugin, const struct question *qu
         lease->is_kept = true;
     }
     if (question->event->access == MOSQ_ACL_WRITE && !is_will) {
-        plugin->checks_retain_source = true;
+        plugin->topics->checks_retain_source = true;
     }
     return lease;
 }
@@ -96,7 +127,7 @@ static char *print_question(struct plugin *plugin, const struct question *questi
     }
     cJSON_AddNumberToObject(request, "qos", event->qos);
     cJSON_AddBoolToObject(request, "retain", event->retain);
-    if (is_subscription && plugin->filter_subscriptions) {
+    if (is_subscription && plugin->options.filter_subscriptions) {
         cJSON_AddTrueToObject(request, "filters_deliveries");
     }
     if (question->is_offline) {
@@ -105,7 +136,7 @@ static char *print_question(struct plugin *plugin, const struct question *questi
     if (wants_lease) {
         cJSON_AddTrueToObject(request, "wants_lease");
     }
-    cJSON_AddNumberToObject(request, "timeout_ms", (double)(plugin->timeout_ms * 3 / 4));
+    cJSON_AddNumberToObject(request, "timeout_ms", (double)(plugin->options.timeout_ms * 3 / 4));
     char *body = cJSON_PrintUnformatted(request);
     cJSON_Delete(request);
     return body;
@@ -140,7 +171,7 @@ static int ask_node(struct plugin *plugin, const struct question *question, bool
 static int decide_without_list(struct plugin *plugin, const struct question *question) {
     int64_t now = question->asked_at;
     struct cached_decision decision = {
-        .login = question->client ? question->client->login : 0, .expires_at = now + plugin->cache_ms};
+        .login = question->client ? question->client->login : 0, .expires_at = now + plugin->options.cache_ms};
     unsigned char *hash = decision.request_hash;
     char *body = print_question(plugin, question, false);
     bool is_hashed = body && SHA256((const unsigned char *)body, strlen(body), hash);
@@ -148,15 +179,15 @@ static int decide_without_list(struct plugin *plugin, const struct question *que
     if (!is_hashed) {
         return MOSQ_ERR_NOMEM;
     }
-    struct cached_decision *slot = &plugin->cache[(hash[0] << 8 | hash[1]) % CACHE_SLOTS];
+    struct cached_decision *slot = &plugin->topics->cache[(hash[0] << 8 | hash[1]) % CACHE_SLOTS];
     bool is_cached = slot->login == decision.login && !memcmp(slot->request_hash, hash, SHA256_DIGEST_LENGTH);
     if (is_cached && now < slot->expires_at && slot->revision == revision_of(question->lease)) {
         return slot->result;
     }
 
     /* A rule that has just allowed a subscription must also allow the retained messages that follow it. */
-    bool wants_lease =
-        question->event->access == MOSQ_ACL_SUBSCRIBE || !has_list(plugin, question->lease, now, plugin->cache_ms);
+    bool wants_lease = question->event->access == MOSQ_ACL_SUBSCRIBE
+        || !has_list(plugin, question->lease, now, plugin->options.cache_ms);
     decision.result = ask_node(plugin, question, wants_lease, WITH_PAUSE);
     if (decision.result == UNDECIDED_BY_SOURCE) {
         return MOSQ_ERR_ACL_DENIED;
@@ -164,19 +195,19 @@ static int decide_without_list(struct plugin *plugin, const struct question *que
     if (decision.result != MOSQ_ERR_UNKNOWN) {
         decision.revision = revision_of(question->lease);
         /* A cached decision must not outlive the list that has come with it. */
-        if (ask_list(plugin, question, now, plugin->cache_ms) == ASK_NODE) {
+        if (ask_list(plugin, question, now, plugin->options.cache_ms) == ASK_NODE) {
             *slot = decision;
         }
         return decision.result;
     }
-    if (!plugin->last_failure || !plugin->cache_ms) {
+    if (!plugin->nodes.last_failure || !plugin->options.cache_ms) {
         return MOSQ_ERR_UNKNOWN;
     }
-    enum verdict stale = ask_list(plugin, question, now_ms(), plugin->cache_ms + plugin->stale_ms);
+    enum verdict stale = ask_list(plugin, question, now_ms(), plugin->options.cache_ms + plugin->options.stale_ms);
     if (stale != ASK_NODE) {
         return result_of_verdict(stale);
     }
-    return is_cached && now_ms() < slot->expires_at + plugin->stale_ms ? slot->result : MOSQ_ERR_UNKNOWN;
+    return is_cached && now_ms() < slot->expires_at + plugin->options.stale_ms ? slot->result : MOSQ_ERR_UNKNOWN;
 }
 
 /* Returns true once for each of the first topics to which the client may not publish. */
@@ -200,8 +231,8 @@ static bool take_first_report(struct lease *lease, const char *topic) {
 /* Takes a report from the budgets of the client and the broker. Filtered deliveries are frequent, so they have a budget
  * of their own. */
 static bool take_report(struct plugin *plugin, const struct question *question) {
-    struct report_budget *budget =
-        question->event->access == MOSQ_ACL_READ ? &plugin->delivery_reports : &plugin->publication_reports;
+    struct report_budget *budget = question->event->access == MOSQ_ACL_READ ? &plugin->topics->delivery_reports
+                                                                            : &plugin->topics->publication_reports;
     int64_t now = question->asked_at;
     if (now >= budget->refill_at) {
         *budget = (struct report_budget){.left = MAX_REPORTS, .refill_at = now + REPORT_INTERVAL_MS};
@@ -221,12 +252,12 @@ static bool take_report(struct plugin *plugin, const struct question *question) 
 }
 
 static int decide(struct plugin *plugin, const struct question *question) {
-    enum verdict verdict = ask_list(plugin, question, question->asked_at, plugin->cache_ms);
+    enum verdict verdict = ask_list(plugin, question, question->asked_at, plugin->options.cache_ms);
     if (verdict == DENY && take_report(plugin, question)) {
         /* The node logs and lists the denial with its rule. It also sends the present list, so a new right applies at
          * once. */
         ask_node(plugin, question, true, WITHOUT_PAUSE);
-        verdict = ask_list(plugin, question, question->asked_at, plugin->cache_ms);
+        verdict = ask_list(plugin, question, question->asked_at, plugin->options.cache_ms);
     }
     return verdict == ASK_NODE ? decide_without_list(plugin, question) : result_of_verdict(verdict);
 }
@@ -237,13 +268,13 @@ int on_topic(struct plugin *plugin, const struct mosquitto_evt_acl_check *event)
     if (event->access == MOSQ_ACL_UNSUBSCRIBE) {
         return MOSQ_ERR_SUCCESS;
     }
-    if (is_subscription && plugin->keeps_subscriptions) {
+    if (is_subscription && plugin->reloads.keeps_subscriptions) {
         return MOSQ_ERR_SUCCESS;
     }
     if (is_stranger(plugin, event->client)) {
         return MOSQ_ERR_ACL_DENIED;
     }
-    if (is_subscription && plugin->refuses_shared && !strncmp(event->topic, "$share/", 7)) {
+    if (is_subscription && plugin->options.refuses_shared && !strncmp(event->topic, "$share/", 7)) {
         return MOSQ_ERR_ACL_DENIED;
     }
     struct client *client = find_asking_client(plugin, event->client);
@@ -260,7 +291,7 @@ int on_topic(struct plugin *plugin, const struct mosquitto_evt_acl_check *event)
     /* Around the expiry only this clock decides, because a message that the node denies before the disconnect is lost.
      */
     bool is_ending = client && now >= client->expires_at - EXPIRY_MARGIN_MS;
-    bool is_leaving = !client && plugin->is_disconnecting;
+    bool is_leaving = !client && plugin->clients.is_disconnecting;
     struct question question = {
         .event = event,
         .client = client,
@@ -275,7 +306,7 @@ int on_topic(struct plugin *plugin, const struct mosquitto_evt_acl_check *event)
 
     /* With `check_retain_source`, Mosquitto asks before each delivery of a retained message about its sender, without
      * an address. */
-    if (plugin->checks_retain_source && client && event->access == MOSQ_ACL_WRITE && event->retain
+    if (plugin->topics->checks_retain_source && client && event->access == MOSQ_ACL_WRITE && event->retain
         && result == MOSQ_ERR_SUCCESS) {
         struct client_names sender = names_of(event->client);
         sender.address = "";
