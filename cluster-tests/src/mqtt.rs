@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
 use crate::TIMEOUT;
@@ -12,11 +12,15 @@ const CONNECT: u8 = 0x10;
 const CONNACK: u8 = 0x20;
 const PUBLISH: u8 = 0x30;
 const SUBSCRIBE: u8 = 0x82;
+const UNSUBSCRIBE: u8 = 0xa2;
 const PINGREQ: u8 = 0xc0;
 const DISCONNECT: u8 = 0xe0;
 const AUTH: u8 = 0xf0;
 const PASSWORD_FLAG: u8 = 0x40;
 const RETAIN_FLAG: u8 = 0x01;
+const SESSION_EXPIRY_PROPERTY: u8 = 0x11;
+const AUTH_METHOD_PROPERTY: u8 = 0x15;
+const AUTH_DATA_PROPERTY: u8 = 0x16;
 
 /// A CONNECT packet.
 #[derive(Clone, Copy, Debug, Default)]
@@ -29,6 +33,10 @@ pub struct Connect<'a> {
     pub will_topic: Option<&'a str>,
     /// MQTT 5 only.
     pub auth_method: Option<&'a str>,
+    /// The first message of `auth_method`.
+    pub auth_data: Option<&'a str>,
+    /// The seconds for which the session outlasts the connection. MQTT 5 only.
+    pub session_expiry: Option<u32>,
     /// Only MQTT 5 allows a password without a user name.
     pub omits_username: bool,
     /// In MQTT 3.1.1, the session then outlasts the connection.
@@ -57,6 +65,11 @@ impl<'a> Connect<'a> {
 
     /// Does not wait for the response.
     pub async fn send(self, broker: SocketAddr) -> Result<MqttClient> {
+        self.send_on(TcpStream::connect(broker).await?).await
+    }
+
+    /// The same on a connection that is open, such as one with TLS.
+    pub async fn send_on<S: AsyncRead + AsyncWrite + Unpin>(self, stream: S) -> Result<MqttClient<S>> {
         let properties = |bytes: Vec<u8>| {
             if self.is_mqtt_5 {
                 with_length(&bytes)
@@ -64,7 +77,6 @@ impl<'a> Connect<'a> {
                 Vec::new()
             }
         };
-        let method = self.auth_method.map(|name| [vec![0x15], text(name)].concat());
         let will = self
             .will_topic
             .map(|topic| [properties(Vec::new()), text(topic), text("")].concat());
@@ -76,7 +88,7 @@ impl<'a> Connect<'a> {
         let parts = [
             text("MQTT"),
             vec![version, username_flag | password_flag | will_flag | clean_flag, 0, 120],
-            properties(method.unwrap_or_default()),
+            properties(self.properties()),
             text(self.client_id),
             will.unwrap_or_default(),
             if self.omits_username {
@@ -86,9 +98,27 @@ impl<'a> Connect<'a> {
             },
             if is_anonymous { Vec::new() } else { text(self.password) },
         ];
-        let mut client = MqttClient(BufReader::with_capacity(256, TcpStream::connect(broker).await?));
+        let mut client = MqttClient(BufReader::with_capacity(256, stream));
         client.send(CONNECT, &parts.concat()).await?;
         Ok(client)
+    }
+
+    fn properties(self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        if let Some(seconds) = self.session_expiry {
+            bytes.push(SESSION_EXPIRY_PROPERTY);
+            bytes.extend(seconds.to_be_bytes());
+        }
+        for (property, value) in [
+            (AUTH_METHOD_PROPERTY, self.auth_method),
+            (AUTH_DATA_PROPERTY, self.auth_data),
+        ] {
+            if let Some(value) = value {
+                bytes.push(property);
+                bytes.extend(text(value));
+            }
+        }
+        bytes
     }
 
     /// Returns `None` if the broker closes the connection without a response. A denial is an error.
@@ -136,9 +166,19 @@ impl Messages {
 
 /// A connection to a broker. Dropping it closes the connection without a DISCONNECT.
 #[derive(Debug)]
-pub struct MqttClient(BufReader<TcpStream>);
+pub struct MqttClient<S = TcpStream>(BufReader<S>);
 
 impl MqttClient {
+    /// Gives a new connection a large buffer and turns off Nagle's algorithm, so that the broker alone limits its rate.
+    pub fn for_many_messages(self) -> Result<Self> {
+        ensure!(self.0.buffer().is_empty(), "the broker has sent a packet");
+        let stream = self.0.into_inner();
+        stream.set_nodelay(true)?;
+        Ok(Self(BufReader::with_capacity(16 << 10, stream)))
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> MqttClient<S> {
     /// The code of the next CONNACK or AUTH; `None` if the broker closes the connection instead.
     pub async fn reason_code(&mut self) -> Result<Option<u8>> {
         match self.receive().await? {
@@ -160,6 +200,11 @@ impl MqttClient {
             .await
     }
 
+    /// MQTT 3.1.1 only.
+    pub async fn unsubscribe(&mut self, filter: &str) -> Result<()> {
+        self.request(UNSUBSCRIBE, &[vec![0, 1], text(filter)].concat()).await
+    }
+
     /// Returns whether the broker accepts the subscription. MQTT 3.1.1 only.
     pub async fn may_subscribe(&mut self, filter: &str) -> Result<bool> {
         self.send(SUBSCRIBE, &[vec![0, 1], text(filter), vec![0]].concat())
@@ -174,17 +219,15 @@ impl MqttClient {
         self.ping().await
     }
 
-    /// Gives a new connection a large buffer and turns off Nagle's algorithm, so that the broker alone limits its rate.
-    pub fn for_many_messages(self) -> Result<Self> {
-        ensure!(self.0.buffer().is_empty(), "the broker has sent a packet");
-        let stream = self.0.into_inner();
-        stream.set_nodelay(true)?;
-        Ok(Self(BufReader::with_capacity(16 << 10, stream)))
+    /// Sends any bytes, such as a part of a packet.
+    pub async fn send_bytes(&mut self, bytes: &[u8]) -> Result<()> {
+        self.0.write_all(bytes).await?;
+        Ok(self.0.flush().await?)
     }
 
     /// Does not wait for the broker.
     pub async fn send_all(&mut self, messages: &Messages) -> Result<()> {
-        Ok(self.0.write_all(&messages.bytes).await?)
+        self.send_bytes(&messages.bytes).await
     }
 
     /// Returns when this many messages have arrived.
@@ -246,7 +289,7 @@ impl MqttClient {
     }
 
     async fn send(&mut self, kind: u8, body: &[u8]) -> Result<()> {
-        Ok(self.0.write_all(&[vec![kind], with_length(body)].concat()).await?)
+        self.send_bytes(&[vec![kind], with_length(body)].concat()).await
     }
 
     async fn receive(&mut self) -> Result<Option<(u8, Vec<u8>)>> {

@@ -1,8 +1,8 @@
 //! Clients that stay connected to Mosquitto during an upgrade, with the released plugin and with that of this source.
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use cluster_tests::calls::{create_authenticator, create_operator, message, set_rules};
-use cluster_tests::mqtt::{Connect, MqttClient};
+use cluster_tests::mqtt::{Connect, Messages, MqttClient};
 use cluster_tests::servers::Mosquitto;
 use cluster_tests::token_fixtures::{hs256_authenticator, hs256_token};
 use cluster_tests::{Cluster, wait_for};
@@ -15,7 +15,7 @@ use crate::ROOT;
 
 const TOPICS: [&str; 4] = ["open", "own", "secret", "devices/plain"];
 
-/// Two brokers with their clients.
+/// Two brokers for each plugin, with their clients.
 pub(crate) struct ConnectedClients {
     brokers: Vec<Mosquitto>,
     clients: Vec<ConnectedClient>,
@@ -47,6 +47,23 @@ impl ConnectedClient {
         }
         Ok(allowed.join(" "))
     }
+
+    /// Subscribes to each topic, and sends itself a message on those that it gets.
+    async fn check(&mut self) -> Result<()> {
+        let mut allowed = Vec::new();
+        for topic in TOPICS {
+            if self.connection.may_subscribe(topic).await? {
+                let mut message = Messages::default();
+                message.add(topic, b"");
+                self.connection.send_all(&message).await?;
+                ensure!(self.connection.received_topics().await? == [topic], "`{topic}` is lost");
+                self.connection.unsubscribe(topic).await?;
+                allowed.push(topic);
+            }
+        }
+        ensure!(allowed.join(" ") == self.topics, "its topics are {allowed:?}");
+        Ok(())
+    }
 }
 
 /// The user name, the password, and the topics of each kind of client.
@@ -66,7 +83,7 @@ fn kinds() -> [(&'static str, String, &'static str); 6] {
 }
 
 impl ConnectedClients {
-    /// Creates users and rules, and starts the brokers. `release` is the one whose plugin the first broker has.
+    /// Creates users and rules, and starts the brokers. Half of the brokers have the plugin of `release`.
     pub(crate) async fn start(cluster: &Cluster, release: &str) -> Result<Self> {
         let client = cluster.client(1).await?;
         create_authenticator(&client, hs256_authenticator()).await?;
@@ -104,10 +121,13 @@ impl ConnectedClients {
             format!("{ROOT}/target/releases/portcullis-{release}.so").into(),
             Mosquitto::build_plugin(folder.path())?,
         ] {
-            let options = format!(
-                "plugin_opt_url{urls}\nplugin_opt_api_key {key}\nplugin_opt_timeout_ms 5000\nplugin_opt_cache_ms 0"
+            let lines = format!(
+                "plugin {}\nplugin_opt_url{urls}\nplugin_opt_api_key {key}\nplugin_opt_timeout_ms 5000",
+                plugin.display()
             );
-            brokers.push(Mosquitto::start(&format!("plugin {}\n{options}", plugin.display())).await?);
+            // Without a cache, each question reaches a node. With one, the plugin decides about messages from its leases.
+            brokers.push(Mosquitto::start(&format!("{lines}\nplugin_opt_cache_ms 0")).await?);
+            brokers.push(Mosquitto::start(&lines).await?);
         }
         Ok(Self {
             brokers,
@@ -153,18 +173,7 @@ impl ConnectedClients {
     /// Fails if a client was disconnected, or has lost or gained a topic. Returns the number of clients.
     pub(crate) async fn check(&mut self) -> Result<usize> {
         for client in &mut self.clients {
-            let mut allowed = Vec::new();
-            for topic in TOPICS {
-                if client
-                    .connection
-                    .may_subscribe(topic)
-                    .await
-                    .with_context(|| client.id.clone())?
-                {
-                    allowed.push(topic);
-                }
-            }
-            assert_eq!(allowed.join(" "), client.topics, "{}", client.id);
+            client.check().await.with_context(|| client.id.clone())?;
         }
         Ok(self.clients.len())
     }

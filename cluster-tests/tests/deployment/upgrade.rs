@@ -99,6 +99,16 @@ async fn an_upgrade_from_0_2_0_and_back_under_load_loses_nothing() -> Result<()>
     .await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the build of the release: run cluster-tests/upgrade"]
+async fn an_upgrade_from_0_3_0_and_back_under_load_loses_nothing() -> Result<()> {
+    upgrade_from(Release {
+        name: "0.3.0",
+        cluster_version: 3,
+    })
+    .await
+}
+
 async fn upgrade_from(release: Release) -> Result<()> {
     let old = &*format!("{ROOT}/target/releases/portcullis-{}", release.name);
     let new = node_binary!();
