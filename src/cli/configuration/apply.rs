@@ -227,7 +227,7 @@ async fn review_plan(
     if !options.confirmation.yes {
         for chain in shared_chains::find(client, files, planned).await? {
             // A script is not asked, and a warning would reach its author too late.
-            if chain.changes_rules && !options.confirmation.will_ask() {
+            if chain.replaces_rules && !options.confirmation.will_ask() {
                 obstacles.lines.push(chain.warning());
             } else {
                 risks.push(chain.warning());

@@ -10,13 +10,13 @@ use crate::cli::dev::DEMO_USER;
 /// A migrated chain that has clients already.
 pub(super) struct SharedChain {
     name: String,
-    /// The files replace the rules of the chain, which can allow these clients more or less.
-    pub(super) changes_rules: bool,
+    /// The files replace rules that are stored for the chain, which can allow these clients more or less.
+    pub(super) replaces_rules: bool,
 }
 
 impl SharedChain {
     pub(super) fn warning(&self) -> String {
-        let effect = if self.changes_rules {
+        let effect = if self.replaces_rules {
             "the migrated rules replace theirs"
         } else {
             "they will share users and rules with the migrated broker"
@@ -40,12 +40,22 @@ pub(super) async fn find(
             continue;
         }
         let path = format!("chains[{at}].rules");
+        let changes_rules = planned.changes.iter().any(|change| change.path == path);
         shared.push(SharedChain {
             name: chain.name.clone(),
-            changes_rules: planned.changes.iter().any(|change| change.path == path),
+            replaces_rules: changes_rules && has_stored_rules(client, &chain.name).await?,
         });
     }
     Ok(shared)
+}
+
+/// Whether the rules of a chain differ from those of a new one, which allow nothing.
+async fn has_stored_rules(client: &Client, chain: &str) -> anyhow::Result<bool> {
+    let request = pb::GetRulesRequest {
+        chain: chain.to_owned(),
+    };
+    let rules = client.authenticators().get_rules(request).await?.into_inner();
+    Ok(!rules.acl.is_empty() || rules.no_match() == pb::Decision::Allow)
 }
 
 /// Only a built-in authenticator can be known to admit no client.

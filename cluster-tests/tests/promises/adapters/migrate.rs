@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use anyhow::Result;
+use cluster_tests::calls::create_built_in;
 use cluster_tests::mqtt::Connect;
 use cluster_tests::servers::{Mosquitto, find};
 use serde_json::{Value, json};
@@ -290,6 +291,7 @@ async fn a_second_migration_does_not_open_the_users_of_the_first() -> Result<()>
             "migrate rabbitmq {at}/definitions.json --chain first --out {at}/first\n\
              apply -f {at}/first\n\
              apply -f {at}/first\n\
+             rules set --chain first 'allow all own/#'\n\
              migrate mosquitto {at}/old.conf --chain first --out {at}/same\n\
              migrate mosquitto {at}/old.conf --out {at}/other\n\
              apply -f {at}/other --yes"
@@ -301,7 +303,7 @@ async fn a_second_migration_does_not_open_the_users_of_the_first() -> Result<()>
         .await?;
     let question = "--listener first --username narrow publish a/b";
     assert!(shell.permission(question).await?.starts_with("DENY"));
-    shell.text(&format!("apply -f {at}/same --yes")).await?;
+    shell.text(&format!("apply -f {at}/same --yes --overwrite")).await?;
     assert!(shell.permission(question).await?.starts_with("ALLOW"));
 
     // The user of a trial cluster belongs to no broker.
@@ -311,6 +313,44 @@ async fn a_second_migration_does_not_open_the_users_of_the_first() -> Result<()>
         ))
         .await?;
     assert!(shell.permission(question).await?.starts_with("DENY"));
+    test.passed()
+}
+
+/// Scripts of release 0.2.0 have no `--yes`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_script_is_stopped_only_before_a_migration_replaces_stored_rules() -> Result<()> {
+    let test = AdapterTest::start().await?;
+    let shell = Shell::new(&test.cluster, 1)?;
+    let at = test.folder.path().display();
+    test.write("passwd", "")?;
+    test.write("acl", "pattern moved/%u\n")?;
+    test.write("old.conf", "password_file passwd\nacl_file acl")?;
+    for (chain, stored, is_stopped) in [
+        ("never-set", None, false),
+        ("emptied", Some("--no-rules"), false),
+        ("with-rules", Some("'allow all own/#'"), true),
+        ("open", Some("--no-match allow"), true),
+    ] {
+        create_built_in(&test.cluster.client(1).await?, json!({"chain": chain})).await?;
+        shell
+            .text(&format!("user create ada --chain {chain} --generate"))
+            .await?;
+        if let Some(rules) = stored {
+            shell.text(&format!("rules set --chain {chain} {rules}")).await?;
+        }
+        shell
+            .text(&format!(
+                "migrate mosquitto {at}/old.conf --chain {chain} --out {at}/{chain}"
+            ))
+            .await?;
+
+        let output = shell.run(&format!("apply -f {at}/{chain}")).await?;
+        let messages = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(is_stopped.into()), "{chain}: {messages}");
+        assert!(messages.contains("has clients already"), "{chain}: {messages}");
+        let rules = shell.text(&format!("rules get --chain {chain}")).await?;
+        assert_eq!(rules.contains("moved/"), !is_stopped, "{chain}: {rules}");
+    }
     test.passed()
 }
 
