@@ -1,16 +1,20 @@
 //! A Mosquitto broker, and the build of our plugin.
 
-use std::fs;
+use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
+use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 
 use super::{Launch, ServerProcess, find};
+use crate::manual::in_repository;
 use crate::ports::PortBlock;
+
+const PLUGIN_FILE: &str = "portcullis.so";
 
 /// A running broker.
 #[derive(Debug)]
@@ -34,16 +38,18 @@ impl Mosquitto {
         Ok(String::from_utf8_lossy(&help).contains("version 2.0."))
     }
 
-    /// Builds the plugin in a folder, and returns its path.
+    /// Puts the plugin into a folder, and returns its path. `PORTCULLIS_TEST_PLUGIN` can name another build than that of this source.
     pub fn build_plugin(folder: &Path) -> Result<PathBuf> {
-        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/mosquitto");
-        let output = Command::new(find("make", "make")?)
-            .args(["-B", "-f", &format!("{source}/Makefile"), &format!("VPATH={source}")])
-            .arg("CFLAGS=-O2 -Wall -Wextra -Werror")
-            .current_dir(folder)
-            .output()?;
-        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        Ok(folder.join("portcullis.so"))
+        let built = match std::env::var_os("PORTCULLIS_TEST_PLUGIN") {
+            Some(path) => path.into(),
+            None => shared_build()?,
+        };
+        let plugin = folder.join(PLUGIN_FILE);
+        // A broker can have loaded the earlier file, so its bytes must not be overwritten.
+        let copy = tempfile::NamedTempFile::new_in(folder)?;
+        fs::copy(built, &copy)?;
+        copy.persist(&plugin)?;
+        Ok(plugin)
     }
 
     /// Starts a broker with these lines after its listener. It logs only problems.
@@ -86,4 +92,49 @@ impl Mosquitto {
     pub fn pid(&self) -> Result<i32> {
         self.process.pid()
     }
+
+    pub fn log(&self) -> String {
+        self.process.output()
+    }
+
+    /// Stops the broker, which unloads the plugin. Fails if the broker has crashed, now or earlier.
+    pub async fn stop(mut self) -> Result<()> {
+        let status = self.process.stop().await?;
+        ensure!(status.success(), "Mosquitto has ended with {status}:\n{}", self.log());
+        Ok(())
+    }
+}
+
+/// Builds the plugin once for each state of its source, because a build takes longer than most tests.
+fn shared_build() -> Result<PathBuf> {
+    let source = in_repository("deploy/mosquitto");
+    let folder = in_repository("target/tests-plugin").join(digest_of_files(&source)?);
+    fs::create_dir_all(&folder)?;
+    let lock = File::create(folder.join("lock"))?;
+    lock.lock()?;
+    let done = folder.join("done");
+    if !done.exists() {
+        let output = Command::new(find("make", "make")?)
+            .args(["-B", "-f"])
+            .arg(source.join("Makefile"))
+            .arg("CFLAGS=-O2 -Wall -Wextra -Werror")
+            .current_dir(&folder)
+            .output()?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        File::create(done)?;
+    }
+    Ok(folder.join(PLUGIN_FILE))
+}
+
+fn digest_of_files(folder: &Path) -> Result<String> {
+    let mut paths = Vec::new();
+    for entry in fs::read_dir(folder)? {
+        paths.push(entry?.path());
+    }
+    paths.sort();
+    let mut digest = Sha256::new();
+    for path in paths {
+        digest.update(fs::read(path)?);
+    }
+    Ok(hex::encode(digest.finalize()))
 }

@@ -4,7 +4,7 @@ use crate::wait::wait_at_most;
 use std::fs::{self, File};
 use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -185,6 +185,16 @@ impl ServerProcess {
         Ok(())
     }
 
+    /// Sends SIGTERM, and returns how the server has ended.
+    pub async fn stop(&mut self) -> Result<ExitStatus> {
+        let child = self.child.as_mut();
+        let child = child.with_context(|| format!("{} does not run", self.launch.name))?;
+        signal(child.id(), Signal::TERM);
+        let status = wait_at_most("the end of the server", START, async || Ok(child.try_wait()?)).await?;
+        self.child = None;
+        Ok(status)
+    }
+
     /// Sends SIGSTOP to the server and its children: connections stay open without responses.
     pub fn freeze(&self) -> Result<()> {
         self.signal_all(Signal::STOP)?;
@@ -227,10 +237,15 @@ impl ServerProcess {
         self.launch.folder.join("server.log")
     }
 
+    /// All that the server has printed.
+    pub fn output(&self) -> String {
+        let bytes = fs::read(self.log_file()).unwrap_or_default();
+        String::from_utf8_lossy(&bytes).into_owned()
+    }
+
     /// Last log lines.
     fn log(&self) -> String {
-        let log = fs::read(self.log_file()).unwrap_or_default();
-        let log = String::from_utf8_lossy(&log);
+        let log = self.output();
         let lines: Vec<&str> = log.lines().collect();
         let end = lines.get(lines.len().saturating_sub(SHOWN_LINES)..).unwrap_or_default();
         end.join("\n")

@@ -151,9 +151,9 @@ async fn mosquitto_checks_passwords_scram_and_topics() -> Result<()> {
     })
     .await?;
 
-    // The broker does not wait forever for a node that hangs.
+    // The broker does not wait forever for a node that hangs. Mosquitto 2.1 would delay a login of MQTT 3.
     test.cluster.node(1)?.pause()?;
-    assert!(!publish(broker, ADA, "other").await?);
+    assert!(!publish_with(broker, ADA, "other", "-V 5").await?);
     test.stop_nodes().await?;
     test.passed()
 }
