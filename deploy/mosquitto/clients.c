@@ -1,9 +1,6 @@
-/* Records which connections have logged in, and disconnects them when their login expires. */
+/* Records which connections have logged in. */
 
 #include "leases.h"
-
-/* How often the plugin looks for expired clients at most. */
-#define EXPIRY_INTERVAL_MS 100
 
 void start_clients(struct plugin *plugin) {
     list_init(&plugin->clients.all);
@@ -21,6 +18,13 @@ struct client_names names_of(struct mosquitto *connection) {
         .id = or_empty(mosquitto_client_id(connection)),
         .address = or_empty(mosquitto_client_address(connection)),
     };
+}
+
+bool has_certificate(struct mosquitto *connection) {
+    X509 *certificate = mosquitto_client_certificate(connection);
+    bool is_present = certificate != NULL;
+    X509_free(certificate);
+    return is_present;
 }
 
 cJSON *new_request(struct plugin *plugin, struct client_names names) {
@@ -72,21 +76,17 @@ static void clear_expiry(struct client *client) {
     client->expires_at = NEVER;
 }
 
-/* The caller frees the record. */
-static void remove_client(struct plugin *plugin, struct client *client) {
-    *recent_slot(plugin, client->connection) = NULL;
-    tdelete(client, &plugin->clients.by_connection, compare_clients);
-    list_remove(&client->among_all);
-    clear_expiry(client);
-    free_lease(plugin, client->lease);
-}
-
 void forget_client(struct plugin *plugin, struct mosquitto *connection) {
     struct client *client = find_client(plugin, connection);
     if (!client) {
         return;
     }
-    remove_client(plugin, client);
+    *recent_slot(plugin, connection) = NULL;
+    tdelete(client, &plugin->clients.by_connection, compare_clients);
+    list_remove(&client->among_all);
+    clear_expiry(client);
+    release_client_id(client);
+    free_lease(plugin, client->lease);
     free_client(client);
 }
 
@@ -131,6 +131,7 @@ void admit_client(struct plugin *plugin, struct client *client, const cJSON *res
     free(client->pending_address);
     client->pending_address = NULL;
     client->is_admitted = true;
+    claim_client_id(client);
     clear_expiry(client);
     if (!*text_of(client->names, "username") && *text_of(response, "username")) {
         cJSON_DeleteItemFromObject(client->names, "username");
@@ -161,13 +162,13 @@ struct client *find_asking_client(struct plugin *plugin, struct mosquitto *conne
     if (client) {
         forget_client(plugin, connection);
     }
-    X509 *certificate = mosquitto_client_certificate(connection);
-    X509_free(certificate);
-    if (!certificate || !id || plugin->clients.is_disconnecting) {
+    bool is_ending = plugin->clients.is_disconnecting || has_just_left(plugin, connection);
+    if (!id || is_ending || !has_certificate(connection)) {
         return NULL;
     }
     client = new_client(plugin, connection, false);
     if (client) {
+        claim_client_id(client);
         suspect_client(plugin, client);
     }
     return client;
@@ -204,52 +205,5 @@ void end_connection(struct plugin *plugin, struct mosquitto *connection) {
         client->has_left = true;
     } else {
         forget_client(plugin, connection);
-    }
-}
-
-/* Without its will, which the holder of a stolen device has chosen. */
-void disconnect_revoked_client(struct plugin *plugin, struct client *client) {
-    char *id = strdup(client->id);
-    if (!id) {
-        return;
-    }
-    forget_client(plugin, client->connection);
-    mosquitto_log_printf(MOSQ_LOG_NOTICE, "portcullis: client %s is revoked", id);
-    plugin->clients.is_disconnecting = true;
-    mosquitto_kick_client_by_clientid(id, false);
-    plugin->clients.is_disconnecting = false;
-    free(id);
-}
-
-/* The clients send their will, and their session queues messages. */
-void disconnect_expired_clients(struct plugin *plugin) {
-    int64_t now = now_ms();
-    int64_t next_expiry = NEVER;
-    if (now < plugin->clients.next_expiry) {
-        return;
-    }
-    struct list expired;
-    list_init(&expired);
-    struct client *next;
-    for (struct client *client = list_first(&plugin->clients.expiring); client; client = next) {
-        next = list_next(&client->among_expiring);
-        if (now < client->expires_at) {
-            next_expiry = least(next_expiry, client->expires_at);
-            continue;
-        }
-        remove_client(plugin, client);
-        list_append(&expired, &client->among_expiring, client);
-    }
-    plugin->clients.next_expiry = greatest(next_expiry, now + EXPIRY_INTERVAL_MS);
-    /* Only after the walk, because Mosquitto calls the plugin while it disconnects a client. */
-    while (list_first(&expired)) {
-        struct client *client = list_first(&expired);
-        list_remove(&client->among_expiring);
-        mosquitto_log_printf(MOSQ_LOG_NOTICE, "portcullis: the login of client %s has expired", client->id);
-        /* Mosquitto then checks the client's subscriptions again, and removes those that are denied. */
-        plugin->clients.is_disconnecting = true;
-        mosquitto_kick_client_by_clientid(client->id, true);
-        plugin->clients.is_disconnecting = false;
-        free_client(client);
     }
 }

@@ -82,6 +82,8 @@ struct client {
     /* The client's address while its login is not complete; otherwise NULL. */
     char *pending_address;
     bool has_left;
+    /* A newer connection has taken the client ID, and Mosquitto has yet to report the end of this one. */
+    bool is_replaced;
     /* Whether a node has allowed a login of this connection. */
     bool is_admitted;
     /* These two tell a reload from a new login. The number is `reloads.count` at the last password check. */
@@ -160,8 +162,6 @@ struct reloads {
     uint64_t count;
     /* Whether a reload has begun since the last tick. */
     bool is_running;
-    /* A tree of struct departure. */
-    void *departures;
     /* A kick checks the subscriptions of its session again. A reload must neither wait for that nor remove any. */
     bool keeps_subscriptions;
 };
@@ -175,6 +175,8 @@ struct plugin {
     struct nodes nodes;
     struct clients clients;
     struct reloads reloads;
+    /* A tree of struct departure. */
+    void *departures;
     struct logins *logins;
     struct revocations *revocations;
     struct leases *leases;
@@ -255,19 +257,30 @@ void start_clients(struct plugin *plugin);
 struct client *new_client(struct plugin *plugin, struct mosquitto *connection, bool is_pending);
 struct client *find_client(struct plugin *plugin, struct mosquitto *connection);
 void admit_client(struct plugin *plugin, struct client *client, const cJSON *response);
-void disconnect_revoked_client(struct plugin *plugin, struct client *client);
+bool has_certificate(struct mosquitto *connection);
 struct client_names names_of(struct mosquitto *connection);
 cJSON *new_request(struct plugin *plugin, struct client_names names);
 struct client *find_asking_client(struct plugin *plugin, struct mosquitto *connection);
 bool is_stranger(struct plugin *plugin, struct mosquitto *connection);
 void forget_client(struct plugin *plugin, struct mosquitto *connection);
 void end_connection(struct plugin *plugin, struct mosquitto *connection);
-void disconnect_expired_clients(struct plugin *plugin);
 void free_clients(struct plugin *plugin);
 
 /* credentials.c */
 int on_password(struct plugin *plugin, struct mosquitto_evt_basic_auth *event);
 int on_exchange(struct plugin *plugin, struct mosquitto_evt_extended_auth *event, bool is_start);
+
+/* departures.c */
+void note_departure(struct plugin *plugin, struct mosquitto *connection);
+bool has_just_left(const struct plugin *plugin, struct mosquitto *connection);
+bool has_left_before_reload(const struct plugin *plugin, const struct client *client);
+void forget_departures(struct plugin *plugin);
+
+/* disconnects.c */
+void claim_client_id(struct client *client);
+void release_client_id(struct client *client);
+void disconnect_revoked_client(struct plugin *plugin, struct client *client);
+void disconnect_expired_clients(struct plugin *plugin);
 
 /* logins.c */
 bool start_logins(struct plugin *plugin);
@@ -279,10 +292,8 @@ void free_logins(struct plugin *plugin);
 int begin_reload(struct plugin *plugin);
 void end_reload(struct plugin *plugin);
 int ensure_username(struct mosquitto *connection);
-void note_departure(struct plugin *plugin, struct mosquitto *connection);
 void note_password(struct plugin *plugin, struct client *client, const char *password);
 bool keep_session(struct plugin *plugin, const struct mosquitto_evt_basic_auth *event);
-void forget_departures(struct plugin *plugin);
 
 /* revocations.c */
 bool start_revocations(struct plugin *plugin);

@@ -19,6 +19,7 @@ static int on_tick(struct plugin *plugin, struct mosquitto_evt_tick *event) {
     disconnect_expired_clients(plugin);
     bool is_busy = follow_revocations(plugin);
     is_busy |= continue_logins(plugin);
+    forget_departures(plugin);
     int next_tick_ms = is_busy ? TICK_MS : IDLE_TICK_MS;
     /* Mosquitto 2.1 adds the time to this field. If a packet woke it before that, it would skip the tick and sleep for
      * seconds. */

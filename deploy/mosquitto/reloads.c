@@ -34,57 +34,10 @@ static void hash_password(const char *password, unsigned char hash[SHA256_DIGEST
     SHA256((const unsigned char *)password, strlen(password), hash);
 }
 
-/* The last connection that has ended in a piece of memory. Its session can still be there. */
-struct departure {
-    struct mosquitto *connection;
-    uint64_t reload_count;
-    char client_id[];
-};
-
-static int compare_departures(const void *one, const void *other) {
-    const struct departure *a = one;
-    const struct departure *b = other;
-    return memcmp(&a->connection, &b->connection, sizeof a->connection);
-}
-
-/* Only a broker without ticks needs these records. There, the check of an offline session can look like a new login. */
-void note_departure(struct plugin *plugin, struct mosquitto *connection) {
-    const char *id = mosquitto_client_id(connection);
-    if (plugin->has_ticks || !id) {
-        return;
-    }
-    struct departure *departure = malloc(sizeof *departure + strlen(id) + 1);
-    if (!departure) {
-        return;
-    }
-    departure->connection = connection;
-    departure->reload_count = plugin->reloads.count;
-    strcpy(departure->client_id, id);
-    struct departure **stored = tsearch(departure, &plugin->reloads.departures, compare_departures);
-    if (!stored) {
-        free(departure);
-    } else if (*stored != departure) {
-        free(*stored);
-        *stored = departure;
-    }
-}
-
-void forget_departures(struct plugin *plugin) {
-    /* Each node of a tree begins with its item. */
-    while (plugin->reloads.departures) {
-        struct departure *departure = *(struct departure **)plugin->reloads.departures;
-        tdelete(departure, &plugin->reloads.departures, compare_departures);
-        free(departure);
-    }
-}
-
 /* Records what the next reload needs to recognise an allowed login. */
 void note_password(struct plugin *plugin, struct client *client, const char *password) {
     hash_password(password, client->password_hash);
-    struct departure **found =
-        tfind(&(struct departure){.connection = client->connection}, &plugin->reloads.departures, compare_departures);
-    client->may_be_offline =
-        found && (*found)->reload_count < plugin->reloads.count && !strcmp((*found)->client_id, client->id);
+    client->may_be_offline = has_left_before_reload(plugin, client);
 }
 
 /* Whether the state of Mosquitto proves that it has accepted this connection earlier. */

@@ -1,0 +1,111 @@
+//! The plugin disconnects only live connections, and leaves the sessions of Mosquitto intact.
+//!
+//! Mosquitto 2.0 corrupts its list of expiring sessions if it disconnects an offline session again.
+
+use anyhow::Result;
+use cluster_tests::mqtt::{Connect, Messages, MqttClient};
+use cluster_tests::servers::Mosquitto;
+use cluster_tests::wait_for;
+
+use super::fleets::plugin_lines;
+use super::setup::{ADA, AdapterTest, SUPERUSER};
+use super::transports::{TlsListener, open_websocket};
+use crate::shell::Shell;
+
+/// The broker logs each revoked client and each expired session at this level.
+const NOTICES: &str = "log_type notice\n";
+
+async fn admitted(broker: &Mosquitto, connect: Connect<'_>) -> Result<MqttClient> {
+    wait_for("a login", async || connect.attempt(broker.address()).await).await
+}
+
+/// A login of Ada whose session outlasts its connection.
+fn with_session(client_id: &str) -> Connect<'_> {
+    Connect {
+        is_mqtt_5: true,
+        client_id,
+        session_expiry: Some(3600),
+        ..Connect::new(ADA.0, ADA.1)
+    }
+}
+
+/// Bans Ada, and fails if the plugin disconnects anything but one connection that this function opens.
+async fn check_ban(test: &AdapterTest, broker: Mosquitto) -> Result<()> {
+    let mut bystander = admitted(&broker, Connect::new(SUPERUSER.0, SUPERUSER.1)).await?;
+    let connected = admitted(&broker, Connect::new(ADA.0, ADA.1)).await?;
+    Shell::new(&test.cluster, 1)?.text("ban add --username ada").await?;
+    connected.closed().await?;
+    // The broker answers only after the tick in which the plugin has handled all clients with this name.
+    bystander.ping().await?;
+    let log = broker.log();
+    let revoked: Vec<_> = log.lines().filter(|line| line.ends_with("is revoked")).collect();
+    assert!(revoked.len() == 1 && revoked[0].contains("client ada "), "{revoked:?}");
+    broker.stop().await
+}
+
+/// From 2.0.13 on, Mosquitto asks about the will after the end of the connection, while that still has its certificate.
+async fn check_dropped_devices(listener_option: &str) -> Result<()> {
+    let mut test = AdapterTest::start().await?;
+    let listener = TlsListener::prepare(&mut test, "")?;
+    let lines = [NOTICES, &plugin_lines(&test)?, &listener.lines, listener_option].concat();
+    let broker = Mosquitto::start(&lines).await?;
+    let mut observer = admitted(&broker, Connect::new(SUPERUSER.0, SUPERUSER.1)).await?;
+    observer.subscribe("devices/#").await?;
+    let certificate = listener.authority.client(ADA.0)?;
+    for client_id in ["device-1", "device-2", "device-3"] {
+        let login = Connect {
+            will_topic: Some("devices/ada/gone"),
+            ..with_session(client_id)
+        };
+        let mut device = login.send_on(listener.connect(&certificate).await?).await?;
+        assert_eq!(device.reason_code().await?, Some(0));
+        drop(device);
+        assert!(observer.next_topic().await?.starts_with("devices/ada/gone"));
+    }
+    drop(observer);
+    check_ban(&test, broker).await?;
+    test.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_device_with_a_certificate_that_has_dropped_off_is_not_disconnected_again() -> Result<()> {
+    check_dropped_devices("").await?;
+    check_dropped_devices("use_identity_as_username true").await
+}
+
+/// Mosquitto 2.0 reports the end of a WebSocket only when it can write to it. Until then, its client ID means the successor.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_successor_of_a_stalled_websocket_is_not_disconnected_in_its_place() -> Result<()> {
+    let mut test = AdapterTest::start().await?;
+    let websockets = test.ports.take()?;
+    let listener = format!(
+        "listener {} 127.0.0.1\nprotocol websockets\nsocket_domain ipv4",
+        websockets.port()
+    );
+    let broker = Mosquitto::start(&[NOTICES, &plugin_lines(&test)?, &listener].concat()).await?;
+    let login = Connect {
+        client_id: "device",
+        ..Connect::new(ADA.0, ADA.1)
+    };
+    let stream = wait_for("a WebSocket", async || open_websocket(websockets).await.map(Some)).await?;
+    let mut stalled = login.send_on(stream).await?;
+    assert_eq!(stalled.reason_code().await?, Some(0));
+    stalled.subscribe("devices/ada/#").await?;
+
+    // These messages are more than the buffers of the connection hold.
+    let mut flood = Messages::default();
+    for _ in 0..200 {
+        flood.add("devices/ada/large", &vec![0; 100_000]);
+    }
+    let mut publisher = admitted(&broker, Connect::new(SUPERUSER.0, SUPERUSER.1)).await?;
+    publisher.send_all(&flood).await?;
+    // Mosquitto writes to a WebSocket once in each round of its loop.
+    for _ in 0..200 {
+        publisher.ping().await?;
+    }
+    publisher.disconnect().await?;
+
+    admitted(&broker, with_session("device")).await?.vanish().await?;
+    check_ban(&test, broker).await?;
+    test.passed()
+}
