@@ -193,6 +193,20 @@ bool is_stranger(struct plugin *plugin, struct mosquitto *connection) {
     return false;
 }
 
+/* Empties the client ID of a connection that ends in the middle of its login.
+ *
+ * Up to 2.0.12, Mosquitto would take the session of that ID out of its table, whoever owns it. Mosquitto clears the ID
+ * of a refused login for this reason, but offers a plugin no function for that, and does not tell its version. The text
+ * is the connection's own memory, and no table has it as a key yet. */
+static void empty_claimed_id(struct client *client) {
+    char *id = (char *)mosquitto_client_id(client->connection);
+    if (is_mosquitto_2_1() || !client->is_first_exchange || !id || strcmp(id, client->id)) {
+        return;
+    }
+    *id = '\0';
+    *client->id = '\0';
+}
+
 void end_connection(struct plugin *plugin, struct mosquitto *connection) {
     note_departure(plugin, connection);
     struct client *client = find_client(plugin, connection);
@@ -203,6 +217,7 @@ void end_connection(struct plugin *plugin, struct mosquitto *connection) {
     bool may_have_will = client && client->pending_address && client->auth_method && !client->has_left;
     if (may_have_will) {
         client->has_left = true;
+        empty_claimed_id(client);
     } else {
         forget_client(plugin, connection);
     }

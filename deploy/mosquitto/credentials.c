@@ -100,10 +100,12 @@ int on_exchange(struct plugin *plugin, struct mosquitto_evt_extended_auth *event
     struct client *client = find_client(plugin, event->client);
     if (is_start) {
         bool is_reauthentication = client && client->auth_method && !client->pending_address;
+        bool is_first_exchange = !client || !client->is_admitted;
         client = new_client(plugin, event->client, !is_reauthentication);
         if (client) {
             client->auth_method = strdup(event->auth_method);
             client->is_admitted = is_reauthentication;
+            client->is_first_exchange = is_first_exchange;
         }
     }
     if (!client || !client->auth_method) {

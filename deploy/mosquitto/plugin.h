@@ -95,6 +95,8 @@ struct client {
     /* The state of a SCRAM exchange, or NULL. */
     char *auth_method;
     char *exchange;
+    /* Whether it is certain that the connection had no login before this exchange. */
+    bool is_first_exchange;
     /* Set if the login expires. The client is then in the list of such clients. */
     int64_t expires_at;
     struct list_node among_expiring;

@@ -2,7 +2,8 @@
 //!
 //! Mosquitto 2.0 corrupts its list of expiring sessions if it disconnects an offline session again.
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
+use cluster_tests::calls::{create_scram_with_user, create_user};
 use cluster_tests::mqtt::{Connect, Messages, MqttClient};
 use cluster_tests::servers::Mosquitto;
 use cluster_tests::wait_for;
@@ -12,6 +13,7 @@ use super::setup::{ADA, AdapterTest, SUPERUSER};
 use super::transports::{TlsListener, open_websocket};
 use crate::shell::Shell;
 
+const CONTINUE_AUTHENTICATION: u8 = 0x18;
 /// The broker logs each revoked client and each expired session at this level.
 const NOTICES: &str = "log_type notice\n";
 
@@ -107,5 +109,51 @@ async fn the_successor_of_a_stalled_websocket_is_not_disconnected_in_its_place()
 
     admitted(&broker, with_session("device")).await?.vanish().await?;
     check_ban(&test, broker).await?;
+    test.passed()
+}
+
+/// Up to 2.0.12, Mosquitto takes the session of the claimed client ID out of its table when such a connection ends.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_scram_login_that_breaks_off_leaves_the_session_of_its_client_id() -> Result<()> {
+    let test = AdapterTest::start().await?;
+    let client = test.cluster.client(1).await?;
+    create_scram_with_user(&client, "sam", "pencil").await?;
+    create_user(&client, "owner", "pw").await?;
+    let owner = Connect {
+        keeps_session: true,
+        ..Connect::new("owner", "pw")
+    };
+    let stranger = Connect {
+        is_mqtt_5: true,
+        auth_method: Some("SCRAM-SHA-256"),
+        auth_data: Some("n,,n=sam,r=0123456789abcdef"),
+        ..Connect::anonymous("owner")
+    };
+    let break_off = async |broker: &Mosquitto| {
+        let mut connection = stranger.send(broker.address()).await?;
+        assert_eq!(connection.reason_code().await?, Some(CONTINUE_AUTHENTICATION));
+        connection.vanish().await
+    };
+
+    let mut last = None;
+    for per_listener in [true, false] {
+        let lines = format!("per_listener_settings {per_listener}\n{}", plugin_lines(&test)?);
+        let broker = Mosquitto::start(&lines).await?;
+        let mut first = admitted(&broker, owner).await?;
+        first.subscribe("devices/owner/#").await?;
+        first.disconnect().await?;
+        break_off(&broker).await?;
+        let mut second = admitted(&broker, owner).await?;
+        let mut publisher = admitted(&broker, Connect::new(SUPERUSER.0, SUPERUSER.1)).await?;
+        publisher.publish("devices/owner/a").await?;
+        assert_eq!(second.received_topics().await?, ["devices/owner/a"]);
+        last = Some((broker, second));
+    }
+
+    let (broker, connected) = last.context("no broker has run")?;
+    break_off(&broker).await?;
+    Shell::new(&test.cluster, 1)?.text("ban add --username owner").await?;
+    connected.closed().await?;
+    broker.stop().await?;
     test.passed()
 }
