@@ -214,7 +214,7 @@ static void begin_round(struct plugin *plugin, struct login *login) {
 }
 
 static void end_request(struct plugin *plugin, struct slot *slot, CURLcode error) {
-    curl_multi_remove_handle(plugin->logins->multi, slot->transfer.curl);
+    remove_transfer(plugin->logins->multi, &slot->transfer);
     slot->login->response = read_decision(plugin, &slot->transfer, error);
     slot->login->has_reached_node |= slot->transfer.status != 0;
     if (slot->login->response) {
@@ -253,7 +253,7 @@ static void probe_quiet_node(struct plugin *plugin) {
 static void end_probe(struct plugin *plugin, CURLcode error) {
     struct logins *logins = plugin->logins;
     struct node *node = logins->probe.node;
-    curl_multi_remove_handle(logins->multi, logins->probe.curl);
+    remove_transfer(logins->multi, &logins->probe);
     logins->is_probing = false;
     if (error && node->last_response > logins->probe.started) {
         return;
@@ -291,8 +291,8 @@ static void send_queued(struct plugin *plugin) {
 /* Sends and receives what it can without waiting. */
 static void poll_requests(struct plugin *plugin) {
     struct logins *logins = plugin->logins;
+    advance_transfers(logins->multi);
     int count;
-    curl_multi_perform(logins->multi, &count);
     for (CURLMsg *message; (message = curl_multi_info_read(logins->multi, &count));) {
         if (message->easy_handle == logins->probe.curl) {
             end_probe(plugin, message->data.result);
@@ -551,7 +551,7 @@ void free_logins(struct plugin *plugin) {
     }
     for (struct slot *slot = logins->slots; slot < logins->slots + SLOTS; slot++) {
         if (slot->login) {
-            curl_multi_remove_handle(logins->multi, slot->transfer.curl);
+            remove_transfer(logins->multi, &slot->transfer);
         }
         free_transfer(&slot->transfer);
         if (slot->login) {
@@ -559,7 +559,7 @@ void free_logins(struct plugin *plugin) {
         }
     }
     if (logins->is_probing) {
-        curl_multi_remove_handle(logins->multi, logins->probe.curl);
+        remove_transfer(logins->multi, &logins->probe);
     }
     free_transfer(&logins->probe);
     while (logins->queued.first) {

@@ -6,6 +6,8 @@
 #define BACKOFF_FACTOR 10
 /* After this time without a failed request, the next one begins a new outage. */
 #define OUTAGE_GAP_MS 10000
+/* New connections use a changed file of CAs after this time. By default, libcurl keeps the file for a day. */
+#define CA_CACHE_SECONDS 5L
 
 void start_nodes(struct plugin *plugin) {
     plugin->nodes.count = plugin->options.url_count;
@@ -45,7 +47,10 @@ static CURL *new_handle(struct plugin *plugin, struct transfer *transfer) {
     }
     /* Passwords must not go to a proxy that the environment names. */
     curl_easy_setopt(curl, CURLOPT_PROXY, "");
+    /* A resumed TLS session would skip the check of the certificate, also after its CA was withdrawn. */
+    curl_easy_setopt(curl, CURLOPT_SSL_SESSIONID_CACHE, 0L);
 #if LIBCURL_VERSION_NUM >= 0x075700
+    curl_easy_setopt(curl, CURLOPT_CA_CACHE_TIMEOUT, CA_CACHE_SECONDS);
     /* Otherwise a slow DNS lookup can outlast the timeout. */
     curl_easy_setopt(curl, CURLOPT_QUICK_EXIT, 1L);
     /* With a folder of CAs beside the file, curl reads the file again for each connection. A system's file takes 70 ms.
@@ -81,6 +86,28 @@ bool prepare_transfer(
     transfer->status = 0;
     transfer->response_bytes = 0;
     return !curl_easy_setopt(transfer->curl, CURLOPT_URL, url);
+}
+
+/* Only these three functions let libcurl use TLS. It leaves errors in OpenSSL's queue, which it shares with Mosquitto.
+ * Up to 2.0.18, Mosquitto would take them for errors of the next TLS client that it serves, and disconnect that client.
+ */
+
+CURLcode run_transfer(struct transfer *transfer) {
+    CURLcode error = curl_easy_perform(transfer->curl);
+    ERR_clear_error();
+    return error;
+}
+
+/* Sends and receives what it can without waiting. */
+void advance_transfers(CURLM *multi) {
+    int running;
+    curl_multi_perform(multi, &running);
+    ERR_clear_error();
+}
+
+void remove_transfer(CURLM *multi, struct transfer *transfer) {
+    curl_multi_remove_handle(multi, transfer->curl);
+    ERR_clear_error();
 }
 
 void free_transfer(struct transfer *transfer) {
@@ -142,7 +169,7 @@ static cJSON *ask_once(struct plugin *plugin, const char *body) {
         if (!prepare_transfer(plugin, transfer, node, "authorize", body, plugin->options.timeout_ms)) {
             return NULL;
         }
-        return read_decision(plugin, transfer, curl_easy_perform(transfer->curl));
+        return read_decision(plugin, transfer, run_transfer(transfer));
     }
     return NULL;
 }
@@ -174,7 +201,7 @@ cJSON *ask_about_topic(struct plugin *plugin, const char *body, enum patience pa
             if (!prepare_transfer(plugin, transfer, node, "authorize", body, plugin->options.timeout_ms)) {
                 return NULL;
             }
-            cJSON *response = read_decision(plugin, transfer, curl_easy_perform(transfer->curl));
+            cJSON *response = read_decision(plugin, transfer, run_transfer(transfer));
             if (response) {
                 return response;
             }

@@ -23,6 +23,7 @@
 #include <mosquitto_broker.h>
 #include <mosquitto_plugin.h>
 #endif
+#include <openssl/err.h>
 #include <openssl/evp.h>
 #include <openssl/sha.h>
 #include <openssl/x509.h>
@@ -248,6 +249,9 @@ bool prepare_transfer(
     const char *body,
     long timeout_ms
 );
+CURLcode run_transfer(struct transfer *transfer);
+void advance_transfers(CURLM *multi);
+void remove_transfer(CURLM *multi, struct transfer *transfer);
 void record_response(struct plugin *plugin, struct transfer *transfer, CURLcode error);
 cJSON *read_decision(struct plugin *plugin, struct transfer *transfer, CURLcode error);
 void sleep_before_retry(void);

@@ -202,7 +202,7 @@ static void end_request(struct plugin *plugin, struct watch *watch, CURLcode err
     struct revocations *state = plugin->revocations;
     long status = 0;
     curl_easy_getinfo(watch->transfer.curl, CURLINFO_RESPONSE_CODE, &status);
-    curl_multi_remove_handle(state->multi, watch->transfer.curl);
+    remove_transfer(state->multi, &watch->transfer);
     cJSON_free(watch->body);
     watch->body = NULL;
     cJSON *response = !error && status == 200
@@ -243,8 +243,8 @@ bool follow_revocations(struct plugin *plugin) {
         return true;
     }
     state->last_tick = now_ms();
+    advance_transfers(state->multi);
     int count;
-    curl_multi_perform(state->multi, &count);
     for (CURLMsg *message; (message = curl_multi_info_read(state->multi, &count));) {
         struct watch *watch = state->watches;
         while (watch->transfer.curl != message->easy_handle) {
@@ -274,7 +274,7 @@ bool follow_revocations(struct plugin *plugin) {
         running += watch->body && now - watch->transfer.started < POLL_INTERVAL_MS / 4;
     }
     if (running) {
-        curl_multi_perform(state->multi, &count);
+        advance_transfers(state->multi);
     }
     return running;
 }
@@ -303,7 +303,7 @@ void free_revocations(struct plugin *plugin) {
     }
     for (struct watch *watch = state->watches; watch < state->watches + MAX_NODES; watch++) {
         if (watch->body) {
-            curl_multi_remove_handle(state->multi, watch->transfer.curl);
+            remove_transfer(state->multi, &watch->transfer);
         }
         free_transfer(&watch->transfer);
         cJSON_free(watch->body);

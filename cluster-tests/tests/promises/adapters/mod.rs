@@ -17,6 +17,7 @@ mod mosquitto_logins;
 mod mosquitto_matcher;
 mod mosquitto_reloads;
 mod mosquitto_sessions;
+mod mosquitto_tls;
 mod mqtt;
 mod port;
 mod proxies;
