@@ -8,33 +8,11 @@ void start_clients(struct plugin *plugin) {
     plugin->clients.next_expiry = NEVER;
 }
 
-static const char *or_empty(const char *text) {
-    return text ? text : "";
-}
-
-struct client_names names_of(struct mosquitto *connection) {
-    return (struct client_names){
-        .username = or_empty(mosquitto_client_username(connection)),
-        .id = or_empty(mosquitto_client_id(connection)),
-        .address = or_empty(mosquitto_client_address(connection)),
-    };
-}
-
 bool has_certificate(struct mosquitto *connection) {
     X509 *certificate = mosquitto_client_certificate(connection);
     bool is_present = certificate != NULL;
     X509_free(certificate);
     return is_present;
-}
-
-cJSON *new_request(struct plugin *plugin, struct client_names names) {
-    cJSON *request = cJSON_CreateObject();
-    add_text(request, "listener", plugin->options.listener);
-    add_text(request, "namespace", plugin->options.namespace);
-    add_text(request, "username", names.username);
-    add_text(request, "client_id", names.id);
-    add_text(request, "peer_host", names.address);
-    return request;
 }
 
 static int compare_clients(const void *one, const void *other) {
@@ -163,7 +141,7 @@ struct client *find_asking_client(struct plugin *plugin, struct mosquitto *conne
         forget_client(plugin, connection);
     }
     bool is_ending = plugin->clients.is_disconnecting || has_just_left(plugin, connection);
-    if (!id || is_ending || !has_certificate(connection)) {
+    if (!id || is_ending || !has_certificate(connection) || !are_readable(names_of(connection))) {
         return NULL;
     }
     client = new_client(plugin, connection, false);

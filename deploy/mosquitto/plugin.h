@@ -239,6 +239,12 @@ void complete_delayed_login(const char *client_id, int result);
 bool read_options(struct options *options, const struct mosquitto_opt *lines, int count);
 void free_options(struct options *options);
 
+/* names.c */
+struct client_names names_of(struct mosquitto *connection);
+cJSON *new_request(struct plugin *plugin, struct client_names names);
+bool are_readable(struct client_names names);
+size_t json_bytes(const cJSON *client);
+
 /* nodes.c */
 void start_nodes(struct plugin *plugin);
 bool prepare_transfer(
@@ -264,8 +270,6 @@ struct client *new_client(struct plugin *plugin, struct mosquitto *connection, b
 struct client *find_client(struct plugin *plugin, struct mosquitto *connection);
 void admit_client(struct plugin *plugin, struct client *client, const cJSON *response);
 bool has_certificate(struct mosquitto *connection);
-struct client_names names_of(struct mosquitto *connection);
-cJSON *new_request(struct plugin *plugin, struct client_names names);
 struct client *find_asking_client(struct plugin *plugin, struct mosquitto *connection);
 bool is_stranger(struct plugin *plugin, struct mosquitto *connection);
 void forget_client(struct plugin *plugin, struct mosquitto *connection);

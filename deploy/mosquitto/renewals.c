@@ -121,8 +121,7 @@ void begin_lease_batch(struct plugin *plugin, cJSON *request) {
     struct leases *leases = plugin->leases;
     cJSON *clients = cJSON_AddArrayToObject(request, "leases");
     size_t bytes = 0;
-    while (clients && list_first(&leases->wanted) && leases->batch_length < MAX_LEASE_BATCH
-           && bytes < MAX_LEASE_BATCH_BYTES) {
+    while (clients && list_first(&leases->wanted) && leases->batch_length < MAX_LEASE_BATCH) {
         struct lease *lease = list_first(&leases->wanted);
         const char *session = lease->client ? text_of(lease->client->names, "session") : "";
         cJSON *client = new_request(plugin, lease->names);
@@ -131,8 +130,12 @@ void begin_lease_batch(struct plugin *plugin, cJSON *request) {
         }
         add_text(client, "session", session);
         cJSON_AddBoolToObject(client, "is_offline", !lease->client);
+        bytes += json_bytes(client);
+        if (leases->batch_length && bytes > MAX_LEASE_BATCH_BYTES) {
+            cJSON_Delete(client);
+            return;
+        }
         cJSON_AddItemToArray(clients, client);
-        bytes += lease->bytes + strlen(session);
         list_remove(&lease->among_wanted);
         lease->batch_slot = &leases->batch[leases->batch_length++];
         *lease->batch_slot = lease;

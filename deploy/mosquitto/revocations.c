@@ -118,13 +118,10 @@ static bool add_suspects(struct plugin *plugin, struct watch *watch, cJSON *requ
         if (!client->is_suspect) {
             continue;
         }
-        bool is_full = watch->batch_length == MAX_BATCH || bytes > MAX_BATCH_BYTES;
+        bytes += json_bytes(client->names);
+        bool is_full = watch->batch_length == MAX_BATCH || (watch->batch_length && bytes > MAX_BATCH_BYTES);
         if (is_full || !cJSON_AddItemReferenceToArray(clients, client->names)) {
             return true;
-        }
-        const cJSON *field;
-        cJSON_ArrayForEach(field, client->names) {
-            bytes += strlen(field->valuestring) + 20;
         }
         client->is_suspect = false;
         watch->batch[watch->batch_length++] = (struct suspect){client->connection, client->login};
@@ -212,6 +209,9 @@ static void end_request(struct plugin *plugin, struct watch *watch, CURLcode err
     bool is_list = cJSON_IsNumber(revision);
     if (!is_list && !error && status != 503) {
         watch->next_poll = now_ms() + REFUSED_INTERVAL_MS;
+        mosquitto_log_printf(
+            MOSQ_LOG_WARNING, "portcullis: %s reports no revocations (status %ld)", watch->transfer.node->url, status
+        );
     }
     /* A node goes back only if the cluster was restored from a backup. */
     bool is_restored = is_list && revision->valuedouble < watch->after;

@@ -40,6 +40,7 @@ struct topics {
     /* Whether Mosquitto has asked about the sender of a retained message. By default it does not, despite its manual.
      */
     bool checks_retain_source;
+    int64_t next_warning;
 };
 
 struct question {
@@ -262,6 +263,24 @@ static int decide(struct plugin *plugin, const struct question *question) {
     return verdict == ASK_NODE ? decide_without_list(plugin, question) : result_of_verdict(verdict);
 }
 
+/* No node can read the names of this client, so it has no rights. A lease would carry them into the polls, and spoil
+ * these. */
+static int refuse_unreadable(struct plugin *plugin, const struct mosquitto_evt_acl_check *event) {
+    bool is_own_request = event->access != MOSQ_ACL_READ && has_certificate(event->client);
+    if (!is_own_request) {
+        return MOSQ_ERR_ACL_DENIED;
+    }
+    if (now_ms() >= plugin->topics->next_warning) {
+        plugin->topics->next_warning = now_ms() + 1000;
+        const char *id = names_of(event->client).id;
+        mosquitto_log_printf(
+            MOSQ_LOG_WARNING, "portcullis: client %s is refused, because the name in its certificate is not UTF-8", id
+        );
+    }
+    /* This closes the connection, which no revocation could end. */
+    return MOSQ_ERR_UNKNOWN;
+}
+
 int on_topic(struct plugin *plugin, const struct mosquitto_evt_acl_check *event) {
     bool is_delivery = event->access == MOSQ_ACL_READ;
     bool is_subscription = event->access == MOSQ_ACL_SUBSCRIBE;
@@ -278,6 +297,9 @@ int on_topic(struct plugin *plugin, const struct mosquitto_evt_acl_check *event)
         return MOSQ_ERR_ACL_DENIED;
     }
     struct client *client = find_asking_client(plugin, event->client);
+    if (!client && !are_readable(names_of(event->client))) {
+        return refuse_unreadable(plugin, event);
+    }
     int64_t now = now_ms();
     bool has_expired = client && now >= client->expires_at;
     /* The next tick disconnects the client. Mosquitto 2.0.11 has no ticks with `per_listener_settings`. */

@@ -1,6 +1,7 @@
 //! Mosquitto: the requests of our plugin in `deploy/mosquitto`.
 
 mod leases;
+mod unreadable_names;
 
 use std::collections::BTreeSet;
 use std::ffi::CString;
@@ -75,7 +76,7 @@ struct PollFields {
     names: BTreeSet<String>,
     everybody: bool,
     has_more: bool,
-    revoked: Vec<u32>,
+    revoked: BTreeSet<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     changes: Option<LeaseChanges>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -216,7 +217,7 @@ async fn authorize(call: &mut AdapterCall<'_>, request: Request) -> CallResult<R
 /// Returns the names in the revocations after a revision, and which of the given clients must be disconnected. The same request
 /// renews and fetches leases.
 async fn revocations(call: &AdapterCall<'_>, request: Request) -> CallResult<Response> {
-    let mut fields = RequestFields::read(call, request).await?;
+    let mut fields = unreadable_names::parse_poll(&read_body(call, request).await?)?;
     let after = fields.parsed("after")?;
     let mut feed = RevocationFeed {
         after,
@@ -239,16 +240,12 @@ async fn revocations(call: &AdapterCall<'_>, request: Request) -> CallResult<Res
         everybody = true;
     }
     let suspects = take_clients(&mut fields, "clients")?;
-    let suspects = suspects
-        .iter()
-        .map(|sent| connected_client(call, sent))
-        .collect::<CallResult<_>>()?;
     let mut response = PollFields {
         revision: news.revision,
         names,
         everybody,
         has_more: news.has_more,
-        revoked: call.login.revoked_clients(suspects).await?,
+        revoked: revoked_clients(call, &suspects).await?,
         changes: None,
         leases: Vec::new(),
     };
@@ -257,6 +254,20 @@ async fn revocations(call: &AdapterCall<'_>, request: Request) -> CallResult<Res
         response.leases = leases::of_clients(call, &take_clients(&mut fields, "leases")?).await?;
     }
     Ok(json_response(&response))
+}
+
+/// The positions of the clients that must be disconnected.
+async fn revoked_clients(call: &AdapterCall<'_>, suspects: &[RequestFields]) -> CallResult<BTreeSet<u32>> {
+    let mut revoked = BTreeSet::new();
+    let mut clients = Vec::new();
+    for (position, sent) in (0..).zip(suspects) {
+        if unreadable_names::has_any(sent) {
+            revoked.insert(position);
+        }
+        clients.push(connected_client(call, sent)?);
+    }
+    revoked.extend(call.login.revoked_clients(clients).await?);
+    Ok(revoked)
 }
 
 /// Removes a list of clients from a request.

@@ -15,6 +15,7 @@ mod mosquitto;
 mod mosquitto_lists;
 mod mosquitto_logins;
 mod mosquitto_matcher;
+mod mosquitto_polls;
 mod mosquitto_reloads;
 mod mosquitto_sessions;
 mod mosquitto_tls;

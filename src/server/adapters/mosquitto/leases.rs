@@ -7,7 +7,7 @@ use portcullis_model::auth::{Patience, is_unset};
 use portcullis_store::ChangedRights;
 use serde::Serialize;
 
-use super::connected_client;
+use super::{connected_client, unreadable_names};
 use crate::adapters::call::{AdapterCall, CallResult};
 use crate::adapters::messages::RequestFields;
 use crate::login::{IssuedLease, LoginRequest, LoginService};
@@ -103,6 +103,9 @@ pub(super) async fn of_clients(
 }
 
 async fn of_client(call: &AdapterCall<'_>, sent: &RequestFields) -> CallResult<Option<IssuedLease>> {
+    if unreadable_names::has_any(sent) {
+        return Ok(None);
+    }
     let is_offline = sent.parsed("is_offline")?.unwrap_or_default();
     let mut client = connected_client(call, sent)?;
     client.patience = Some(patience(BATCH_TIME));
