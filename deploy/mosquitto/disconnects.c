@@ -60,9 +60,9 @@ static void disconnect(struct plugin *plugin, struct client *client, enum cause 
         return;
     }
     if (cause == REVOKED) {
-        mosquitto_log_printf(MOSQ_LOG_NOTICE, "portcullis: client %s is revoked", id);
+        log_line(MOSQ_LOG_NOTICE, "client %s is revoked", id);
     } else {
-        mosquitto_log_printf(MOSQ_LOG_NOTICE, "portcullis: the login of client %s has expired", id);
+        log_line(MOSQ_LOG_NOTICE, "the login of client %s has expired", id);
     }
     /* The holder of a stolen device has chosen its will. */
     bool sends_will = cause == EXPIRED;

@@ -416,9 +416,9 @@ static void count_refusal(struct logins *logins) {
     if (now_ms() < logins->next_warning) {
         return;
     }
-    mosquitto_log_printf(
+    log_line(
         MOSQ_LOG_WARNING,
-        "portcullis: logins take longer than plugin_opt_timeout_ms or plugin_opt_login_ms_per_second allow; "
+        "logins take longer than plugin_opt_timeout_ms or plugin_opt_login_ms_per_second allow; "
         "clients must retry (%ld since the start)",
         logins->refusals
     );
@@ -504,7 +504,7 @@ static void complete_delayed(struct plugin *plugin, struct login *login) {
         admit_client(plugin, client, login->response);
     }
     if (!login->response) {
-        mosquitto_log_printf(MOSQ_LOG_WARNING, "portcullis: no node has decided about client %s", login->client_id);
+        log_line(MOSQ_LOG_WARNING, "no node has decided about client %s", login->client_id);
     }
     complete_delayed_login(login->client_id, is_admitted ? MOSQ_ERR_SUCCESS : MOSQ_ERR_AUTH);
     /* The client has left. The expiry of its login must not disconnect another client with its ID. */

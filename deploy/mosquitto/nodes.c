@@ -146,9 +146,7 @@ cJSON *read_decision(struct plugin *plugin, struct transfer *transfer, CURLcode 
         plugin->nodes.last_failure = 0;
     } else if (now_ms() >= plugin->nodes.next_warning) {
         const char *why = error ? curl_easy_strerror(error) : text;
-        mosquitto_log_printf(
-            MOSQ_LOG_WARNING, "portcullis: %s: %.*s", transfer->node->url, (int)strcspn(why, "\r\n"), why
-        );
+        log_line(MOSQ_LOG_WARNING, "%s: %.*s", transfer->node->url, (int)strcspn(why, "\r\n"), why);
         plugin->nodes.next_warning = now_ms() + 1000;
     }
     return response;

@@ -106,12 +106,12 @@ bool read_options(struct options *options, const struct mosquitto_opt *lines, in
     for (int i = 0; i < count; i++) {
         const char *why = read_option(options, lines[i].key, lines[i].value);
         if (why) {
-            mosquitto_log_printf(MOSQ_LOG_ERR, "portcullis: plugin_opt_%s %s", lines[i].key, why);
+            log_line(MOSQ_LOG_ERR, "plugin_opt_%s %s", lines[i].key, why);
             return false;
         }
     }
     if (!options->url_count || !options->headers) {
-        mosquitto_log_printf(MOSQ_LOG_ERR, "portcullis: set plugin_opt_url and plugin_opt_api_key");
+        log_line(MOSQ_LOG_ERR, "set plugin_opt_url and plugin_opt_api_key");
         return false;
     }
     return true;

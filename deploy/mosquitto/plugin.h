@@ -292,6 +292,10 @@ void release_client_id(struct client *client);
 void disconnect_revoked_client(struct plugin *plugin, struct client *client);
 void disconnect_expired_clients(struct plugin *plugin);
 
+/* log.c */
+void log_line(int level, const char *format, ...);
+bool is_logging(void);
+
 /* logins.c */
 bool start_logins(struct plugin *plugin);
 int log_in(struct plugin *plugin, cJSON *request, struct mosquitto *delayable, cJSON **response);

@@ -209,9 +209,7 @@ static void end_request(struct plugin *plugin, struct watch *watch, CURLcode err
     bool is_list = cJSON_IsNumber(revision);
     if (!is_list && !error && status != 503) {
         watch->next_poll = now_ms() + REFUSED_INTERVAL_MS;
-        mosquitto_log_printf(
-            MOSQ_LOG_WARNING, "portcullis: %s reports no revocations (status %ld)", watch->transfer.node->url, status
-        );
+        log_line(MOSQ_LOG_WARNING, "%s reports no revocations (status %ld)", watch->transfer.node->url, status);
     }
     /* A node goes back only if the cluster was restored from a backup. */
     bool is_restored = is_list && revision->valuedouble < watch->after;

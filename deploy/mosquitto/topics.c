@@ -273,17 +273,28 @@ static int refuse_unreadable(struct plugin *plugin, const struct mosquitto_evt_a
     if (now_ms() >= plugin->topics->next_warning) {
         plugin->topics->next_warning = now_ms() + 1000;
         const char *id = names_of(event->client).id;
-        mosquitto_log_printf(
-            MOSQ_LOG_WARNING, "portcullis: client %s is refused, because the name in its certificate is not UTF-8", id
-        );
+        log_line(MOSQ_LOG_WARNING, "client %s is refused, because the name in its certificate is not UTF-8", id);
     }
     /* This closes the connection, which no revocation could end. */
     return MOSQ_ERR_UNKNOWN;
 }
 
+/* A line of the plugin's log goes only to connected clients whose present list allows it. */
+static int decide_about_log_line(struct plugin *plugin, const struct mosquitto_evt_acl_check *event) {
+    struct client *client = find_client(plugin, event->client);
+    if (!client || strcmp(client->id, names_of(event->client).id)) {
+        return MOSQ_ERR_ACL_DENIED;
+    }
+    struct question question = {.event = event, .client = client, .lease = client->lease};
+    return result_of_verdict(ask_list(plugin, &question, now_ms(), plugin->options.cache_ms));
+}
+
 int on_topic(struct plugin *plugin, const struct mosquitto_evt_acl_check *event) {
     bool is_delivery = event->access == MOSQ_ACL_READ;
     bool is_subscription = event->access == MOSQ_ACL_SUBSCRIBE;
+    if (is_logging()) {
+        return decide_about_log_line(plugin, event);
+    }
     if (event->access == MOSQ_ACL_UNSUBSCRIBE) {
         return MOSQ_ERR_SUCCESS;
     }

@@ -13,6 +13,7 @@ mod migrate_services;
 mod more_programs;
 mod mosquitto;
 mod mosquitto_lists;
+mod mosquitto_log;
 mod mosquitto_logins;
 mod mosquitto_matcher;
 mod mosquitto_polls;
