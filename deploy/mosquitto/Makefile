@@ -9,7 +9,7 @@ SOURCE := $(dir $(lastword $(MAKEFILE_LIST)))
 
 portcullis.so: $(wildcard $(SOURCE)*.[ch]) $(SOURCE)exports.map
 	$(CC) -std=c11 $(CFLAGS) -shared -fPIC -fno-semantic-interposition -Wl,--version-script=$(SOURCE)exports.map \
-		$(LDFLAGS) -o $@ $(filter %.c,$^) -lcurl -lcjson -lcrypto -ldl
+		$(LDFLAGS) -o $@ $(filter %.c,$^) -lcurl -lcjson -lcrypto -ldl -lpthread
 
 install: portcullis.so
 	install -D -m 644 $< $(DESTDIR)$(PREFIX)/lib/mosquitto/$<

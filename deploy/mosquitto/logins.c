@@ -166,7 +166,8 @@ static struct node *next_node(struct plugin *plugin, const struct login *login) 
     return avoided;
 }
 
-static long request_timeout_ms(const struct plugin *plugin) {
+/* The timeout of a request for which the broker need not wait. */
+long request_timeout_ms(const struct plugin *plugin) {
     return (long)greatest(plugin->options.timeout_ms, REQUEST_TIMEOUT_MS);
 }
 

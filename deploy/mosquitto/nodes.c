@@ -135,17 +135,25 @@ void record_response(struct plugin *plugin, struct transfer *transfer, CURLcode 
     }
 }
 
+static const char *response_text(const struct transfer *transfer) {
+    return transfer->response_bytes ? transfer->response : "";
+}
+
+/* Returns NULL unless the response is JSON with status 200. */
+cJSON *parse_response(const struct transfer *transfer) {
+    return transfer->status == 200 ? cJSON_Parse(response_text(transfer)) : NULL;
+}
+
 /* Returns the response to a transfer that has ended, or NULL if it has no decision. */
 cJSON *read_decision(struct plugin *plugin, struct transfer *transfer, CURLcode error) {
     record_response(plugin, transfer, error);
-    const char *text = transfer->response_bytes ? transfer->response : "";
-    cJSON *response = transfer->status == 200 ? cJSON_Parse(text) : NULL;
+    cJSON *response = parse_response(transfer);
     if (response) {
         /* The next request goes to this node, because it knows the newest logins. */
         plugin->nodes.current = (int)(transfer->node - plugin->nodes.all);
         plugin->nodes.last_failure = 0;
     } else if (now_ms() >= plugin->nodes.next_warning) {
-        const char *why = error ? curl_easy_strerror(error) : text;
+        const char *why = error ? curl_easy_strerror(error) : response_text(transfer);
         log_line(MOSQ_LOG_WARNING, "%s: %.*s", transfer->node->url, (int)strcspn(why, "\r\n"), why);
         plugin->nodes.next_warning = now_ms() + 1000;
     }

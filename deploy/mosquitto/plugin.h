@@ -1,4 +1,4 @@
-/* The state of the plugin, and the functions that its files share. Only the broker's thread uses them. */
+/* The state of the plugin, and the functions that its files share. README.md explains the states. */
 
 #ifndef PORTCULLIS_PLUGIN_H
 #define PORTCULLIS_PLUGIN_H
@@ -8,6 +8,7 @@
 
 #include "list.h"
 
+#include <pthread.h>
 #include <search.h>
 #include <stdbool.h>
 #include <stdint.h>
@@ -172,6 +173,8 @@ struct reloads {
 /* Each part belongs to the file of its name. */
 struct plugin {
     mosquitto_plugin_id_t *id;
+    /* Only this thread may use the parts that change. */
+    pthread_t broker_thread;
     /* Mosquitto 2.0.11 has no ticks with `per_listener_settings`. */
     bool has_ticks;
     struct options options;
@@ -258,6 +261,7 @@ bool prepare_transfer(
 CURLcode run_transfer(struct transfer *transfer);
 void advance_transfers(CURLM *multi);
 void remove_transfer(CURLM *multi, struct transfer *transfer);
+cJSON *parse_response(const struct transfer *transfer);
 void record_response(struct plugin *plugin, struct transfer *transfer, CURLcode error);
 cJSON *read_decision(struct plugin *plugin, struct transfer *transfer, CURLcode error);
 void sleep_before_retry(void);
@@ -298,6 +302,7 @@ bool is_logging(void);
 
 /* logins.c */
 bool start_logins(struct plugin *plugin);
+long request_timeout_ms(const struct plugin *plugin);
 int log_in(struct plugin *plugin, cJSON *request, struct mosquitto *delayable, cJSON **response);
 bool continue_logins(struct plugin *plugin);
 void free_logins(struct plugin *plugin);
@@ -319,5 +324,8 @@ void free_revocations(struct plugin *plugin);
 /* topics.c */
 bool start_topics(struct plugin *plugin);
 int on_topic(struct plugin *plugin, const struct mosquitto_evt_acl_check *event);
+
+/* visitors.c */
+int on_visitor(struct plugin *plugin, int kind, void *event);
 
 #endif

@@ -1,8 +1,8 @@
 /* A plugin for Mosquitto 2.0 and 2.1 that lets Portcullis decide logins and permissions. docs/mosquitto.md lists its
  * options.
  *
- * Mosquitto calls it on its only thread. So the broker waits only briefly for a node, slow logins continue in the
- * background, and the plugin decides about messages by itself. This file has the events, the start and the stop. */
+ * Mosquitto serves all MQTT clients on one thread. So the broker waits only briefly for a node, slow logins continue in
+ * the background, and the plugin decides about messages by itself. This file has the events, the start and the stop. */
 
 #include "leases.h"
 
@@ -44,7 +44,11 @@ static const int EVENTS[] = {
     EVT_CLIENT_OFFLINE,
 };
 
-static int on_event(int kind, void *event, void *plugin) {
+static int on_event(int kind, void *event, void *userdata) {
+    struct plugin *plugin = userdata;
+    if (!pthread_equal(pthread_self(), plugin->broker_thread)) {
+        return on_visitor(plugin, kind, event);
+    }
     switch (kind) {
         case MOSQ_EVT_BASIC_AUTH:
             return on_password(plugin, event);
@@ -86,6 +90,7 @@ int mosquitto_plugin_init(mosquitto_plugin_id_t *id, void **userdata, struct mos
         return MOSQ_ERR_NOMEM;
     }
     plugin->id = id;
+    plugin->broker_thread = pthread_self();
     start_clients(plugin);
     if (!read_options(&plugin->options, options, count)) {
         return MOSQ_ERR_INVAL;

@@ -12,6 +12,7 @@ mod migrate;
 mod migrate_services;
 mod more_programs;
 mod mosquitto;
+mod mosquitto_http_api;
 mod mosquitto_lists;
 mod mosquitto_log;
 mod mosquitto_logins;
