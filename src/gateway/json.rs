@@ -27,6 +27,7 @@ use tonic_types::StatusExt as _;
 use super::body::{BodyEncoding, SentBody};
 use super::channel::{Gateway, connect_code, invalid, json_response, parse_body, refuse_browsers};
 use super::openapi;
+use super::password_hint::PasswordHint;
 
 /// A gRPC frame begins with a flag for compression and the length of the message.
 const FRAME_HEAD_BYTES: usize = 5;
@@ -116,15 +117,23 @@ async fn call(gateway: &Gateway, method: &MethodDescriptor, request: Request) ->
         PUBLIC_REQUEST_BYTES
     };
     let body = SentBody::new(&head.headers, body);
+    let hint = Arc::new(PasswordHint::default());
+    let shared_hint = Arc::clone(&hint);
     // The service reads this stream, so nothing is parsed before the guard has checked the key.
-    let message = futures_util::stream::once(async move { frame(input, &body.read(limit).await?) });
+    let message = futures_util::stream::once(async move {
+        let message = parse_message(input, &body.read(limit).await?)?;
+        shared_hint.examine(&message);
+        frame(&message)
+    });
     let mut request = Request::new(Body::from_stream(message));
     *request.method_mut() = Method::POST;
     *request.uri_mut() = head.uri;
     *request.headers_mut() = grpc_headers(&head.headers)?;
 
     let response = gateway.channel("json", key, head.extensions).send(request).await;
-    response_to_json(method, response).await
+    let mut json = response_to_json(method, response).await?;
+    hint.add_to_denial(&mut json);
+    Ok(json)
 }
 
 async fn response_to_json(method: &MethodDescriptor, response: Response) -> Result<Value, Status> {
@@ -167,12 +176,12 @@ fn grpc_headers(sent: &HeaderMap) -> Result<HeaderMap, Status> {
     Ok(headers)
 }
 
-/// Converts a JSON body to a gRPC frame with a message of the type `input`.
-fn frame(input: MessageDescriptor, body: &[u8]) -> Result<Bytes, Status> {
+/// Converts a JSON body to a message of the type `input`.
+fn parse_message(input: MessageDescriptor, body: &[u8]) -> Result<DynamicMessage, Status> {
     let json = parse_body(body)?;
     let mut track = serde_path_to_error::Track::new();
     let has_text = input.get_field_by_name("password_text").is_some();
-    let message = input
+    input
         .deserialize(serde_path_to_error::Deserializer::new(json, &mut track))
         .map_err(|error| {
             let why = error.to_string();
@@ -183,7 +192,10 @@ fn frame(input: MessageDescriptor, body: &[u8]) -> Result<Bytes, Status> {
                 "." => text::without_value(&why).to_owned(),
                 _ => format!("`{path}`: {}", text::without_value(&why)),
             })
-        })?;
+        })
+}
+
+fn frame(message: &DynamicMessage) -> Result<Bytes, Status> {
     let encoded = message.encode_to_vec();
     let length = u32::try_from(encoded.len()).map_err(|_| invalid("the request is too large"))?;
     Ok([&[UNCOMPRESSED][..], &length.to_be_bytes(), &encoded].concat().into())

@@ -5,6 +5,7 @@ mod channel;
 mod emqx;
 mod json;
 mod openapi;
+mod password_hint;
 
 use axum::Router;
 use portcullis_server::api;

@@ -275,3 +275,30 @@ async fn clients_can_compress_and_can_wait_for_a_challenge() -> Result<()> {
     assert_eq!(users.get(request).await?.get_ref().user_id, "ada");
     cluster.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_denial_has_a_hint_if_the_password_was_text_in_place_of_base64() -> Result<()> {
+    let (cluster, shell, http, url) = start().await?;
+    shell.text("user create meter --password-stdin <<< secret-001").await?;
+    for (method, field, password, has_hint) in [
+        ("Authenticate", "password", "secret-001", true),
+        ("Explain", "password", "secret-001", true),
+        // These are `wrong` and `secret-001` in base64.
+        ("Authenticate", "password", "d3Jvbmc=", false),
+        ("Authenticate", "password", "c2VjcmV0LTAwMQ==", false),
+        ("Authenticate", "passwordText", "secret-002", false),
+    ] {
+        let request = http.post(format!("{url}/portcullis.v1.Login/{method}"));
+        let request = request.json(&json!({"username": "meter", field: password}));
+        let (status, response) = send(request.bearer_auth(shell.key())).await?;
+        let login = if method == "Explain" {
+            &response["decision"]
+        } else {
+            &response
+        };
+        let hint = login["hint"].as_str().unwrap_or_default();
+        assert_eq!(status, 200, "{response}");
+        assert_eq!(hint.contains("`passwordText`"), has_hint, "{password}: {response}");
+    }
+    cluster.passed()
+}
