@@ -16,7 +16,8 @@ use crate::node::restore::{PendingRestore, check_backup, check_root_key};
 
 #[derive(Args)]
 #[command(after_help = "\
-The node must be stopped. It becomes the only member of a new cluster; the others join it with empty data folders.
+The node must be stopped. It becomes the only member of a new cluster. The others join it with empty data folders, and need new \
+join tokens unless they are in `cluster.initial_nodes`.
 
 From a backup, into an empty data folder:
   portcullis restore backup.snap --root-key file:root.key
@@ -105,7 +106,9 @@ pub(super) async fn restore(options: RestoreOptions) -> anyhow::Result<ExitCode>
         options.yes || !source.is_dir() || can_ask(),
         "cannot ask for a confirmation without a terminal. Use --yes."
     );
-    let pending = PendingRestore::prepare(options.config.load()?, source, options.root_key.as_deref())
+    let settings = options.config.load()?;
+    let has_other_initial_nodes = settings.cluster.initial_nodes.len() > 1;
+    let pending = PendingRestore::prepare(settings, source, options.root_key.as_deref())
         .await
         .map_err(failed)?;
     print(&format!("Found {}", pending.description))?;
@@ -124,8 +127,18 @@ pub(super) async fn restore(options: RestoreOptions) -> anyhow::Result<ExitCode>
             old.display()
         ))?;
     }
-    print(&format!(
-        "Restored as cluster {cluster_id}. Start this node, then the others with empty data folders."
-    ))?;
+    print(&format!("Restored as cluster {cluster_id}."))?;
+    print(next_steps(has_other_initial_nodes))?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Only initial nodes find the restored node by themselves. The old join tokens of the others are used up.
+const fn next_steps(has_other_initial_nodes: bool) -> &'static str {
+    if has_other_initial_nodes {
+        "Start this node, then the other initial nodes with empty data folders.\n\
+         Any further node also needs a new token from `portcullis cluster join-token`."
+    } else {
+        "Start this node. It is the only member now. Each other node needs an empty\n\
+         data folder, and a new token from `portcullis cluster join-token`."
+    }
 }

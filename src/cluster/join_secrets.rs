@@ -22,7 +22,8 @@ const TOKEN_SECRET_BYTES: usize = 32;
 const MAX_TOKENS: usize = 16;
 /// A node sends a proof to any address in its configuration, so a short secret could be guessed from it.
 const MIN_SECRET_BYTES: usize = 32;
-const REFUSED: &str = "the join token or the cluster's secret is wrong, expired or used, or another node has issued it";
+const REFUSED: &str = "the join token or the cluster's secret is wrong, expired or used, or another node has issued it; \
+    `portcullis cluster join-token` prints a new token";
 
 /// A secret that both sides of a join know. It is never sent.
 #[derive(Clone, Debug)]

@@ -49,20 +49,21 @@ enum KeySource {
 
 impl KeySource {
     /// Returns `None` for `auto`. The error does not repeat the text, which could be the key itself.
-    fn parse(setting: &str, text: &str) -> Result<Option<Self>, String> {
+    /// `name` is that of the setting or option.
+    fn parse(name: &str, text: &str) -> Result<Option<Self>, String> {
         Ok(Some(match text.split_once(':') {
             None if text == AUTO => return Ok(None),
             Some(("file", path)) => Self::File(path.into()),
-            Some(("env", name)) => Self::Variable(name.into()),
+            Some(("env", variable)) => Self::Variable(variable.into()),
             Some(("command", line)) => Self::Command(line.into()),
-            Some(("credential", name)) => {
-                let missing = || format!("`secrets.{setting}` needs `LoadCredential=` in the systemd unit");
+            Some(("credential", credential)) => {
+                let missing = || format!("`{name}` needs `LoadCredential=` in the systemd unit");
                 let folder = std::env::var_os("CREDENTIALS_DIRECTORY").ok_or_else(missing)?;
-                Self::File(PathBuf::from(folder).join(name))
+                Self::File(PathBuf::from(folder).join(credential))
             }
             _ => {
                 return Err(format!(
-                    "`secrets.{setting}` must be auto, file:PATH, env:NAME, credential:NAME or command:PATH ARGS"
+                    "`{name}` must be auto, file:PATH, env:NAME, credential:NAME or command:PATH ARGS"
                 ));
             }
         }))
@@ -175,9 +176,9 @@ impl RootKeys {
     pub fn open(settings: &SecretsSettings, data_dir: &Path, store: Store) -> Result<Self, String> {
         let previous = match settings.previous_root_key.as_str() {
             "" => None,
-            text => KeySource::parse("previous_root_key", text)?,
+            text => KeySource::parse("secrets.previous_root_key", text)?,
         };
-        let current = KeySource::parse("root_key", &settings.root_key)?;
+        let current = KeySource::parse("secrets.root_key", &settings.root_key)?;
         let file = data_dir.join("root.key");
         let stored: Vec<_> = match std::fs::read_to_string(&file).map(Zeroizing::new) {
             // The other nodes replace a damaged key.
@@ -213,6 +214,18 @@ impl RootKeys {
         }
         self.publish().await?;
         current
+    }
+
+    /// Gives the keys of a source that an option of a command names to the store, and returns the first; `None` for `auto`.
+    pub async fn load_from_option(&mut self, option: &str, text: &str) -> Result<Option<ClusterKey>, String> {
+        let mut first = None;
+        if let Some(source) = KeySource::parse(option, text)? {
+            let keys = source.read_into(&mut self.external, option).await;
+            let keys = keys.map_err(|error| format!("cannot read `{option}`: {error}"))?;
+            first = keys.into_iter().next();
+        }
+        self.publish().await?;
+        Ok(first)
     }
 
     /// Fails unless a source or `root.key` has this key now. The keys in memory do not count.

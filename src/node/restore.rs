@@ -42,8 +42,7 @@ pub fn check_backup(file: &Path) -> Result<String> {
 pub async fn check_root_key(file: &Path, key_source: &str) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let (store, _) = Store::open(&folder.path().join("state"), 1, Some(file), &Default::default())?;
-    load_root_key(&only_source(key_source), folder.path(), &store).await?;
-    require_root_key(&store).map(drop)
+    open_with_given_key(key_source, folder.path(), &store).await
 }
 
 /// A restore that has not changed the node yet. All methods block.
@@ -162,7 +161,7 @@ async fn provide_root_key(settings: &Settings, store: &Store, key_source: Option
         if let Ok(Some(_)) = configured {
             return Err("`secrets.root_key` is another key: name the old one in `secrets.previous_root_key`".into());
         }
-        load_root_key(&only_source(source), data, store).await?;
+        open_with_given_key(source, data, store).await?;
     }
     let key = require_root_key(store)?;
     if let Ok(None) = configured {
@@ -176,11 +175,20 @@ fn store_root_key(data: &Path, key: &ClusterKey) -> std::io::Result<()> {
     write_private(&data.join("root.key"), text.as_bytes())
 }
 
-fn only_source(key_source: &str) -> SecretsSettings {
-    SecretsSettings {
-        previous_root_key: key_source.to_owned(),
-        ..SecretsSettings::default()
+/// Gives the key that `--root-key` names to the store, and returns it.
+async fn load_given_key(key_source: &str, data: &Path, store: &Store) -> Result<Option<ClusterKey>> {
+    let mut keys = RootKeys::open(&SecretsSettings::default(), data, store.clone())?;
+    Ok(keys.load_from_option("--root-key", key_source).await?)
+}
+
+/// Fails unless the key that `--root-key` names decrypts the store.
+async fn open_with_given_key(key_source: &str, data: &Path, store: &Store) -> Result<()> {
+    load_given_key(key_source, data, store).await?;
+    if store.open_keys().is_none() {
+        let id = store.wrapped_keys().unwrap_or_default().root_id;
+        return Err(format!("the data needs the root key {id}, and `--root-key` names another key").into());
     }
+    Ok(())
 }
 
 /// Gives the keys of the settings to the store. Returns that of `root_key`; `None` for `auto`.

@@ -106,7 +106,7 @@ impl Node {
             );
             tracing::info!(
                 command,
-                "node has no cluster; form one with this command, or start the node with a join token"
+                "node has no cluster; to add it to one, start it with a join token; to form a new one, run this command"
             );
         }
     }

@@ -195,3 +195,43 @@ async fn a_restore_is_refused_if_the_node_would_not_work_afterwards() -> Result<
     }
     cluster.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_says_how_the_other_nodes_return() -> Result<()> {
+    let cluster = Options::new(node_binary!(), 3).prepare().await?;
+    let printed = restore(&cluster, 1, FIRST_FORMAT, ITS_ROOT_KEY).await?;
+    assert!(
+        printed.contains("other initial nodes with empty data folders"),
+        "{printed}"
+    );
+
+    // The other nodes of this configuration have joined with tokens.
+    let folder = tempfile::tempdir()?;
+    let config = folder.path().join("node.toml").display().to_string();
+    fs::write(&config, format!("[node]\ndata_dir = {:?}", folder.path().join("data")))?;
+    let arguments = ["restore", FIRST_FORMAT, "--root-key", "env:KEY", "--config", &config];
+    let output = run(&arguments, &[("KEY", ITS_ROOT_KEY)], "").await?;
+    let printed = String::from_utf8(output.stdout)?;
+    assert!(printed.contains("portcullis cluster join-token"), "{printed}");
+    assert!(!printed.contains("initial nodes"), "{printed}");
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mistake_in_the_root_key_option_is_named_as_such() -> Result<()> {
+    let cluster = Options::new(node_binary!(), 1).prepare().await?;
+    for command in [&["restore", FIRST_FORMAT][..], &["restore", FIRST_FORMAT, "--check"]] {
+        for (source, why) in [
+            ("root.key", "`--root-key` must be"),
+            ("file:no-such.key", "cannot read `--root-key`: No such file"),
+            ("env:KEY", "`--root-key` names another key"),
+        ] {
+            let arguments = [command, &["--root-key", source]].concat();
+            refused(
+                local(&cluster, 1, &arguments, "another key, which is not a secret either").await,
+                why,
+            );
+        }
+    }
+    cluster.passed()
+}

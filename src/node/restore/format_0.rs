@@ -2,14 +2,13 @@
 
 use std::path::Path;
 
-use portcullis_cluster::SecretsSettings;
 use portcullis_model::auth::{Clock as _, ClusterKey, SystemClock};
 use portcullis_store::format_0::{PlainState, SNAPSHOT_VERSION};
 use portcullis_store::journal::Journal;
 use portcullis_store::{ClusterKeys, Store};
 
 use super::source::CopiedState;
-use super::{Result, create_private_folder, load_root_key, store_root_key};
+use super::{Result, create_private_folder, load_given_key, load_root_key, store_root_key};
 use crate::config::Settings;
 use crate::node::format;
 
@@ -56,11 +55,7 @@ async fn root_key(settings: &Settings, store: &Store, key_source: Option<&str>) 
     if configured.is_err()
         && let Some(source) = key_source
     {
-        let secrets = SecretsSettings {
-            root_key: source.to_owned(),
-            ..SecretsSettings::default()
-        };
-        configured = load_root_key(&secrets, data, store).await;
+        configured = load_given_key(source, data, store).await;
     }
     if let Some(key) = configured? {
         return Ok(key);
