@@ -10,7 +10,7 @@ use serde_json::json;
 use super::error::report;
 use super::local::ConfigFile;
 use super::options::GlobalOptions;
-use super::output::print_verbatim;
+use super::output::{note, print_verbatim};
 use super::serve::INVALID_CONFIGURATION;
 use crate::config;
 use crate::config::Settings;
@@ -69,6 +69,12 @@ fn check_tls(settings: &Settings) -> anyhow::Result<()> {
     for (section, tls) in sections {
         if let Err(error) = tls.check() {
             problems.push(format!("`{section}.tls`: {error}"));
+        } else if section != "peer" && tls.lacks_alternative_names() {
+            // The nodes know each other by their keys. Some other clients still accept a common name.
+            note(&format!(
+                "warning: the certificate of `{section}.tls` has no subject alternative name, so the command line, browsers \
+                 and most brokers will refuse it. Issue it again with the host name or address of this node."
+            ));
         }
     }
     ensure!(problems.is_empty(), "{}", problems.join("\n"));

@@ -155,9 +155,29 @@ async fn similar_users(client: &Client, name: &str, database: &DatabaseOptions) 
     Some(users)
 }
 
+/// The client reports the errors of rustls only as text.
+fn certificate_hint(error: &ClientError) -> Option<&'static str> {
+    let ClientError::Unreachable { why, .. } = error else {
+        return None;
+    };
+    if why.contains("UnknownIssuer") || why.contains("BadSignature") {
+        Some("Name the CA that has issued the node's certificate with --ca FILE.")
+    } else if why.contains("not valid for name") {
+        Some(
+            "The host of the endpoint must be a subject alternative name of the node's certificate. The common name does not count.",
+        )
+    } else {
+        None
+    }
+}
+
 fn connection_hint(error: &anyhow::Error, target: &TargetCluster) -> Option<String> {
     let Some(status) = error.downcast_ref::<Status>() else {
-        return match (error.downcast_ref::<ClientError>()?, &target.origin) {
+        let error = error.downcast_ref::<ClientError>()?;
+        if let Some(hint) = certificate_hint(error) {
+            return Some(hint.to_owned());
+        }
+        return match (error, &target.origin) {
             (ClientError::Unreachable { .. }, EndpointOrigin::Default) => {
                 Some("Start `portcullis dev`, or name your cluster with --endpoint or `portcullis context add`.".into())
             }

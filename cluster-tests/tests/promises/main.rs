@@ -84,6 +84,7 @@ mod stored_secrets;
 mod tenants;
 mod terminal;
 mod tickets;
+mod tls_mistakes;
 mod tokens;
 mod traces;
 mod user_status;

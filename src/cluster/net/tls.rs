@@ -1,15 +1,17 @@
 //! TLS from PEM files.
 
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_model::text::{PemKind, deepest_cause, pem_error, read_pem_file, shown_path};
+use rustls::client::verify_server_name;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
-use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName};
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
 use serde::{Deserialize, Serialize};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 
@@ -66,6 +68,21 @@ impl TlsSettings {
     /// The first certificate in `cert`.
     pub(super) fn own_certificate(&self) -> Option<CertificateDer<'static>> {
         CertificateDer::from_pem_slice(read_pem(&self.cert, PemKind::Certificates).ok()?.as_bytes()).ok()
+    }
+
+    /// Whether the certificate in `cert` has no subject alternative name. rustls lists the names only in the error for a wrong one.
+    pub fn lacks_alternative_names(&self) -> bool {
+        let Some(certificate) = self.own_certificate() else {
+            return false;
+        };
+        let no_host = ServerName::from(Ipv4Addr::UNSPECIFIED);
+        let result = ParsedCertificate::try_from(&certificate).and_then(|parsed| verify_server_name(&parsed, &no_host));
+        match result {
+            Err(rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext { presented, .. })) => {
+                presented.is_empty()
+            }
+            _ => false,
+        }
     }
 
     /// The authorities in `ca`, if it is set.

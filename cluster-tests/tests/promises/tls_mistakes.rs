@@ -1,0 +1,64 @@
+//! The usual mistakes with the certificate of a node, and what the command line says about them.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::Result;
+use cluster_tests::authority::Authority;
+use cluster_tests::{Cluster, Options, node_binary, wait_for};
+use toml::Table;
+
+use crate::cli::run;
+
+/// A stopped node whose API port has a certificate with these alternative names.
+async fn node_with_names(authority: &Authority, names: &[&str], folder: &Path) -> Result<Cluster> {
+    let (cert, key) = authority.server(names)?.write(folder, "node")?;
+    let mut tls = Table::new();
+    tls.insert("cert".into(), cert.display().to_string().into());
+    tls.insert("key".into(), key.display().to_string().into());
+    Options::new(node_binary!(), 1).set("api", "tls", tls).prepare().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refused_certificate_has_a_hint() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let authority = Authority::new("private")?;
+    let ca = folder.path().join("ca.pem").display().to_string();
+    fs::write(&ca, &authority.certificate)?;
+    let mut cluster = node_with_names(&authority, &["node1.example.com"], folder.path()).await?;
+    cluster.start_all()?;
+    let endpoint = format!("https://{}", cluster.node(1)?.api);
+    for (options, hint) in [
+        (&[][..], "with --ca FILE"),
+        (&["--ca", &ca], "subject alternative name"),
+    ] {
+        let arguments = [&["--endpoint", &endpoint, "status"], options].concat();
+        wait_for(hint, async || {
+            let errors = String::from_utf8(run(&arguments, &[], "").await?.stderr)?;
+            anyhow::ensure!(errors.contains(hint), "{errors}");
+            Ok(Some(()))
+        })
+        .await?;
+    }
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn config_check_warns_of_a_certificate_without_alternative_names() -> Result<()> {
+    let authority = Authority::new("private")?;
+    for (names, has_warning) in [(&[][..], true), (&["127.0.0.1"], false), (&["node1"], false)] {
+        let folder = tempfile::tempdir()?;
+        let cluster = node_with_names(&authority, names, folder.path()).await?;
+        let config = cluster.node(1)?.config_file().display().to_string();
+        let output = run(&["config", "check", &config], &[], "").await?;
+        let warnings = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{warnings}");
+        assert_eq!(
+            warnings.contains("no subject alternative name"),
+            has_warning,
+            "{warnings}"
+        );
+        cluster.passed()?;
+    }
+    Ok(())
+}
