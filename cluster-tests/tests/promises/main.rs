@@ -33,6 +33,7 @@ mod dev;
 mod doctor;
 mod emqx_paths;
 mod emqx_recordings;
+mod examples; // the programs in `examples`
 mod export;
 mod export_round_trip;
 mod fleets;

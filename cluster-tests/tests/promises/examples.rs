@@ -1,0 +1,79 @@
+//! The example programs in Go and Rust, against a real node.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, ensure};
+use cluster_tests::calls::{create_operator, create_user, set_rules};
+use cluster_tests::manual::in_repository;
+use cluster_tests::servers::find;
+use cluster_tests::{Cluster, node_binary};
+use portcullis::wire::pb::v1::Role;
+use tokio::process::Command;
+
+use crate::cli::output_of;
+
+async fn check_example(program: &Path) -> Result<()> {
+    let cluster = Cluster::start(node_binary!(), 1).await?;
+    let client = cluster.client(1).await?;
+    create_user(&client, "meter-001", "secret-001").await?;
+    set_rules(&client, "", &["allow publish data/${username}"]).await?;
+    let key = create_operator(&client, "my-service", Role::Client).await?.api_key;
+    let endpoint = format!("http://{}", cluster.node(1)?.api);
+    let run = async |key: &str, password: &str, topic: &str| {
+        let mut example = Command::new(program);
+        example
+            .env("PORTCULLIS_ENDPOINT", &endpoint)
+            .env("PORTCULLIS_API_KEY", key);
+        output_of(example.args(["meter-001", topic]), &format!("{password}\n")).await
+    };
+
+    for (password, topic, expected) in [
+        (
+            "secret-001",
+            "data/meter-001",
+            "login: ALLOW\npublish to data/meter-001: ALLOW\n",
+        ),
+        (
+            "secret-001",
+            "data/other",
+            "login: ALLOW\npublish to data/other: DENY\n",
+        ),
+        ("wrong", "data/meter-001", "login: DENY (BAD_USERNAME_OR_PASSWORD)\n"),
+    ] {
+        let output = run(&key, password, topic).await?;
+        assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{output:?}");
+    }
+    let refused = run("pck_wrong", "secret-001", "data/meter-001").await?;
+    assert!(!refused.status.success() && refused.stdout.is_empty(), "{refused:?}");
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_example_in_rust_asks_about_a_login_and_a_topic() -> Result<()> {
+    check_example(Path::new(env!("CARGO_BIN_EXE_login-example"))).await
+}
+
+/// Generates, checks and builds the example with Debian's Go libraries, so that nothing is downloaded.
+async fn build_go_example(workspace: &Path) -> Result<PathBuf> {
+    let folder = workspace.join("src/example.com/login");
+    fs::create_dir_all(&folder)?;
+    fs::copy(in_repository("examples/go/main.go"), folder.join("main.go"))?;
+    symlink(in_repository("proto"), workspace.join("src/proto"))?;
+    for arguments in [&["generate", "main.go"][..], &["vet", "."], &["build"]] {
+        let mut go = Command::new(find("go", "golang-go")?);
+        go.env("GO111MODULE", "off").env("CGO_ENABLED", "0");
+        go.env("GOPATH", format!("{}:/usr/share/gocode", workspace.display()));
+        go.env("GOCACHE", Path::new(env!("CARGO_TARGET_TMPDIR")).join("go"));
+        let output = go.args(arguments).current_dir(&folder).output().await?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    }
+    Ok(folder.join("login"))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_example_in_go_asks_about_a_login_and_a_topic() -> Result<()> {
+    let workspace = tempfile::tempdir()?;
+    check_example(&build_go_example(workspace.path()).await?).await
+}
