@@ -1,5 +1,5 @@
 # Installs the Debian package under a real systemd. GUIDE has the commands of the guide.
-"$ROOT/deploy/package" deb tarball
+"$ROOT/deploy/package" deb tarball plugin components
 sha256sum --check SHA256SUMS
 dpkg-deb --extract portcullis_*.deb unpacked
 fails grep -q symtab <(readelf --sections --wide unpacked/usr/bin/portcullis)
@@ -8,6 +8,11 @@ prints symtab readelf --sections --wide portcullis-*.debug
 prints man1/portcullis-cluster-backup.1.gz tar -tf portcullis-*.tar.gz
 prints usr/lib/mosquitto/portcullis.so dpkg --contents portcullis_*.deb
 prints usr/share/doc/portcullis/docs/install.md dpkg --contents portcullis_*.deb
+prints deploy/docker/compose.yaml tar -tf portcullis-*.tar.gz
+cmp unpacked/usr/lib/mosquitto/portcullis.so portcullis-*.plugin-glibc.so
+jq -r '.components[].purl' portcullis-*.components.cdx.json >components
+for component in cargo/sled cargo/rustls deb/debian/libssl3 deb/debian/mosquitto; do grep -q "^pkg:$component@" components; done
+fails grep -E 'cargo/(portcullis|proptest)' components
 "$ROOT/deploy/package" mosquitto
 # The plugin has loaded if it asks for its options.
 echo 'plugin /usr/local/lib/mosquitto/portcullis.so' >mosquitto.conf
