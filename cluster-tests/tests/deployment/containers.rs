@@ -33,6 +33,8 @@ const MOSQUITTO: &str = "Add Mosquitto";
 const PACKAGE: &str = "One node";
 /// Its commands need three machines.
 const THREE_MACHINES: &str = "Three nodes";
+/// The tests build their images, with names of their own.
+const RELEASE_FILES: &str = "Load the images";
 
 /// A script prints these lines around the output of each command of the manual.
 const OUTPUT_START: &str = "-- output";
@@ -159,7 +161,7 @@ fn no_section_with_commands_is_left_out() -> Result<()> {
         for block in Page::read(page)?.blocks.iter().filter(|block| block.language != "toml") {
             let title = block.section.as_str();
             ensure!(
-                titles.contains(&title) || [MOSQUITTO, PACKAGE, THREE_MACHINES].contains(&title),
+                titles.contains(&title) || [MOSQUITTO, PACKAGE, THREE_MACHINES, RELEASE_FILES].contains(&title),
                 "{page}: add `{title}` to `STORY`"
             );
         }

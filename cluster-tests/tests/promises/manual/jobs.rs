@@ -25,7 +25,7 @@ const DEPLOYMENT_PAGES: &[&str] = &[
 ];
 /// The tests in `adapters` run these pages.
 const ADAPTER_PAGES: &[&str] = &["freeradius", "nats", "proxies", "rabbitmq"];
-const PAGES_WITHOUT_FLEET: &[&str] = &["README", "fleet", "getting-started"];
+const PAGES_WITHOUT_FLEET: &[&str] = &["README", "fleet", "getting-started", "install-by-hand"];
 
 /// Commands that change nothing. Their output can lag behind a change, so they run until it is right.
 const REPEATABLE: &str = concat!(

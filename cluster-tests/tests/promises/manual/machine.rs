@@ -16,6 +16,8 @@ use tokio::net::TcpStream;
 
 /// A page with this comment gets three nodes. The others get one, which is cheaper.
 const THREE_NODES: &str = "<!--three-nodes-->";
+/// A page with this comment starts its nodes by itself.
+const NO_DEV: &str = "<!--no-dev-->";
 const DEV_PORT: u16 = 7600;
 const DEV_PORT_COUNT: u16 = 30;
 /// The ports of the brokers and services that pages start.
@@ -62,9 +64,10 @@ impl Machine {
             _block: block,
         };
         machine.install(plugin_folder)?;
-        machine
-            .start_dev(if page.markdown.contains(THREE_NODES) { 3 } else { 1 })
-            .await?;
+        if !page.markdown.contains(NO_DEV) {
+            let nodes = if page.markdown.contains(THREE_NODES) { 3 } else { 1 };
+            machine.start_dev(nodes).await?;
+        }
         machine.start_databases(page, commands).await?;
         Ok(machine)
     }
