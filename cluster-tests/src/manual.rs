@@ -15,7 +15,14 @@ pub use self::console::ConsoleStep;
 pub use self::terminal::{Terminal, TerminalOutput};
 
 /// The pages outside `docs`.
-const OTHER_PAGES: [&str; 3] = ["README.md", "CHANGELOG.md", "src/README.md"];
+const OTHER_PAGES: [&str; 6] = [
+    "README.md",
+    "CHANGELOG.md",
+    "CONTRIBUTING.md",
+    "SECURITY.md",
+    "deploy/mosquitto/README.md",
+    "src/README.md",
+];
 
 /// The absolute path of a file of the repository.
 pub fn in_repository(path: &str) -> PathBuf {

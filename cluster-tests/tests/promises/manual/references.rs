@@ -9,7 +9,7 @@ use cluster_tests::manual::in_repository;
 use portcullis_server::telemetry::METRICS;
 
 /// People write the part of a page before this line.
-const MARK: &str = "<!-- The rest of this page is generated. src/README.md says how to renew it. -->\n";
+const MARK: &str = "<!-- The rest of this page is generated. CONTRIBUTING.md says how to renew it. -->\n";
 
 fn check(page: &str, generated: &str) -> Result<()> {
     let path = in_repository(page);
