@@ -107,6 +107,9 @@ int on_exchange(struct plugin *plugin, struct mosquitto_evt_extended_auth *event
             client->is_admitted = is_reauthentication;
             client->is_first_exchange = is_first_exchange;
         }
+        if (client && is_reauthentication) {
+            claim_client_id(client);
+        }
     }
     if (!client || !client->auth_method) {
         return MOSQ_ERR_AUTH;

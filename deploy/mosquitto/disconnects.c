@@ -1,8 +1,8 @@
 /* Disconnects clients that are revoked, or whose login has expired.
  *
- * Mosquitto disconnects whatever has a client ID. If that is an offline session, 2.0 puts it into its list of expiring
- * sessions a second time, and crashes later. So the plugin names an ID only while its own record is the live connection
- * with that ID. */
+ * Mosquitto disconnects whatever has a client ID. If that is an offline session and its will is to be dropped, 2.0 puts
+ * it into its list of expiring sessions a second time, and crashes later. So the plugin names an ID only while its own
+ * record is the live connection with that ID. */
 
 #include "plugin.h"
 
@@ -55,6 +55,8 @@ enum cause {
 /* Frees the record. Mosquitto checks the client's subscriptions again, and removes those that are denied. */
 static void disconnect(struct plugin *plugin, struct client *client, enum cause cause) {
     char *id = holds_client_id(client) ? strdup(client->id) : NULL;
+    /* A client that has its name from a certificate can have replaced a WebSocket and left, all without an event. */
+    bool may_be_offline = websocket_client_with_id_of(client) == client;
     forget_client(plugin, client->connection);
     if (!id) {
         return;
@@ -64,8 +66,8 @@ static void disconnect(struct plugin *plugin, struct client *client, enum cause 
     } else {
         log_line(MOSQ_LOG_NOTICE, "the login of client %s has expired", id);
     }
-    /* The holder of a stolen device has chosen its will. */
-    bool sends_will = cause == EXPIRED;
+    /* The holder of a stolen device has chosen its will. Where Mosquitto cannot safely drop it, the node denies it. */
+    bool sends_will = cause == EXPIRED || may_be_offline;
     plugin->clients.is_disconnecting = true;
     mosquitto_kick_client_by_clientid(id, sends_will);
     plugin->clients.is_disconnecting = false;

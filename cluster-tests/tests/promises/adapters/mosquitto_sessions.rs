@@ -2,11 +2,14 @@
 //!
 //! Mosquitto 2.0 corrupts its list of expiring sessions if it disconnects an offline session again.
 
+use std::net::SocketAddr;
+
 use anyhow::{Context as _, Result};
 use cluster_tests::calls::{create_scram_with_user, create_user};
 use cluster_tests::mqtt::{Connect, Messages, MqttClient};
 use cluster_tests::servers::Mosquitto;
 use cluster_tests::wait_for;
+use tokio::io::DuplexStream;
 
 use super::fleets::plugin_lines;
 use super::setup::{ADA, AdapterTest, SUPERUSER};
@@ -31,14 +34,19 @@ fn with_session(client_id: &str) -> Connect<'_> {
     }
 }
 
-/// Bans Ada, and fails if the plugin disconnects anything but one connection that this function opens.
-async fn check_ban(test: &AdapterTest, broker: Mosquitto) -> Result<()> {
-    let mut bystander = admitted(&broker, Connect::new(SUPERUSER.0, SUPERUSER.1)).await?;
-    let connected = admitted(&broker, Connect::new(ADA.0, ADA.1)).await?;
+/// Returns when the plugin has handled the ban. For that, this function opens one connection of Ada.
+async fn ban_ada(test: &AdapterTest, broker: &Mosquitto) -> Result<()> {
+    let mut bystander = admitted(broker, Connect::new(SUPERUSER.0, SUPERUSER.1)).await?;
+    let connected = admitted(broker, Connect::new(ADA.0, ADA.1)).await?;
     Shell::new(&test.cluster, 1)?.text("ban add --username ada").await?;
     connected.closed().await?;
     // The broker answers only after the tick in which the plugin has handled all clients with this name.
-    bystander.ping().await?;
+    bystander.ping().await
+}
+
+/// Fails if the plugin disconnects anything but the connection of [`ban_ada`].
+async fn check_ban(test: &AdapterTest, broker: Mosquitto) -> Result<()> {
+    ban_ada(test, &broker).await?;
     let log = broker.log();
     let revoked: Vec<_> = log.lines().filter(|line| line.ends_with("is revoked")).collect();
     assert!(revoked.len() == 1 && revoked[0].contains("client ada "), "{revoked:?}");
@@ -75,40 +83,94 @@ async fn a_device_with_a_certificate_that_has_dropped_off_is_not_disconnected_ag
     check_dropped_devices("use_identity_as_username true").await
 }
 
-/// Mosquitto 2.0 reports the end of a WebSocket only when it can write to it. Until then, its client ID means the successor.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_successor_of_a_stalled_websocket_is_not_disconnected_in_its_place() -> Result<()> {
-    let mut test = AdapterTest::start().await?;
-    let websockets = test.ports.take()?;
+/// Starts a broker that also has a listener for WebSockets, and returns the address of that.
+async fn start_with_websockets(test: &mut AdapterTest, further_lines: &str) -> Result<(Mosquitto, SocketAddr)> {
+    let address = test.ports.take()?;
     let listener = format!(
-        "listener {} 127.0.0.1\nprotocol websockets\nsocket_domain ipv4",
-        websockets.port()
+        "listener {} 127.0.0.1\nprotocol websockets\nsocket_domain ipv4\n",
+        address.port()
     );
-    let broker = Mosquitto::start(&[NOTICES, &plugin_lines(&test)?, &listener].concat()).await?;
+    let broker = Mosquitto::start(&[NOTICES, &plugin_lines(test)?, &listener, further_lines].concat()).await?;
+    Ok((broker, address))
+}
+
+/// Logs Ada in with the client ID `device`, and a will.
+async fn websocket_device(address: SocketAddr) -> Result<MqttClient<DuplexStream>> {
     let login = Connect {
         client_id: "device",
+        will_topic: Some("devices/ada/gone"),
         ..Connect::new(ADA.0, ADA.1)
     };
-    let stream = wait_for("a WebSocket", async || open_websocket(websockets).await.map(Some)).await?;
-    let mut stalled = login.send_on(stream).await?;
-    assert_eq!(stalled.reason_code().await?, Some(0));
-    stalled.subscribe("devices/ada/#").await?;
+    let stream = wait_for("a WebSocket", async || open_websocket(address).await.map(Some)).await?;
+    let mut device = login.send_on(stream).await?;
+    assert_eq!(device.reason_code().await?, Some(0));
+    Ok(device)
+}
 
-    // These messages are more than the buffers of the connection hold.
+/// Sends the device more than the buffers of its connection hold.
+///
+/// Mosquitto 2.0 reports the end of a WebSocket only when it can write to it. Until then, its client ID means the successor.
+async fn stall(broker: &Mosquitto, device: &mut MqttClient<DuplexStream>) -> Result<()> {
+    device.subscribe("devices/ada/#").await?;
     let mut flood = Messages::default();
     for _ in 0..200 {
         flood.add("devices/ada/large", &vec![0; 100_000]);
     }
-    let mut publisher = admitted(&broker, Connect::new(SUPERUSER.0, SUPERUSER.1)).await?;
+    let mut publisher = admitted(broker, Connect::new(SUPERUSER.0, SUPERUSER.1)).await?;
     publisher.send_all(&flood).await?;
     // Mosquitto writes to a WebSocket once in each round of its loop.
     for _ in 0..200 {
         publisher.ping().await?;
     }
-    publisher.disconnect().await?;
+    publisher.disconnect().await
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_successor_of_a_stalled_websocket_is_not_disconnected_in_its_place() -> Result<()> {
+    let mut test = AdapterTest::start().await?;
+    let (broker, websockets) = start_with_websockets(&mut test, "").await?;
+    let mut device = websocket_device(websockets).await?;
+    stall(&broker, &mut device).await?;
     admitted(&broker, with_session("device")).await?.vanish().await?;
     check_ban(&test, broker).await?;
+    test.passed()
+}
+
+/// The plugin hears nothing of a client that has its name from a certificate, and leaves before its first topic.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unseen_successor_of_a_stalled_websocket_does_not_end_twice() -> Result<()> {
+    let mut test = AdapterTest::start().await?;
+    let listener = TlsListener::prepare(&mut test, "")?;
+    let lines = listener.lines.clone() + "use_identity_as_username true";
+    let (broker, websockets) = start_with_websockets(&mut test, &lines).await?;
+    let mut device = websocket_device(websockets).await?;
+    stall(&broker, &mut device).await?;
+    let stream = listener.connect(&listener.authority.client("other")?).await?;
+    let mut successor = with_session("device").send_on(stream).await?;
+    assert_eq!(successor.reason_code().await?, Some(0));
+    successor.vanish().await?;
+
+    ban_ada(&test, &broker).await?;
+    let log = broker.log();
+    let is_kick = |line: &str| line.contains("Client device ") && line.contains("administrative action");
+    assert!(!log.lines().any(is_kick), "{log}");
+    broker.stop().await?;
+    test.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_revoked_client_of_a_websocket_is_disconnected_without_its_will() -> Result<()> {
+    let mut test = AdapterTest::start().await?;
+    let (broker, websockets) = start_with_websockets(&mut test, "").await?;
+    let mut observer = admitted(&broker, Connect::new(SUPERUSER.0, SUPERUSER.1)).await?;
+    observer.subscribe("devices/#").await?;
+    let device = websocket_device(websockets).await?;
+    Shell::new(&test.cluster, 1)?
+        .text("user rotate ada --generate --overlap 0s")
+        .await?;
+    device.closed().await?;
+    assert_eq!(observer.received_topics().await?, [""; 0]);
+    broker.stop().await?;
     test.passed()
 }
 

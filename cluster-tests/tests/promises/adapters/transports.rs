@@ -90,7 +90,7 @@ pub(super) async fn open_websocket(broker: SocketAddr) -> Result<DuplexStream> {
         anyhow::Ok(())
     });
     tokio::spawn(async move {
-        while from_broker.read_u8().await? == BINARY_FRAME {
+        while let Ok(BINARY_FRAME) = from_broker.read_u8().await {
             let mut bytes = vec![0; from_broker.read_u8().await?.into()];
             from_broker.read_exact(&mut bytes).await?;
             // The broker's socket must stay open and unread after a long frame.
@@ -99,7 +99,7 @@ pub(super) async fn open_websocket(broker: SocketAddr) -> Result<DuplexStream> {
             }
             to_client.write_all(&bytes).await?;
         }
-        anyhow::Ok(())
+        to_client.shutdown().await
     });
     Ok(client)
 }
