@@ -6,9 +6,10 @@ use std::path::Path;
 use anyhow::Result;
 use cluster_tests::authority::Authority;
 use cluster_tests::{Cluster, Options, node_binary, wait_for};
+use tokio::process::Command;
 use toml::Table;
 
-use crate::cli::run;
+use crate::cli::{output_of, run};
 
 /// A stopped node whose API port has a certificate with these alternative names.
 async fn node_with_names(authority: &Authority, names: &[&str], folder: &Path) -> Result<Cluster> {
@@ -61,4 +62,19 @@ async fn config_check_warns_of_a_certificate_without_alternative_names() -> Resu
         cluster.passed()?;
     }
     Ok(())
+}
+
+/// OpenSSL 3.0 writes version 1 if a certificate gets no extension.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_certificate_of_version_1_is_refused_with_its_remedy() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let cluster = node_with_names(&Authority::new("private")?, &[], folder.path()).await?;
+    let script =
+        "openssl req -new -key node-key.pem -subj /CN=node1 | openssl x509 -req -key node-key.pem -out node.pem";
+    let issued = output_of(Command::new("sh").args(["-c", script]).current_dir(&folder), "").await?;
+    assert!(issued.status.success(), "{issued:?}");
+    let config = cluster.node(1)?.config_file().display().to_string();
+    let errors = String::from_utf8(run(&["config", "check", &config], &[], "").await?.stderr)?;
+    assert!(errors.contains("subject alternative name"), "{errors}");
+    cluster.passed()
 }

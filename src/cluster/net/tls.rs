@@ -139,6 +139,12 @@ impl TlsSettings {
                 error(&self.key, "it is not the key of the first certificate in `cert`")
             }
             rustls::Error::General(_) => error(&self.key, "it is not a usable RSA, ECDSA or Ed25519 key"),
+            // rustls has no variant for this error of its parser.
+            other if other.to_string().contains("UnsupportedCertVersion") => error(
+                &self.cert,
+                "it is a certificate of version 1. Issue it again with the host name or address of this node as its \
+                 subject alternative name",
+            ),
             other => error(&self.cert, other),
         })?;
         config.alpn_protocols.push(HTTP_2.to_vec());
