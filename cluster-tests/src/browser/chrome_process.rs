@@ -68,6 +68,8 @@ impl ChromeProcess {
             .arg(format!("--port={}", address.port()))
             // chromedriver creates the profile there.
             .env("TMPDIR", folder.path())
+            // Without such a locale, it finds no file whose name is more than ASCII.
+            .env("LC_ALL", "C.UTF-8")
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
