@@ -68,7 +68,7 @@ impl ChromeProcess {
             .arg(format!("--port={}", address.port()))
             // chromedriver creates the profile there.
             .env("TMPDIR", folder.path())
-            // Without such a locale, it finds no file whose name is more than ASCII.
+            // Without a UTF-8 locale, chromedriver cannot upload a file with a name such as `größe.csv`.
             .env("LC_ALL", "C.UTF-8")
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
