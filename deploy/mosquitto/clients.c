@@ -152,7 +152,7 @@ struct client *find_asking_client(struct plugin *plugin, struct mosquitto *conne
     return client;
 }
 
-/* Whether a connection has begun a login and not completed it.
+/* Whether a connection has begun a login and not completed it, or is a revoked WebSocket.
  *
  * Mosquitto publishes the will of such a client when it disconnects, under the name that it has claimed. So its record
  * stays until another connection gets the same memory. That one may have no login, if its certificate gives its name.
@@ -169,6 +169,14 @@ bool is_stranger(struct plugin *plugin, struct mosquitto *connection) {
     }
     forget_client(plugin, connection);
     return false;
+}
+
+/* Denies all further topics of a connection, also its will, whoever logs in with its names later. */
+void make_stranger(struct plugin *plugin, struct mosquitto *connection) {
+    struct client *client = new_client(plugin, connection, true);
+    if (client) {
+        client->is_revoked = true;
+    }
 }
 
 /* Empties the client ID of a connection that ends in the middle of its login.
@@ -192,8 +200,8 @@ void end_connection(struct plugin *plugin, struct mosquitto *connection) {
         hand_over_lease(plugin, client->lease, !mosquitto_client_clean_session(connection));
     }
     /* A delayed login gets this event only with its denial, and then has no will. */
-    bool may_have_will = client && client->pending_address && client->auth_method && !client->has_left;
-    if (may_have_will) {
+    bool may_have_will = client && client->pending_address && (client->auth_method || client->is_revoked);
+    if (may_have_will && !client->has_left) {
         client->has_left = true;
         empty_claimed_id(client);
     } else {

@@ -57,7 +57,8 @@ static void disconnect(struct plugin *plugin, struct client *client, enum cause 
     char *id = holds_client_id(client) ? strdup(client->id) : NULL;
     /* A client that has its name from a certificate can have replaced a WebSocket and left, all without an event. */
     bool may_be_offline = websocket_client_with_id_of(client) == client;
-    forget_client(plugin, client->connection);
+    struct mosquitto *connection = client->connection;
+    forget_client(plugin, connection);
     if (!id) {
         return;
     }
@@ -66,8 +67,12 @@ static void disconnect(struct plugin *plugin, struct client *client, enum cause 
     } else {
         log_line(MOSQ_LOG_NOTICE, "the login of client %s has expired", id);
     }
-    /* The holder of a stolen device has chosen its will. Where Mosquitto cannot safely drop it, the node denies it. */
+    /* The holder of a stolen device has chosen its will. Where Mosquitto cannot safely drop it, the plugin denies it.
+     */
     bool sends_will = cause == EXPIRED || may_be_offline;
+    if (cause == REVOKED && may_be_offline) {
+        make_stranger(plugin, connection);
+    }
     plugin->clients.is_disconnecting = true;
     mosquitto_kick_client_by_clientid(id, sends_will);
     plugin->clients.is_disconnecting = false;

@@ -84,6 +84,8 @@ struct client {
     /* The client's address while its login is not complete; otherwise NULL. */
     char *pending_address;
     bool has_left;
+    /* The record counts as pending only so that its will is denied. */
+    bool is_revoked;
     /* A newer connection has taken the client ID, and Mosquitto has yet to report the end of this one. */
     bool is_replaced;
     /* Whether a node has allowed a login of this connection. */
@@ -275,6 +277,7 @@ struct client *find_client(struct plugin *plugin, struct mosquitto *connection);
 void admit_client(struct plugin *plugin, struct client *client, const cJSON *response);
 bool has_certificate(struct mosquitto *connection);
 struct client *find_asking_client(struct plugin *plugin, struct mosquitto *connection);
+void make_stranger(struct plugin *plugin, struct mosquitto *connection);
 bool is_stranger(struct plugin *plugin, struct mosquitto *connection);
 void forget_client(struct plugin *plugin, struct mosquitto *connection);
 void end_connection(struct plugin *plugin, struct mosquitto *connection);

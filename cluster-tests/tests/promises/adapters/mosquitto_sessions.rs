@@ -174,6 +174,29 @@ async fn a_revoked_client_of_a_websocket_is_disconnected_without_its_will() -> R
     test.passed()
 }
 
+/// The will of a stalled WebSocket is due only when its successor connects. By then, the nodes allow its names again.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_later_login_does_not_release_the_will_of_a_revoked_websocket() -> Result<()> {
+    let mut test = AdapterTest::start().await?;
+    let (broker, websockets) = start_with_websockets(&mut test, "").await?;
+    let mut device = websocket_device(websockets).await?;
+    stall(&broker, &mut device).await?;
+    let login = Connect {
+        client_id: "observer",
+        ..Connect::new(SUPERUSER.0, SUPERUSER.1)
+    };
+    let mut observer = admitted(&broker, login).await?;
+    observer.subscribe("devices/ada/gone").await?;
+    ban_ada(&test, &broker).await?;
+    Shell::new(&test.cluster, 1)?.text("ban remove --username ada").await?;
+
+    let mut successor = websocket_device(websockets).await?;
+    successor.subscribe("devices/ada/#").await?;
+    assert_eq!(observer.received_topics().await?, [""; 0]);
+    broker.stop().await?;
+    test.passed()
+}
+
 /// Up to 2.0.12, Mosquitto takes the session of the claimed client ID out of its table when such a connection ends.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_scram_login_that_breaks_off_leaves_the_session_of_its_client_id() -> Result<()> {
