@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -67,6 +68,7 @@ type Decide = dyn Fn(&Request) -> Reply + Send + Sync;
 struct Script {
     decide: Arc<Decide>,
     requests: Vec<Request>,
+    delay: Duration,
 }
 
 /// The server. Stops when dropped.
@@ -86,6 +88,7 @@ impl AuthServer {
         let script = Arc::new(Mutex::new(Script {
             decide: Arc::new(decide),
             requests: Vec::new(),
+            delay: Duration::ZERO,
         }));
         Ok(Self {
             address,
@@ -116,6 +119,11 @@ impl AuthServer {
     /// Changes the response.
     pub fn decide(&self, decide: impl Fn(&Request) -> Reply + Send + Sync + 'static) {
         lock(&self.script).decide = Arc::new(decide);
+    }
+
+    /// Responds to each further request only after this time.
+    pub fn set_delay(&self, delay: Duration) {
+        lock(&self.script).delay = delay;
     }
 
     /// All requests so far.
@@ -155,7 +163,13 @@ async fn serve(mut stream: TcpStream, script: Arc<Mutex<Script>>) {
         script.requests.push(request.clone());
         Arc::clone(&script.decide)
     };
-    match decide(&request) {
+    let reply = decide(&request);
+    let delay = lock(&script).delay;
+    if !delay.is_zero() {
+        #[expect(clippy::disallowed_methods, reason = "the delay is what a test has asked for")]
+        tokio::time::sleep(delay).await;
+    }
+    match reply {
         Reply::Raw(head, body) => {
             let length = body.len();
             let head = format!("{head}\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n");

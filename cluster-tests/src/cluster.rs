@@ -1,8 +1,12 @@
 //! A cluster of node processes. Every directed connection between two nodes leads through a fault proxy.
 
+mod joining;
+mod options;
+
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -12,116 +16,23 @@ use serde_json::json;
 use tempfile::TempDir;
 use toml::{Table, Value};
 
+pub use self::options::Options;
 use crate::calls;
 use crate::ports::PortBlock;
 use crate::process::Node;
 use crate::proxy::{Fault, Proxy};
 use crate::wait::wait_for;
 
-/// Options for a test cluster.
-#[derive(Clone, Debug)]
-pub struct Options {
-    binary: PathBuf,
-    nodes: u64,
-    first_id: u64,
-    direct: bool,
-    settings: Vec<(&'static str, &'static str, Value)>,
-}
-
-impl Options {
-    /// A cluster of `nodes` nodes with timers for several clusters on two cores.
-    pub fn new(binary: impl AsRef<Path>, nodes: u64) -> Self {
-        // A debug build spends milliseconds on each heartbeat and probe. At 100 ms, three idle nodes use most of a core.
-        let settings = vec![
-            ("raft", "heartbeat_ms", Value::from(250)),
-            ("raft", "election_min_ms", Value::from(750)),
-            ("raft", "election_max_ms", Value::from(1500)),
-            ("cluster", "freshness_probe_ms", Value::from(250)),
-        ];
-        Self {
-            settings,
-            direct: false,
-            ..Self::as_shipped(binary, nodes)
-        }
-    }
-
-    /// Default timers and no proxies between the nodes, for benchmarks.
-    pub fn as_shipped(binary: impl AsRef<Path>, nodes: u64) -> Self {
-        Self {
-            binary: binary.as_ref().into(),
-            nodes,
-            first_id: 1,
-            direct: true,
-            settings: Vec::new(),
-        }
-    }
-
-    /// Sets the id of the first node (default 1).
-    pub fn first_id(mut self, id: u64) -> Self {
-        self.first_id = id;
-        self
-    }
-
-    /// Sets `key` in `[section]` on every node.
-    pub fn set(mut self, section: &'static str, key: &'static str, value: impl Into<Value>) -> Self {
-        self.settings.push((section, key, value.into()));
-        self
-    }
-
-    /// Keeps the leader although the machine or its disk stalls for seconds. Tests that expect no election can use this.
-    pub fn with_steady_leader(self) -> Self {
-        self.set("raft", "election_min_ms", 5000)
-            .set("raft", "election_max_ms", 7000)
-    }
-
-    /// Takes snapshots often and keeps a short log, so that a node that was away needs a snapshot.
-    pub fn with_small_snapshots(self) -> Self {
-        self.set("raft", "snapshot_entries", 50).set("raft", "keep_entries", 5)
-    }
-
-    /// Starts the nodes, forms the cluster and creates the built-in authenticator.
-    pub async fn start(self) -> Result<Cluster> {
-        let (cluster, _) = self.start_without_authenticators().await?;
-        cluster.create_built_in().await?;
-        Ok(cluster)
-    }
-
-    /// Starts the nodes and forms the cluster. Returns a setup token too.
-    pub async fn start_without_authenticators(self) -> Result<(Cluster, String)> {
-        let mut cluster = self.prepare().await?;
-        cluster.start_all()?;
-        let setup_token = cluster.initialize().await?;
-        cluster.ready().await?;
-        Ok((cluster, setup_token))
-    }
-
-    /// Prepares folders, ports, proxies and configuration files without starting nodes.
-    pub async fn prepare(self) -> Result<Cluster> {
-        let mut cluster = Cluster {
-            nodes: BTreeMap::new(),
-            proxies: BTreeMap::new(),
-            api_key: String::new(),
-            ports: PortBlock::reserve()?,
-            folder: tempfile::Builder::new().prefix("portcullis-").tempdir()?,
-            options: self,
-            passed: false,
-        };
-        for id in cluster.first_id()..cluster.first_id() + cluster.options.nodes {
-            cluster.add_node(id)?;
-        }
-        cluster.connect().await?;
-        Ok(cluster)
-    }
-}
-
 /// The cluster of one test. Prints the node logs when dropped, unless [`Cluster::passed`] was called.
 #[derive(Debug)]
 #[must_use]
 pub struct Cluster {
     nodes: BTreeMap<u64, Node>,
+    /// Nodes that have not been started, but have their ports and proxies.
+    spare_nodes: BTreeMap<u64, Node>,
     proxies: BTreeMap<(u64, u64), Proxy>,
     api_key: String,
-    ports: PortBlock,
+    ports: Vec<PortBlock>,
     folder: TempDir,
     options: Options,
     passed: bool,
@@ -176,49 +87,45 @@ impl Cluster {
 
     // ---- nodes
 
-    fn add_node(&mut self, id: u64) -> Result<()> {
+    fn new_node(&mut self, id: u64) -> Result<Node> {
         let folder = self.folder.path().join(format!("node-{id}"));
         let addresses = [
-            self.ports.take()?,
-            self.ports.take()?,
-            self.ports.take()?,
-            self.ports.take()?,
+            self.take_port()?,
+            self.take_port()?,
+            self.take_port()?,
+            self.take_port()?,
         ];
-        let node = Node::new(id, &self.options.binary, folder, addresses)?;
-        self.nodes.insert(id, node);
-        Ok(())
+        Node::new(id, &self.options.binary, folder, addresses)
+    }
+
+    fn take_port(&mut self) -> Result<SocketAddr> {
+        if let Some(Ok(address)) = self.ports.last_mut().map(PortBlock::take) {
+            return Ok(address);
+        }
+        let mut block = PortBlock::reserve()?;
+        let address = block.take()?;
+        self.ports.push(block);
+        Ok(address)
     }
 
     /// Opens missing proxies and rewrites all configuration files.
     async fn connect(&mut self) -> Result<()> {
-        for from in self.ids() {
-            for to in self.others(from) {
-                if !self.options.direct && !self.proxies.contains_key(&(from, to)) {
-                    self.proxies.insert((from, to), Proxy::open(self.node(to)?.peer).await?);
+        let all: Vec<_> = self.nodes.values().chain(self.spare_nodes.values()).collect();
+        for from in &all {
+            for to in all.iter().filter(|to| to.id != from.id) {
+                if !self.options.direct && !self.proxies.contains_key(&(from.id, to.id)) {
+                    self.proxies.insert((from.id, to.id), Proxy::open(to.peer).await?);
                 }
             }
         }
-        for node in self.nodes.values() {
+        for node in all {
             fs::write(node.config_file(), self.config_of(node)?)?;
         }
         Ok(())
     }
 
-    /// Starts a node that joins with this token. It reaches the others through proxies. The others use
-    /// its proxy after their next start, and its own address until then.
-    pub async fn start_empty_node(&mut self, id: u64, token: &v1::JoinToken) -> Result<()> {
-        self.add_node(id)?;
-        self.connect().await?;
-        let node = self.node_mut(id)?;
-        let file = node.config_file().with_file_name("token");
-        fs::write(&file, &token.token)?;
-        node.set_environment("PORTCULLIS__CLUSTER__JOIN", token.peer_address.as_ref());
-        node.set_environment("PORTCULLIS__CLUSTER__JOIN_TOKEN_FILE", &file);
-        node.start()
-    }
-
     fn config_of(&self, node: &Node) -> Result<String> {
-        let address = |address: std::net::SocketAddr| Value::from(address.to_string());
+        let address = |address: SocketAddr| Value::from(address.to_string());
         let own_proxies = self.proxies.iter().filter(|((from, _), _)| *from == node.id);
         let routes: Table = own_proxies
             .map(|((_, to), proxy)| (to.to_string(), address(proxy.address())))

@@ -8,9 +8,11 @@ pub mod clock; // another date for a node
 pub mod cluster; // a cluster of node processes
 pub mod collector; // an OpenTelemetry collector
 pub mod conformance; // tests that every backend with password hashes must pass
+pub mod device; // an MQTT device that behaves as client libraries do
 pub mod guesses;
 pub mod journal_fault; // disk faults for the journal
 pub mod jwks_server; // a server for JSON Web Key Sets
+pub mod line;
 pub mod load; // background writes during faults
 pub mod manual; // the pages of the manual
 pub mod mqtt; // a small MQTT client
@@ -19,6 +21,7 @@ pub mod ports; // free ports
 pub mod power_cut; // a disk that drops what was not synced
 pub mod process; // one node process
 pub mod proxy; // a TCP proxy with faults
+pub mod regions;
 pub mod servers; // databases and directories for backends
 mod shim; // compiles the preloaded libraries
 pub mod small_disk; // a small disk to fill
@@ -27,7 +30,7 @@ pub mod wait; // waiting with a timeout
 
 pub use self::cluster::{Cluster, Options};
 pub use self::process::isolated_command;
-pub use self::wait::{TIMEOUT, wait_at_most, wait_for, wait_for_page};
+pub use self::wait::{TIMEOUT, let_pass, wait_at_most, wait_for, wait_for_page};
 
 /// Path of the node binary that Cargo built for this test.
 #[macro_export]

@@ -9,18 +9,18 @@ use tokio::net::TcpStream;
 use crate::TIMEOUT;
 
 const CONNECT: u8 = 0x10;
-const CONNACK: u8 = 0x20;
-const PUBLISH: u8 = 0x30;
-const SUBSCRIBE: u8 = 0x82;
+pub(crate) const CONNACK: u8 = 0x20;
+pub(crate) const PUBLISH: u8 = 0x30;
+pub(crate) const SUBSCRIBE: u8 = 0x82;
 const UNSUBSCRIBE: u8 = 0xa2;
-const PINGREQ: u8 = 0xc0;
-const DISCONNECT: u8 = 0xe0;
-const AUTH: u8 = 0xf0;
+pub(crate) const PINGREQ: u8 = 0xc0;
+pub(crate) const DISCONNECT: u8 = 0xe0;
+pub(crate) const AUTH: u8 = 0xf0;
 const PASSWORD_FLAG: u8 = 0x40;
 const RETAIN_FLAG: u8 = 0x01;
 const SESSION_EXPIRY_PROPERTY: u8 = 0x11;
-const AUTH_METHOD_PROPERTY: u8 = 0x15;
-const AUTH_DATA_PROPERTY: u8 = 0x16;
+pub(crate) const AUTH_METHOD_PROPERTY: u8 = 0x15;
+pub(crate) const AUTH_DATA_PROPERTY: u8 = 0x16;
 
 /// A CONNECT packet.
 #[derive(Clone, Copy, Debug, Default)]
@@ -70,6 +70,12 @@ impl<'a> Connect<'a> {
 
     /// The same on a connection that is open, such as one with TLS.
     pub async fn send_on<S: AsyncRead + AsyncWrite + Unpin>(self, stream: S) -> Result<MqttClient<S>> {
+        let mut client = MqttClient(BufReader::with_capacity(256, stream));
+        client.send_bytes(&self.packet()).await?;
+        Ok(client)
+    }
+
+    pub(crate) fn packet(self) -> Vec<u8> {
         let properties = |bytes: Vec<u8>| {
             if self.is_mqtt_5 {
                 with_length(&bytes)
@@ -98,9 +104,7 @@ impl<'a> Connect<'a> {
             },
             if is_anonymous { Vec::new() } else { text(self.password) },
         ];
-        let mut client = MqttClient(BufReader::with_capacity(256, stream));
-        client.send(CONNECT, &parts.concat()).await?;
-        Ok(client)
+        [vec![CONNECT], with_length(&parts.concat())].concat()
     }
 
     fn properties(self) -> Vec<u8> {
@@ -305,12 +309,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttClient<S> {
     }
 }
 
-fn text(text: &str) -> Vec<u8> {
+pub(crate) fn text(text: &str) -> Vec<u8> {
     [&(text.len() as u16).to_be_bytes()[..], text.as_bytes()].concat()
 }
 
 /// MQTT's variable byte integer is protobuf's varint.
-fn with_length(bytes: &[u8]) -> Vec<u8> {
+pub(crate) fn with_length(bytes: &[u8]) -> Vec<u8> {
     let mut encoded = Vec::new();
     prost::encoding::encode_varint(bytes.len() as u64, &mut encoded);
     encoded.extend(bytes);

@@ -12,6 +12,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
+use crate::line::NetworkPath;
+
 /// Chunks that a delayed connection may hold back.
 const HELD_CHUNKS: usize = 256;
 
@@ -62,12 +64,20 @@ impl Fault {
     }
 }
 
+/// The paths of both directions. They stay when a fault ends.
+#[derive(Clone, Debug, Default)]
+struct Paths {
+    requests: watch::Sender<NetworkPath>,
+    replies: watch::Sender<NetworkPath>,
+}
+
 /// A proxy from its address to the target.
 #[derive(Debug)]
 pub struct Proxy {
     address: SocketAddr,
     fault: watch::Sender<Fault>,
     target: watch::Sender<SocketAddr>,
+    paths: Paths,
     accepting: JoinHandle<()>,
 }
 
@@ -78,11 +88,13 @@ impl Proxy {
         let address = listener.local_addr()?;
         let (fault, faults) = watch::channel(Fault::None);
         let (target, targets) = watch::channel(target);
-        let accepting = tokio::spawn(accept(listener, faults, targets));
+        let paths = Paths::default();
+        let accepting = tokio::spawn(accept(listener, faults, targets, paths.clone()));
         Ok(Self {
             address,
             fault,
             target,
+            paths,
             accepting,
         })
     }
@@ -95,6 +107,12 @@ impl Proxy {
     /// Sets the fault, also for open connections.
     pub fn set(&self, fault: Fault) {
         self.fault.send_replace(fault);
+    }
+
+    /// Sets the paths, also for open connections.
+    pub fn set_paths(&self, requests: NetworkPath, replies: NetworkPath) {
+        self.paths.requests.send_replace(requests);
+        self.paths.replies.send_replace(replies);
     }
 
     /// Changes the target and closes open connections.
@@ -110,14 +128,19 @@ impl Drop for Proxy {
 }
 
 /// Runs until the proxy is dropped, which aborts its connections.
-async fn accept(listener: TcpListener, fault: watch::Receiver<Fault>, target: watch::Receiver<SocketAddr>) {
+async fn accept(
+    listener: TcpListener,
+    fault: watch::Receiver<Fault>,
+    target: watch::Receiver<SocketAddr>,
+    paths: Paths,
+) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             accepted = listener.accept() => {
                 let Ok((caller, _)) = accepted else { continue };
                 if *fault.borrow() != Fault::Cut {
-                    connections.spawn(carry(caller, fault.clone(), target.clone()));
+                    connections.spawn(carry(caller, fault.clone(), target.clone(), paths.clone()));
                 }
             }
             Some(_) = connections.join_next() => {}
@@ -126,7 +149,12 @@ async fn accept(listener: TcpListener, fault: watch::Receiver<Fault>, target: wa
 }
 
 /// Forwards one connection until a side closes it or a fault breaks it.
-async fn carry(caller: TcpStream, mut fault: watch::Receiver<Fault>, mut target: watch::Receiver<SocketAddr>) {
+async fn carry(
+    caller: TcpStream,
+    mut fault: watch::Receiver<Fault>,
+    mut target: watch::Receiver<SocketAddr>,
+    paths: Paths,
+) {
     let address = *target.borrow_and_update();
     let Ok(called) = TcpStream::connect(address).await else {
         return;
@@ -137,8 +165,14 @@ async fn carry(caller: TcpStream, mut fault: watch::Receiver<Fault>, mut target:
     }
     let (from_caller, to_caller) = caller.into_split();
     let (from_called, to_called) = called.into_split();
-    let requests = pump(Direction::Request, from_caller, to_called, fault.clone());
-    let replies = pump(Direction::Reply, from_called, to_caller, fault.clone());
+    let requests = pump(
+        Direction::Request,
+        from_caller,
+        to_called,
+        fault.clone(),
+        &paths.requests,
+    );
+    let replies = pump(Direction::Reply, from_called, to_caller, fault.clone(), &paths.replies);
     tokio::select! {
         () = requests => {}
         () = replies => {}
@@ -147,9 +181,15 @@ async fn carry(caller: TcpStream, mut fault: watch::Receiver<Fault>, mut target:
     }
 }
 
-async fn pump(direction: Direction, from: OwnedReadHalf, to: OwnedWriteHalf, fault: watch::Receiver<Fault>) {
+async fn pump(
+    direction: Direction,
+    from: OwnedReadHalf,
+    to: OwnedWriteHalf,
+    fault: watch::Receiver<Fault>,
+    path: &watch::Sender<NetworkPath>,
+) {
     let (queue, held) = mpsc::channel(HELD_CHUNKS);
-    tokio::join!(receive(direction, from, queue, fault), deliver(held, to));
+    tokio::join!(receive(direction, from, queue, fault, path), deliver(held, to));
 }
 
 async fn receive(
@@ -157,10 +197,12 @@ async fn receive(
     mut from: OwnedReadHalf,
     queue: mpsc::Sender<(Instant, Bytes)>,
     mut fault: watch::Receiver<Fault>,
+    path: &watch::Sender<NetworkPath>,
 ) {
     let mut buffer = vec![0; 64 << 10];
     let (mut lost, mut due) = (false, Instant::now());
     loop {
+        buffer.resize(path.borrow().chunk_bytes(), 0);
         tokio::select! {
             changed = fault.changed() => {
                 // Data is missing: the connection must be replaced when the fault ends.
@@ -171,11 +213,13 @@ async fn receive(
             read = from.read(&mut buffer) => {
                 let Ok(count @ 1..) = read else { return };
                 let Some(chunk) = buffer.get(..count) else { return };
+                let path = path.borrow().clone();
+                path.pass(count).await;
                 let fault = *fault.borrow();
                 due = fault.due(count, due);
                 if fault.drops(direction) {
                     lost = true;
-                } else if queue.send((due, Bytes::copy_from_slice(chunk))).await.is_err() {
+                } else if queue.send((due + path.delay, Bytes::copy_from_slice(chunk))).await.is_err() {
                     return;
                 }
             }

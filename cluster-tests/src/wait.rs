@@ -60,10 +60,13 @@ pub async fn pause() {
     sleep(INTERVAL).await;
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the only place where tests sleep, between two checks of a condition"
-)]
+/// Lets time pass where time is the subject: the length of a fault, the pace of a client, or the life of a cached answer.
+/// Whatever has a condition uses [`wait_for`].
+pub async fn let_pass(time: Duration) {
+    sleep(time).await;
+}
+
+#[expect(clippy::disallowed_methods, reason = "the only place where tests sleep")]
 async fn sleep(interval: Duration) {
     tokio::time::sleep(interval).await;
 }

@@ -182,7 +182,7 @@ async fn create_fleet(client: &Client) -> Result<()> {
     let sets: v1::SetRuleSetsRequest = message(json!({"sets": [
         {"name": "meters", "acl": meters},
         {"name": "readers", "acl": [rule("allow", "subscribe", "data/#")]},
-        {"name": "quarantine", "acl": [rule("deny", "all", "#")]},
+        {"name": "quarantine", "acl": [rule("deny", "all", "$everything")]},
     ]}))?;
     client.rule_sets().set(sets).await?;
 

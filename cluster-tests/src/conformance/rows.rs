@@ -253,6 +253,7 @@ fn plain_rows() -> Vec<Row> {
                     {"permission": "allow", "action": "publish", "topic": "a/b"},
                     {"permission": "deny", "action": "all", "topic": "#"},
                     {"permission": "deny", "action": "all", "topic": "$SYS/#"},
+                    {"permission": "deny", "action": "all", "topic": "$topics"},
                 ],
             })),
         )

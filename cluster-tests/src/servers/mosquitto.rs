@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
+use rustix::process::{Pid, Signal, kill_process};
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 use tokio::net::TcpStream;
@@ -21,7 +22,7 @@ const PLUGIN_FILE: &str = "portcullis.so";
 pub struct Mosquitto {
     process: ServerProcess,
     address: SocketAddr,
-    _folder: TempDir,
+    folder: TempDir,
     _ports: PortBlock,
 }
 
@@ -72,7 +73,7 @@ impl Mosquitto {
         Ok(Self {
             process: ServerProcess::start(launch, listens).await?,
             address,
-            _folder: folder,
+            folder,
             _ports: ports,
         })
     }
@@ -95,6 +96,23 @@ impl Mosquitto {
 
     pub fn log(&self) -> String {
         self.process.output()
+    }
+
+    /// Makes the broker read its configuration again.
+    pub fn reload(&self) -> Result<()> {
+        let pid = Pid::from_raw(self.pid()?).context("the broker has no process")?;
+        Ok(kill_process(pid, Signal::HUP)?)
+    }
+
+    /// Stops the broker, lets `change` edit its configuration, and starts it again. With `persistence true` it keeps its sessions.
+    pub async fn restart(&mut self, change: impl FnOnce(String) -> String) -> Result<()> {
+        let status = self.process.stop().await?;
+        ensure!(status.success(), "Mosquitto has ended with {status}:\n{}", self.log());
+        let file = self.folder.path().join("mosquitto.conf");
+        fs::write(&file, change(fs::read_to_string(&file)?))?;
+        let address = self.address;
+        let listens = async || Ok(TcpStream::connect(address).await.map(drop)?);
+        self.process.start_again(listens).await
     }
 
     /// Stops the broker, which unloads the plugin. Fails if the broker has crashed, now or earlier.

@@ -20,6 +20,7 @@ mod backup; // and restore
 mod benchmarks;
 mod blocked_log;
 mod bootstrap;
+mod broker_recordings;
 mod catch_up;
 mod certificates;
 mod chains;
@@ -40,6 +41,7 @@ mod fleets;
 mod formation;
 mod forwarding;
 mod full_disk;
+mod guards;
 mod guesses;
 mod history;
 mod http_tls;
@@ -68,10 +70,12 @@ mod peer_port;
 mod permission_pages; // users, groups and the check of a topic
 mod preconditions;
 mod recovery;
+mod regions;
 mod rehash;
 mod request_id;
 mod revocation;
 mod revoked_clients;
+mod rights;
 mod roles;
 mod scram;
 mod scram_clients;
