@@ -11,8 +11,6 @@ use portcullis_model::auth::{Ban, ClientSelector, Timestamp, parse_address};
 use super::handle::Store;
 use super::{key, value};
 
-const FOR_GOOD: Timestamp = Timestamp(u64::MAX);
-
 /// What bans can match of a client. Empty values match none.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BannedNames<'a> {
@@ -20,6 +18,15 @@ pub struct BannedNames<'a> {
     pub username: &'a str,
     pub client_id: &'a str,
     pub address: &'a str,
+    /// The client has proved that it belongs to `namespace`.
+    pub is_tenants: bool,
+}
+
+/// When a ban ends.
+#[derive(Clone, Copy)]
+struct BanTerms {
+    end: Timestamp,
+    end_for_tenants: Timestamp,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -31,36 +38,44 @@ struct NetworkSize {
 /// When each ban of one namespace ends.
 #[derive(Default)]
 struct BanExpiries {
-    usernames: HashMap<String, Timestamp>,
-    client_ids: HashMap<String, Timestamp>,
+    usernames: HashMap<String, BanTerms>,
+    client_ids: HashMap<String, BanTerms>,
     /// Networks are grouped by size, so an address costs one lookup for each length in use.
-    networks: BTreeMap<NetworkSize, HashMap<IpNet, Timestamp>>,
+    networks: BTreeMap<NetworkSize, HashMap<IpNet, BanTerms>>,
 }
 
 impl BanExpiries {
-    fn set(&mut self, subject: ClientSelector, end: Option<Timestamp>) {
-        fn set<K: std::hash::Hash + Eq>(ends: &mut HashMap<K, Timestamp>, key: K, end: Option<Timestamp>) {
-            match end {
-                Some(end) => ends.insert(key, end),
+    fn set(&mut self, subject: ClientSelector, terms: Option<BanTerms>) {
+        fn set<K: std::hash::Hash + Eq>(ends: &mut HashMap<K, BanTerms>, key: K, terms: Option<BanTerms>) {
+            match terms {
+                Some(terms) => ends.insert(key, terms),
                 None => ends.remove(&key),
             };
         }
         match subject {
-            ClientSelector::Username(name) => set(&mut self.usernames, name, end),
-            ClientSelector::ClientId(id) => set(&mut self.client_ids, id, end),
+            ClientSelector::Username(name) => set(&mut self.usernames, name, terms),
+            ClientSelector::ClientId(id) => set(&mut self.client_ids, id, terms),
             ClientSelector::Network(network) => {
                 let size = NetworkSize {
                     is_ipv6: network.addr().is_ipv6(),
                     prefix_length: network.prefix_len(),
                 };
-                set(self.networks.entry(size).or_default(), network, end);
+                set(self.networks.entry(size).or_default(), network, terms);
                 self.networks.retain(|_, networks| !networks.is_empty());
             }
         }
     }
 
     fn find(&self, names: BannedNames<'_>, now: Timestamp) -> Option<ClientSelector> {
-        let is_active = |end: Option<&Timestamp>| end.is_some_and(|end| now < *end);
+        let is_active = |terms: Option<&BanTerms>| {
+            terms.is_some_and(|terms| {
+                now < if names.is_tenants {
+                    terms.end_for_tenants
+                } else {
+                    terms.end
+                }
+            })
+        };
         if is_active(self.usernames.get(names.username)) {
             return Some(ClientSelector::Username(names.username.to_owned()));
         }
@@ -104,7 +119,11 @@ impl BanIndex {
         let mut by_namespace = self.by_namespace.write();
         let ends = by_namespace.entry(ban.namespace.clone()).or_default();
         if new.is_some() {
-            ends.set(ban.subject, Some(ban.until.unwrap_or(FOR_GOOD)));
+            let terms = BanTerms {
+                end: ban.end(),
+                end_for_tenants: ban.end_for_tenants(),
+            };
+            ends.set(ban.subject, Some(terms));
         } else {
             ends.set(ban.subject, None);
         }

@@ -1,6 +1,6 @@
 //! The old and new values in the record of a change, for users and rule sets, which have no versions.
 
-use portcullis_model::auth::{GLOBAL_CHAIN, RuleSet, RuleSetKind, Timestamp, UserRecord};
+use portcullis_model::auth::{Feature, GLOBAL_CHAIN, RuleSet, RuleSetKind, Timestamp, UserRecord};
 use serde::{Deserialize, Serialize};
 
 use super::command::{Command, SetRuleSets, UpdateUser};
@@ -8,8 +8,6 @@ use super::error::StoreError;
 use super::key;
 use super::transaction::Transaction;
 
-/// The cluster version from which changes have values.
-const VALUES_VERSION: u32 = 3;
 /// A longer value is cut.
 const MAX_VALUE_BYTES: usize = 1 << 10;
 /// The values of one change have at most this size together, because each node holds 10,000 changes in memory.
@@ -67,7 +65,7 @@ impl ChangedValue {
 
 /// The values of a command that `tx` has just applied.
 pub(super) fn of_command(tx: &Transaction<'_>, command: &Command) -> Result<Vec<ChangedValue>, StoreError> {
-    if tx.version < VALUES_VERSION {
+    if !tx.has(Feature::ChangedValues) {
         return Ok(Vec::new());
     }
     let mut list = ValueList::default();

@@ -232,6 +232,8 @@ commands! {
     end_logins::AnnounceEndOfTickets -> (),
     nodes::ConfirmRemoval -> (),
     matches::RecordMatches -> (),
+    namespaces::DeleteNamespaceOfTokens -> DeletionCounts,
+    nodes::AdmitNode -> (),
     #[cfg(feature = "next-version")]
     cluster::NextVersionProbe -> (),
 }

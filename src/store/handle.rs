@@ -273,6 +273,11 @@ impl Store {
         self.view().read(&key, |record| record.is_some())
     }
 
+    /// Whether a node may get a vote. `None` if its admission is not recorded.
+    pub fn may_vote(&self, node_id: u64, incarnation: u64) -> Option<bool> {
+        self.get(&key::numbered(key::ADMITTED_NODES, &[node_id, incarnation]))
+    }
+
     pub fn is_join_secret_revoked(&self, hash: &[u8; 32]) -> bool {
         self.view()
             .read(&key::revoked_join_secret(hash), |record| record.is_some())

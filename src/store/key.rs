@@ -60,6 +60,8 @@ const DELETED_NAMESPACES: u8 = 28;
 pub(super) const UNCONFIRMED_REMOVALS: u8 = 29;
 /// The revision at which `apply` last found each object equal to its files, by the key of its record.
 const MATCHED: u8 = 30;
+/// Whether each admitted node may get a vote, by its id and its incarnation.
+pub(super) const ADMITTED_NODES: u8 = 31;
 
 /// The kind in the key of a ban of addresses.
 const NETWORK_BAN: &str = "3";
@@ -267,7 +269,7 @@ pub(super) fn rights_holder(key: &[u8]) -> RightsHolder<'_> {
         Some(
             OPERATORS | RETIRED_NODES | REQUESTS | BOOTSTRAPS | SHARED_KEYS | ACCOUNTS | SESSIONS | SETUP_TOKEN
             | DELETED_USERS | CHANGES | HISTORY | REVOCATIONS | APPLIED | DELETED_RULE_SETS | UNCONFIRMED_REMOVALS
-            | MATCHED,
+            | MATCHED | ADMITTED_NODES,
         ) => RightsHolder::NoClient,
         _ => RightsHolder::AnyClient,
     }

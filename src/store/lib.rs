@@ -61,7 +61,7 @@ pub use self::error::StoreError;
 pub use self::group_index::UserSet;
 pub use self::handle::{JournalFacts, LoadedSnapshot, Settings, Store};
 pub use self::history::{ChangeRecord, ChangeSummary, Version, VersionContent, VersionedObject};
-pub use self::merge::{MERGE_VERSION, StatedFields, UserField};
+pub use self::merge::{StatedFields, UserField};
 pub use self::operators::{
     AccountChange, AccountRecord, NewAccount, NewSession, OperatorRecord, Role, SecretHash, SessionRecord,
     SetupTokenRecord, account_name_error,
@@ -79,7 +79,7 @@ pub use self::typed_reply::{
     AuthenticatorDeletion, DeletionCounts, RemovedBans, TypedCommand, TypedOutcome, TypedReply, WrittenUser,
 };
 pub use self::user_list::{UserPage, UserQuery};
-pub use self::validity::{AuthenticatorState, NamespaceDeletion, TICKETS_VERSION};
+pub use self::validity::{AuthenticatorState, NamespaceDeletion};
 pub use self::version::{NEWEST_VERSION, check_version};
 pub use self::version_1_changes::Version1Change;
 pub use self::view::AppliedState;

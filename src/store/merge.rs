@@ -3,9 +3,6 @@
 use portcullis_model::auth::{NewUser, UserRecord};
 use serde::{Deserialize, Serialize};
 
-/// From this cluster version on, apply merges the rows of an import.
-pub const MERGE_VERSION: u32 = 3;
-
 /// A field of a user that a file can have a column for. The log stores these numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UserField {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use portcullis_model::auth::{AuthenticatorKey, UserOwner};
+use portcullis_model::auth::{AuthenticatorKey, RuleSetKind, UserDirectory as _, UserName, UserOwner};
 
 use super::handle::Store;
 use super::key;
@@ -29,6 +29,25 @@ impl Store {
         }
         namespaces.remove("");
         namespaces
+    }
+
+    /// Whether a namespace has an API key, or has rules or users in a chain with these databases. This is quick enough for a login.
+    pub fn has_namespace<'a>(
+        &self,
+        chain: &str,
+        mut databases: impl Iterator<Item = &'a str>,
+        namespace: &str,
+    ) -> bool {
+        let view = self.view();
+        let has_sets = |kind| view.blocks.has_table(&key::rule_set(chain, namespace, kind, ""));
+        let decoded = view.decoded.load();
+        databases.any(|id| self.has_users(chain, &UserName { namespace, user_id: "" }.owner(id)))
+            || has_sets(RuleSetKind::Namespace)
+            || has_sets(RuleSetKind::Group)
+            || decoded
+                .operators
+                .values()
+                .any(|key| key.scope.namespace.as_deref() == Some(namespace))
     }
 
     /// For each namespace in which an authenticator has users, returns their owner and their number.

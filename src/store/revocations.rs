@@ -1,6 +1,6 @@
 //! The log of changes after which connected clients must be disconnected. Apply writes it, so it is the same on every node.
 
-use portcullis_model::auth::{ClientSelector, Moment, Timestamp, UserKey, UserOwner};
+use portcullis_model::auth::{ClientSelector, Feature, Moment, Timestamp, UserKey, UserOwner};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::error::StoreError;
@@ -89,7 +89,7 @@ pub struct RevocationPage {
 
 /// Does nothing in a cluster of version 1, whose older nodes would get another state.
 pub(super) fn record(tx: &mut Transaction<'_>, cause: RevocationCause, revoked: Revoked) -> Result<(), StoreError> {
-    if tx.version < 2 {
+    if !tx.has(Feature::Revocations) {
         return Ok(());
     }
     let number = tx.last_number(key::REVOCATIONS) + 1;

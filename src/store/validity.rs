@@ -2,16 +2,14 @@
 //!
 //! A user has its moment in its own record. Authenticators and deleted namespaces have theirs in tables of their own.
 
-use portcullis_model::auth::{AuthenticatorKey, Moment, Timestamp, UserRecord};
+use portcullis_model::auth::{AuthenticatorKey, Feature, Moment, Timestamp, UserRecord};
 use serde::{Deserialize, Serialize};
 
+use super::command::RetireNode;
 use super::error::StoreError;
 use super::handle::Store;
 use super::key;
 use super::transaction::{ApplyError, Transaction};
-
-/// The first cluster version with these records, and so with tickets.
-pub const TICKETS_VERSION: u32 = 3;
 
 /// What the connected clients of an authenticator depend on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +38,15 @@ impl Store {
         self.get(&key::deleted_namespace(namespace))
     }
 
-    /// When the cluster was finalised to [`TICKETS_VERSION`]. `None` before that, and if no client can have logged in earlier.
+    /// Whether something of this namespace and this time has belonged to a tenant that is deleted.
+    pub fn is_of_deleted_tenant(&self, namespace: &str, at: Timestamp) -> bool {
+        !namespace.is_empty()
+            && self
+                .namespace_deletion(namespace)
+                .is_some_and(|deletion| at <= deletion.moment.at)
+    }
+
+    /// When the cluster was finalised to [`Feature::Tickets`]. `None` before that, and if no client can have logged in earlier.
     pub fn upgraded_to_tickets(&self) -> Option<Moment> {
         self.view().decoded.load().upgraded_to_tickets
     }
@@ -50,7 +56,7 @@ impl Store {
         let decoded = self.view().decoded.load();
         let moment = user.logins_valid_from();
         let upgrade = decoded.upgraded_to_tickets.unwrap_or_default();
-        (decoded.cluster_version >= TICKETS_VERSION && moment.revision > upgrade.revision).then_some(moment)
+        (Feature::Tickets.is_in(decoded.cluster_version) && moment.revision > upgrade.revision).then_some(moment)
     }
 
     /// Returns the id and the time of removal of each node that may not know that it was removed.
@@ -59,6 +65,17 @@ impl Store {
         keys.iter()
             .filter_map(|key| Some((key::number(key)?, self.get(key)?)))
             .collect()
+    }
+
+    /// The revision at which a node was removed. `None` if it was not, or if that change is no longer recorded.
+    pub fn removal_revision(&self, node: u64) -> Option<u64> {
+        if !self.is_retired(node) {
+            return None;
+        }
+        let name = node.to_string();
+        let mut changes = self.changes_containing(&[RetireNode::ACTION]);
+        let removal = changes.find(|change| change.summary.action == RetireNode::ACTION && change.summary.name == name);
+        removal.map(|change| change.revision)
     }
 
     /// A user for decisions about its connected clients. Its password stays encrypted, which saves time.
@@ -75,14 +92,14 @@ impl Transaction<'_> {
         }
     }
 
-    pub(super) const fn has_tickets(&self) -> bool {
-        self.version >= TICKETS_VERSION
+    pub(super) const fn has(&self, feature: Feature) -> bool {
+        feature.is_in(self.version)
     }
 }
 
 /// The value of `valid_from` for a change of this user that leaves its clients connected.
 pub(super) fn keeping_logins(tx: &Transaction<'_>, user: &UserRecord) -> Moment {
-    if tx.has_tickets() {
+    if tx.has(Feature::Tickets) {
         user.logins_valid_from()
     } else {
         Moment::default()
@@ -91,7 +108,7 @@ pub(super) fn keeping_logins(tx: &Transaction<'_>, user: &UserRecord) -> Moment 
 
 /// Ends the logins that an authenticator with this id has allowed so far.
 pub(super) fn end_logins(tx: &mut Transaction<'_>, authenticator: &AuthenticatorKey) -> Result<(), ApplyError> {
-    if !tx.has_tickets() {
+    if !tx.has(Feature::Tickets) {
         return Ok(());
     }
     let moment = tx.moment();
@@ -120,7 +137,7 @@ pub(super) fn create_namespace(tx: &mut Transaction<'_>, namespace: &str) -> Res
     tx.put("namespace", key, &deletion)
 }
 
-/// Records when the cluster gets [`TICKETS_VERSION`], if clients can have logged in before.
+/// Records when the cluster gets [`Feature::Tickets`], if clients can have logged in before.
 pub(super) fn record_upgrade(tx: &mut Transaction<'_>) -> Result<(), StoreError> {
     if !tx.keys_with(&[key::AUTHENTICATORS])?.is_empty() {
         let moment = super::value::encode(&tx.moment())?;

@@ -1,13 +1,19 @@
 //! The cluster version. It says which commands and fields may enter the log, and in which format, so that programs of two releases can work together.
 
+use portcullis_model::auth::Feature;
+
 use super::handle::Store;
 
 /// This program works in clusters of version 1 up to this one.
-pub const NEWEST_VERSION: u32 = if cfg!(feature = "next-version") { 4 } else { 3 };
+pub const NEWEST_VERSION: u32 = if cfg!(feature = "next-version") { 5 } else { 4 };
 
 impl Store {
     pub fn cluster_version(&self) -> u32 {
         self.view().decoded.load().cluster_version
+    }
+
+    pub fn has(&self, feature: Feature) -> bool {
+        feature.is_in(self.cluster_version())
     }
 }
 

@@ -7,7 +7,10 @@ use ipnet::{IpNet, Ipv4Net};
 use serde::{Deserialize, Serialize};
 
 use super::clock::Timestamp;
+use super::encoding::{Since, is_unset};
 use super::name_kind::NameKind;
+
+const FOR_GOOD: Timestamp = Timestamp(u64::MAX);
 
 /// Selects the clients of a ban or a revocation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -26,11 +29,45 @@ pub struct Ban {
     pub reason: String,
     pub created_at: Timestamp,
     pub created_by: String,
+    /// The ban has no namespace, and still leaves out the clients that have proved to be a tenant's.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<4>")]
+    pub spares_tenants: bool,
+    /// Until this time the ban holds for tenants too, because it has been merged with a shorter one for all namespaces.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<4>")]
+    pub tenants_until: Option<Timestamp>,
 }
 
 impl Ban {
     pub fn is_active(&self, now: Timestamp) -> bool {
         self.until.is_none_or(|end| now < end)
+    }
+
+    pub fn end(&self) -> Timestamp {
+        self.until.unwrap_or(FOR_GOOD)
+    }
+
+    pub fn end_for_tenants(&self) -> Timestamp {
+        if self.spares_tenants {
+            self.tenants_until.unwrap_or_default()
+        } else {
+            self.end()
+        }
+    }
+
+    /// The ban that holds wherever and whenever one of the two does. `None` if that is the earlier one, and it lasts longer.
+    pub fn merged_with(self, earlier: &Self) -> Option<Self> {
+        if self.end() < earlier.end() && self.end_for_tenants() <= earlier.end_for_tenants() {
+            return None;
+        }
+        let until = self.until.zip(earlier.until).map(|(own, other)| own.max(other));
+        let end_for_tenants = self.end_for_tenants().max(earlier.end_for_tenants());
+        let spares_tenants = end_for_tenants < until.unwrap_or(FOR_GOOD);
+        Some(Self {
+            until,
+            spares_tenants,
+            tenants_until: (spares_tenants && self.created_at < end_for_tenants).then_some(end_for_tenants),
+            ..self
+        })
     }
 }
 

@@ -35,6 +35,8 @@ pub struct Link {
     pub users: Option<UserSource>,
     /// Set if the authenticator admits anonymous clients.
     pub anonymous: Option<AnonymousRights>,
+    /// An issuer or the alphabet orders the groups of its clients, and not the operator.
+    pub has_unordered_groups: bool,
     pub on_failure: OnFailure,
     pub provider: Arc<dyn Provider>,
     pub metrics: Arc<LoginMetrics>,
@@ -146,6 +148,15 @@ impl Chain {
         self.links.iter().find(|link| link.id == id)
     }
 
+    /// The characters with which the names of its clients can begin with their namespace.
+    pub fn separators(&self) -> impl Iterator<Item = char> {
+        self.links.iter().filter_map(|link| link.users?.separator)
+    }
+
+    pub fn has_enabled_link(&self) -> bool {
+        self.links.iter().any(|link| link.enabled)
+    }
+
     /// The names whose password a login can check, with the positions of their links.
     pub fn lookup_names<'a>(&self, credentials: &'a Credentials) -> impl Iterator<Item = (usize, LookupName<'a>)> {
         let links = self.links.iter().enumerate();
@@ -205,7 +216,7 @@ impl Chain {
                 return decision;
             }
         }
-        decision.outcome = if self.links.iter().any(|link| link.enabled) {
+        decision.outcome = if self.has_enabled_link() {
             LoginOutcome::Deny(decision.reason_without_verdict(credentials))
         } else {
             match no_authenticator {
@@ -398,6 +409,10 @@ impl Decision {
             Reason::BackendUnavailable
         } else if has_reason(Reason::CertificateUntrusted) {
             Reason::CertificateUntrusted
+        } else if has_reason(Reason::TokenBadSignature) {
+            Reason::TokenBadSignature
+        } else if has_reason(Reason::TokenUnknownKey) {
+            Reason::TokenUnknownKey
         } else if has_reason(Reason::UnknownUser) {
             Reason::UnknownUser
         } else if !credentials.exchange.is_empty() {

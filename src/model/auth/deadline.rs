@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 #[derive(Debug, Default)]
 pub struct Deadline {
     callers: Option<Instant>,
+    given_up_at: Option<Instant>,
     /// The limit is behind a lock, because the authenticators of a chain share the credentials.
     step: Mutex<Option<StepLimit>>,
 }
@@ -26,8 +27,20 @@ impl Deadline {
     pub const fn at(callers: Instant) -> Self {
         Self {
             callers: Some(callers),
+            given_up_at: None,
             step: Mutex::new(None),
         }
+    }
+
+    #[must_use]
+    pub const fn giving_up_at(mut self, time: Option<Instant>) -> Self {
+        self.given_up_at = time;
+        self
+    }
+
+    /// When the broker refuses its client, although the login goes on. A later answer can only serve the client's next attempt.
+    pub const fn given_up_at(&self) -> Option<Instant> {
+        self.given_up_at
     }
 
     /// When the caller stops waiting.
@@ -55,6 +68,7 @@ impl Clone for Deadline {
     fn clone(&self) -> Self {
         Self {
             callers: self.callers,
+            given_up_at: self.given_up_at,
             step: Mutex::new(self.step()),
         }
     }

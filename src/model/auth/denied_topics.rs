@@ -144,6 +144,10 @@ impl<T> TopicRows<T> {
         self.rows.retain(|row| now < row.last_at.plus(max_age));
     }
 
+    pub fn retain(&mut self, mut keeps: impl FnMut(&T) -> bool) {
+        self.rows.retain(|row| keeps(&row.value));
+    }
+
     pub fn values(&self) -> impl Iterator<Item = &T> {
         self.rows.iter().map(|row| &row.value)
     }

@@ -179,6 +179,12 @@ pub enum GuessEvent {
         network: IpNet,
         at: Timestamp,
     },
+    /// The same for the logins with one tenant's key, which count under this tag.
+    LimitedForTenant {
+        address: u64,
+        network: IpNet,
+        at: Timestamp,
+    },
 }
 
 impl GuessEvent {
@@ -187,6 +193,7 @@ impl GuessEvent {
         match self {
             Self::Known { .. } | Self::Wrong { .. } | Self::Address { .. } | Self::Unlocked { .. } => 1,
             Self::Withdrawn { .. } | Self::Repeated { .. } | Self::Limited { .. } => 3,
+            Self::LimitedForTenant { .. } => 4,
         }
     }
 }

@@ -7,9 +7,12 @@ mod ban_doubt;
 mod cause;
 mod chain;
 mod clock;
+mod connection;
+mod copies;
 mod deadline;
 mod denied_topics;
 pub mod encoding;
+mod feature;
 mod grant;
 mod guess;
 mod login_test;
@@ -50,9 +53,15 @@ pub use self::ban_doubt::BanDoubt;
 pub use self::cause::FailureCause;
 pub use self::chain::{Chain, Decision, Link, LiveChains, LoginOutcome, LoginStep, StepVerdict};
 pub use self::clock::{Clock, Instant, Moment, SystemClock, Timestamp};
+pub use self::connection::{ConnectionValue, ConnectionValues};
+pub use self::copies::{
+    CopyCursor, CopyPage, CopyRequest, LARGE_PAGE_BYTES, ListedEntry, NumberedEvent, Origin, PAGE_ENTRIES, Page,
+    PageLimits, Relayed, WantedOrigins,
+};
 pub use self::deadline::{Deadline, StepLimit};
 pub use self::denied_topics::{DeniedTopic, TopicDenial, TopicRowKey, TopicRows};
 pub use self::encoding::{Since, is_unset};
+pub use self::feature::Feature;
 pub use self::grant::Grant;
 pub use self::guess::{
     GuessCursor, GuessEvent, GuessLimit, GuessLimitChange, GuessPage, LookupName, LookupSource, UserPresence,
@@ -61,7 +70,8 @@ pub use self::login_test::{LoginTest, LoginTestResult};
 pub use self::metrics::{LoginMetrics, LoginResult, MetricsSnapshot};
 pub use self::name_kind::NameKind;
 pub use self::namespace::{
-    NAMESPACE_ATTRIBUTE, RABBITMQ_TAGS_ATTRIBUTE, RequestedNamespace, UserKind, UserName, UserSource, namespace_error,
+    NAMESPACE_ATTRIBUTE, RABBITMQ_TAGS_ATTRIBUTE, RequestedNamespace, UserKind, UserName, UserSource, is_separator,
+    namespace_error,
 };
 pub use self::owner::UserOwner;
 pub use self::password_record::{PasswordRecord, SEALED_PREFIX};
@@ -75,16 +85,17 @@ pub use self::provider::{
 pub use self::reason::Reason;
 pub use self::remembered::{LoginCursor, LoginEntry, LoginEntryKey, LoginPage};
 pub use self::rule::{
-    AMQP_PREFIX, Access, AclRule, Action, AmqpRight, ClientNames, Placeholders, RuleAction, RulePermission, amqp_level,
+    ALL_TOPICS, AMQP_PREFIX, Access, AclRule, Action, AmqpRight, ClientNames, EVERYTHING, Placeholders, RESPONSE_TOPIC,
+    RuleAction, RulePermission, amqp_level,
 };
 pub use self::rule_set::{GROUPS_ATTRIBUTE, RuleSet, RuleSetKey, RuleSetKind, group_error, groups_in};
 pub use self::rule_source::{
-    Patience, RULES_MECHANISM, SourceAnswer, SourceLink, SourcePurpose, SourceReply, SourceRequest, SourceRule,
+    Patience, RULES_MECHANISM, SourceAnswer, SourceLink, SourcePurpose, SourceReply, SourceRequest, SourceRule, Waiter,
 };
 pub use self::scope::{Adapter, KeyScope};
-pub use self::secrets::{ClusterKey, KeyRing, SealingKey, Secret, SharedKeys, without_token};
+pub use self::secrets::{ClusterKey, KeyRing, SealingKey, Secret, SharedKeys, without_token, without_tokens_in};
 pub use self::settings::{ClusterSettings, NoAuthenticator};
-pub use self::shared_cache::{CachePage, CachePages, CacheTag, SharedCache};
+pub use self::shared_cache::{CacheEntry, CachePage, CachePages, CacheTag, SharedCache};
 pub use self::source_steps::{SourceCall, SourceStep};
 pub use self::standing::{GuessRefusal, GuessStanding};
 pub use self::status::{AuthenticatorReport, BackendUsage, CacheUsage, Health, ProviderStatus, TrustedAuthority};

@@ -28,6 +28,11 @@ pub fn namespace_error(name: &str) -> Option<&'static str> {
     }
 }
 
+/// Whether this character can stand between a namespace and a name. No namespace has it, so such a name has only one reading.
+pub fn is_separator(sign: char) -> bool {
+    sign.is_ascii_punctuation() && !"._-".contains(sign)
+}
+
 /// The namespace that the caller of a login names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestedNamespace {
@@ -55,6 +60,8 @@ pub struct UserSource {
     pub kind: UserKind,
     /// The authenticator also admits clients that have no user.
     pub is_optional: bool,
+    /// A user without a client ID of its own must use its user name as one.
+    pub client_id_is_username: bool,
 }
 
 /// A built-in user within its authenticator.
@@ -65,6 +72,14 @@ pub struct UserName<'a> {
 }
 
 impl UserName<'_> {
+    /// The name with its namespace in front, as a client sends it. A user without a namespace has only its ID.
+    pub fn whole(self, separator: char) -> String {
+        if self.namespace.is_empty() {
+            return self.user_id.to_owned();
+        }
+        format!("{}{separator}{}", self.namespace, self.user_id)
+    }
+
     /// The id of the user's owner at this authenticator.
     pub fn owner<'i>(self, id: &'i str) -> Cow<'i, str> {
         super::owner::stored_id(id, self.namespace)
@@ -76,6 +91,15 @@ impl UserName<'_> {
 }
 
 impl UserSource {
+    /// The only client ID that a user may have; empty if it may have any. `own` is the one that is stored with the user.
+    pub const fn required_client_id<'a>(self, own: &'a str, sent_username: &'a str) -> &'a str {
+        if self.client_id_is_username && own.is_empty() {
+            sent_username
+        } else {
+            own
+        }
+    }
+
     /// The user that a client names, whether its namespace exists or not.
     pub fn claimed<'a>(self, requested: &'a RequestedNamespace, name: &'a str) -> UserName<'a> {
         if let Some(separator) = self.separator

@@ -11,7 +11,7 @@ use super::encoding::{Since, is_unset};
 use super::reason::Reason;
 use super::rule::{Access, AclRule, Action, ClientNames, Placeholders, RulePart};
 use super::rule_set::{RuleSetKey, RuleSetKind};
-use super::{SourceAnswer, SourceStep};
+use super::{ConnectionValues, SourceAnswer, SourceStep, namespace_error};
 
 /// The rules for all clients of a chain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +29,9 @@ pub struct ChainRules {
     /// How the client IDs of each namespace must begin, with `${namespace}` for its name. An empty prefix allows every ID.
     #[serde(default, skip_serializing_if = "is_unset", with = "Since::<3>")]
     pub client_id_prefix: String,
+    /// Whether the rules of the chain and its sources may give a tenant topics by the names and attributes that it chooses.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<4>")]
+    pub shares_tenant_topics: bool,
 }
 
 const NAMESPACE_PLACEHOLDER: &str = "${namespace}";
@@ -41,6 +44,17 @@ impl ChainRules {
             return None;
         }
         Some(self.client_id_prefix.replace(NAMESPACE_PLACEHOLDER, namespace))
+    }
+
+    /// The namespace whose prefix this client ID has. The namespace need not exist.
+    pub fn namespace_in_client_id<'a>(&self, client_id: &'a str) -> Option<&'a str> {
+        // Most chains have no prefix, and preparing the search costs a login 1,000 instructions.
+        if self.client_id_prefix.is_empty() {
+            return None;
+        }
+        let (before, after) = self.client_id_prefix.split_once(NAMESPACE_PLACEHOLDER)?;
+        let (namespace, _) = client_id.strip_prefix(before)?.split_once(after)?;
+        namespace_error(namespace).is_none().then_some(namespace)
     }
 }
 
@@ -74,12 +88,16 @@ pub struct ClientRules {
     pub shared: Vec<(RuleSetKey, Vec<AclRule>)>,
     /// A source that was not asked leaves every access undecided that reaches it.
     pub sources: Vec<SourceStep>,
+    /// Only the sources read these values.
+    pub connection: ConnectionValues,
     pub chain: Arc<ChainRules>,
     pub namespace: String,
     /// The attributes that the authenticator has returned.
     pub attributes: BTreeMap<String, String>,
     /// Replaces the user name that the client has sent: the name in its certificate, or its name within its namespace.
     pub username: Option<String>,
+    /// The client is a tenant's, and its chain keeps the topics of tenants apart.
+    pub is_confined: bool,
 }
 
 /// The decision about one access.
@@ -196,6 +214,11 @@ impl From<RuleSetKind> for PermissionSource {
 }
 
 impl PermissionSource {
+    /// The rules of a chain and of its sources serve all tenants, and can name others. So no tenant may see them.
+    pub const fn is_shared_by_tenants(self) -> bool {
+        matches!(self, Self::ChainRule | Self::RuleSource)
+    }
+
     /// The name in the public API.
     pub const fn name(self) -> &'static str {
         match self {
@@ -222,6 +245,15 @@ impl ClientRules {
             },
             namespace: &self.namespace,
             attributes: &self.attributes,
+            is_confined: false,
+        }
+    }
+
+    /// The values for the rules that all tenants share: those of the chain and of its sources.
+    pub fn shared_placeholders<'a>(&'a self, names: ClientNames<'a>) -> Placeholders<'a> {
+        Placeholders {
+            is_confined: self.is_confined,
+            ..self.placeholders(names)
         }
     }
 
@@ -229,20 +261,20 @@ impl ClientRules {
     /// has no rules to list.
     pub fn in_order<'a>(&'a self, names: ClientNames<'a>) -> impl Iterator<Item = (&'a AclRule, Placeholders<'a>)> {
         let values = self.placeholders(names);
-        let with_values = move |rule| (rule, values);
+        let shared_values = self.shared_placeholders(names);
         let stored = self.own.iter().chain(self.shared.iter().flat_map(|(_, acl)| acl));
         let of_sources = self.sources.iter().map_while(move |step| {
             let rules = step.rules()?.iter();
-            Some(rules.map(move |one| (&one.rule, step.placeholders(values))))
+            Some(rules.map(move |one| (&one.rule, step.placeholders(shared_values))))
         });
         let of_chain = match self.last_source() {
             Some(_) => &[],
             None => self.chain.acl.as_slice(),
         };
         stored
-            .map(with_values)
+            .map(move |rule| (rule, values))
             .chain(of_sources.flatten())
-            .chain(of_chain.iter().map(with_values))
+            .chain(of_chain.iter().map(move |rule| (rule, shared_values)))
     }
 
     /// Whether an access is allowed that no rule of [`Self::in_order`] matches. `None` if a source must be asked.
@@ -262,7 +294,7 @@ impl ClientRules {
         if let Some(permission) = self.decide_before_sources(access, names) {
             return permission;
         }
-        let values = self.placeholders(names);
+        let values = self.shared_placeholders(names);
         if let Some(permission) = self.sources.iter().find_map(|step| step.decide(access, values)) {
             return permission;
         }
@@ -293,6 +325,7 @@ impl ClientRules {
         }
         // A rule source is not asked about a right that every client has.
         if access.amqp.as_ref().is_some_and(|right| right.is_given_by_default) {
+            let values = self.shared_placeholders(names);
             let by_chain = Permission::by_list(&self.chain.acl, PermissionSource::ChainRule, access, values);
             return Some(by_chain.unwrap_or_else(|| Permission::new(true, PermissionSource::NoMatch)));
         }
@@ -306,13 +339,16 @@ impl ClientRules {
             return false;
         }
         let mut has_part = false;
+        let mut denied_filters = Vec::new();
         for part in self
             .in_order(names)
             .filter_map(|(rule, values)| rule.part_of(access, values))
         {
             match part {
-                RulePart::Allows { is_whole: true } => return true,
-                RulePart::Allows { is_whole: false } => has_part = true,
+                RulePart::AllowsRest => return true,
+                RulePart::Allows(filter) if denied_filters.contains(&filter) => return false,
+                RulePart::Allows(_) => has_part = true,
+                RulePart::DeniesFilter(filter) => denied_filters.push(filter),
                 RulePart::DeniesRest => return has_part,
                 RulePart::Refuses => return false,
             }

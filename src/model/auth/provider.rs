@@ -19,7 +19,7 @@ use super::status::{BackendUsage, Health, TrustedAuthority};
 use super::trace::LoginTrace;
 use super::user_fields::UserRecord;
 use super::user_history::LastLogin;
-use super::{Access, SourceReply, SourceRequest};
+use super::{Access, NameKind, SourceReply, SourceRequest};
 
 /// The credentials of a client and what else is known about it. An empty text means that the client has none.
 #[derive(Clone, Debug, Default)]
@@ -289,6 +289,15 @@ pub struct ClientIdentity {
     /// Takes the place of such a subject if that begins with the client's namespace.
     #[serde(skip)]
     pub name_in_namespace: Option<String>,
+    /// When the certificate of a built-in user ends, or the time that its login may last. The user's own expiry can be extended.
+    #[serde(skip)]
+    pub credential_end: Option<Timestamp>,
+    /// Groups that a token or a backend has named in a doubtful form. Only their denials apply.
+    #[serde(skip)]
+    pub denying_groups: Vec<String>,
+    /// How a backend stores the names that the client has spelled differently.
+    #[serde(skip)]
+    pub stored_spellings: Vec<(NameKind, String)>,
 }
 
 /// The built-in user that a client has proved to be.
@@ -349,6 +358,22 @@ impl ClientIdentity {
             return None;
         }
         self.name_in_namespace.as_deref().or(self.subject.as_deref())
+    }
+
+    /// When the client must log in again. A built-in user loses its topics at its expiry, but keeps its login.
+    pub const fn login_end(&self) -> Option<Timestamp> {
+        if self.user.is_some() {
+            self.credential_end
+        } else {
+            self.expire_at
+        }
+    }
+
+    /// Ends the login at this time at the latest.
+    pub fn end_at(&mut self, end: Timestamp) {
+        let earlier = |known: Option<Timestamp>| Some(known.map_or(end, |known| known.min(end)));
+        self.expire_at = earlier(self.expire_at);
+        self.credential_end = earlier(self.credential_end);
     }
 
     /// When the rules and the superuser flag end.

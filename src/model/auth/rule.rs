@@ -7,6 +7,7 @@ mod foreign_syntax;
 mod lines;
 mod placeholders;
 mod text;
+mod wide;
 mod words;
 
 use std::borrow::Cow;
@@ -17,8 +18,9 @@ pub use self::access::{Access, Action};
 pub use self::amqp::{AMQP_PREFIX, AmqpRight, amqp_level};
 use self::foreign_syntax::foreign_syntax;
 pub use self::placeholders::{ClientNames, Placeholders};
+pub use self::wide::{ALL_TOPICS, EVERYTHING, RESPONSE_TOPIC};
 pub use self::words::{RuleAction, RulePermission};
-use super::topic;
+use super::{Feature, topic};
 
 /// EMQX's prefix of a topic that is compared as text, without wildcards and placeholders.
 const EXACT: &str = "eq ";
@@ -42,8 +44,12 @@ pub struct AclRule {
 
 /// See [`AclRule::part_of`].
 pub(super) enum RulePart {
-    /// The rule allows some of the topics, or all that earlier rules have left.
-    Allows { is_whole: bool },
+    /// The rule allows all topics that earlier rules have left.
+    AllowsRest,
+    /// The rule allows the topics of this filter.
+    Allows(String),
+    /// The rule denies a subscription to exactly this filter. A wider subscription must not get these topics either.
+    DeniesFilter(String),
     /// The rule denies all topics that earlier rules have left.
     DeniesRest,
     /// The subscription must not be made.
@@ -68,8 +74,11 @@ impl AclRule {
 
     /// A rule allows a subscription if it covers the whole filter, and denies it if they have any topic in common.
     pub(super) fn matches(&self, access: &Access, names: Placeholders<'_>) -> bool {
-        if !self.applies_to(access) {
+        if !self.applies_to(access) || names.is_confined && self.trusts_tenants_names() {
             return false;
+        }
+        if self.is_wide_denial() {
+            return self.reaches(access);
         }
         if let Some(right) = &access.amqp {
             if let Some(filter) = self.with_long_placeholders().strip_prefix(AMQP_PREFIX) {
@@ -105,12 +114,19 @@ impl AclRule {
         if self.action == RuleAction::Publish {
             return None;
         }
-        let filter = self.filter(names)?;
-        if !topic::overlaps(&filter, &subscription.topic) {
-            return None;
-        }
+        let filter = if self.is_wide_denial() {
+            subscription.topic.as_str().into()
+        } else {
+            self.filter(names)?
+        };
+        let common = topic::intersection(&filter, &subscription.topic)?;
         if self.topic.starts_with(EXACT) && !self.allows() {
-            return self.matches(subscription, names).then_some(RulePart::Refuses);
+            if self.matches(subscription, names) {
+                return Some(RulePart::Refuses);
+            }
+            return self
+                .applies_to(subscription)
+                .then(|| RulePart::DeniesFilter(filter.into_owned()));
         }
         let is_whole = topic::covers(&filter, &subscription.topic);
         let delivery = Access::new(Action::Receive, "");
@@ -123,7 +139,11 @@ impl AclRule {
             return None;
         }
         if self.allows() {
-            return Some(RulePart::Allows { is_whole });
+            return Some(if is_whole {
+                RulePart::AllowsRest
+            } else {
+                RulePart::Allows(common)
+            });
         }
         is_whole.then_some(RulePart::DeniesRest)
     }
@@ -164,15 +184,23 @@ impl AclRule {
         }
         // Backends can return placeholders that only EMQX knows. A level without a value allows nothing and denies everything.
         let values = names.into();
-        let mut levels = Vec::new();
-        for level in topic.split('/') {
-            match values.fill(level, self.allows()) {
-                Some(filled) => levels.push(filled),
-                None if self.allows() => return None,
-                None => levels.push("+".to_owned()),
-            }
+        if values.is_confined && self.trusts_tenants_names() {
+            return None;
         }
-        Some(levels.join("/").into())
+        let mut filter = String::with_capacity(topic.len() + values.names.username.len());
+        for level in topic.split('/') {
+            let level_start = filter.len();
+            if values.fill(level, self.allows(), &mut filter).is_none() {
+                if self.allows() {
+                    return None;
+                }
+                filter.truncate(level_start);
+                filter.push('+');
+            }
+            filter.push('/');
+        }
+        filter.pop();
+        Some(filter.into())
     }
 
     /// Whether the rule has a placeholder that release 0.1.0 does not fill in.
@@ -180,9 +208,23 @@ impl AclRule {
         self.uses_attributes() || !self.topic.starts_with(EXACT) && self.topic.contains(placeholders::NAMESPACE)
     }
 
-    /// Whether release 0.2.0 would not obey the rule.
-    pub fn needs_version_3(&self) -> bool {
-        self.topic.starts_with(AMQP_PREFIX) || (self.topic == "$vhost//" && !self.allows())
+    /// Why a cluster of this version cannot have the rule, because its older nodes would not obey it.
+    pub fn version_error(&self, cluster_version: u32) -> Option<&'static str> {
+        let is_of_rabbitmq = self.topic.starts_with(AMQP_PREFIX) || (self.topic == "$vhost//" && !self.allows());
+        if is_of_rabbitmq && !Feature::RabbitMq.is_in(cluster_version) {
+            return Some("cannot have `$amqp/` or deny `$vhost//`");
+        }
+        if self.is_wide_denial() && !Feature::WideDenials.is_in(cluster_version) {
+            return Some("cannot deny `$everything` or `$topics`");
+        }
+        None
+    }
+
+    /// Whether a tenant could get the topics of others from this rule, by the name or an attribute that it gives a user.
+    pub fn trusts_tenants_names(&self) -> bool {
+        self.allows()
+            && !self.topic.starts_with(EXACT)
+            && placeholders::has_name_before_namespace(&self.with_long_placeholders())
     }
 
     pub fn uses_attributes(&self) -> bool {
@@ -213,6 +255,17 @@ impl AclRule {
         if placeholders::masked(filter).contains("${") {
             let known = "`${username}`, `${clientid}`, `${namespace}` and `${client_attrs.NAME}`";
             return Err(format!("the only placeholders are {known}"));
+        }
+        if self.allows() && self.has_wide_topic() {
+            return Err(format!(
+                "`{}` can only be denied; to allow, write `#` or the topics with `$`",
+                self.topic
+            ));
+        }
+        if let Some(meant) = self.misspelt_wide_topic() {
+            return Err(format!(
+                "write exactly `{meant}`, without further levels; for a topic of this name, write \"eq TOPIC\""
+            ));
         }
         if filter.starts_with("$share/") {
             return Err("write the topic without `$share/GROUP/`".to_owned());

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::{AclRule, Credentials, LoginMetrics, Provider};
+use super::{AclRule, ConnectionValue, Credentials, LoginMetrics, Provider};
 
 /// The mechanism of a rule source. A source is stored and managed like an authenticator, and logins skip it.
 pub const RULES_MECHANISM: &str = "rules";
@@ -14,6 +14,8 @@ pub struct SourceLink {
     pub id: String,
     /// The source gets the user name that the client has sent, also if its login has not proved that name.
     pub uses_sent_username: bool,
+    /// The values that its lookup or its conditions read.
+    pub reads: Vec<ConnectionValue>,
     pub provider: Arc<dyn Provider>,
     pub metrics: Arc<LoginMetrics>,
 }
@@ -49,8 +51,30 @@ pub enum SourcePurpose {
 #[derive(Clone, Copy, Debug)]
 pub struct Patience {
     pub deadline: Instant,
-    /// All clients of the caller wait with it. So it does not wait again for a source that is already late.
-    pub blocks_broker: bool,
+    pub waiter: Waiter,
+    /// How long the caller's broker waits for a question about a topic, if it has said so.
+    pub broker_wait: Option<Duration>,
+}
+
+/// Who waits for a source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Waiter {
+    /// One client or one operator.
+    Caller,
+    /// All clients of a broker. So it does not wait again for a source that is already late.
+    Broker,
+    /// A broker renews rules ahead of time. Such lookups leave room for the others.
+    Renewal,
+}
+
+impl Patience {
+    pub fn of(waiter: Waiter, wait: Duration) -> Self {
+        Self {
+            deadline: Instant::now() + wait,
+            waiter,
+            broker_wait: None,
+        }
+    }
 }
 
 /// What a source says.

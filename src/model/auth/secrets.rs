@@ -97,16 +97,63 @@ pub trait KeyRing: Send + Sync {
     fn shared_keys(&self) -> Option<Arc<SharedKeys>>;
 }
 
+const HIDDEN_TOKEN: &str = "(a token)";
+/// `{"` in Base64.
+const TOKEN_START: &str = "eyJ";
+
 /// Replaces a user name that is a JWT (see `from` in the settings of `jwt`), because logs must not contain valid tokens. The header of a
 /// JWT is a JSON object, which begins with `ey` in Base64.
 pub fn without_token(username: &str) -> &str {
     let is_token = username.starts_with("ey") && username.matches('.').count() == 2;
-    if is_token { "(a token)" } else { username }
+    if is_token { HIDDEN_TOKEN } else { username }
+}
+
+/// Replaces each JWT in a text, such as a topic. RabbitMQ writes the dots of a token as slashes.
+pub fn without_tokens_in(text: &str) -> String {
+    let mut shown = String::new();
+    let mut rest = text;
+    while let Some(start) = rest.find(TOKEN_START) {
+        let (before, candidate) = rest.split_at(start);
+        shown.push_str(before);
+        match after_token(candidate) {
+            Some(after) => {
+                shown.push_str(HIDDEN_TOKEN);
+                rest = after;
+            }
+            None => {
+                shown.push_str(TOKEN_START);
+                rest = candidate.strip_prefix(TOKEN_START).unwrap_or_default();
+            }
+        }
+    }
+    shown + rest
+}
+
+/// The text behind the token with which this one begins.
+fn after_token(text: &str) -> Option<&str> {
+    let is_base64 = |letter: char| letter.is_ascii_alphanumeric() || "-_=".contains(letter);
+    let payload = text.trim_start_matches(is_base64).strip_prefix(['.', '/'])?;
+    let signature = payload
+        .strip_prefix('e')?
+        .trim_start_matches(is_base64)
+        .strip_prefix(['.', '/'])?;
+    Some(signature.trim_start_matches(is_base64))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{ClusterKey, Secret};
+    use super::{ClusterKey, Secret, without_tokens_in};
+
+    #[test]
+    fn a_token_is_removed_from_any_place_in_a_text() {
+        for (text, shown) in [
+            ("status/eyJhbGc.eyJzdWI.c2ln_-/kwh", "status/(a token)/kwh"),
+            ("a-eyJhbGc/eyJzdWI/c2ln eyJa.e30.b", "a-(a token) (a token)"),
+            ("keyJar/lid/open", "keyJar/lid/open"),
+        ] {
+            assert_eq!(without_tokens_in(text), shown);
+        }
+    }
 
     #[test]
     fn secrets_and_keys_cannot_be_printed() {

@@ -6,13 +6,13 @@ use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
 use super::clock::Timestamp;
+use super::copies::{ListedEntry, Origin, Page, PageLimits, Relayed};
 use super::grant::Grant;
 
 /// Limit of all values of a cache together.
 const MAX_BYTES: usize = 256 << 20;
-/// A page ends after this many entries or bytes.
-const PAGE_ENTRIES: usize = 4096;
-const PAGE_BYTES: usize = 1 << 20;
+/// The size of an encoded entry without its value.
+const ENTRY_BYTES: usize = 32;
 /// Expired entries that an insert removes. The limit keeps the lock short.
 const EXPIRED_PER_INSERT: usize = 4;
 
@@ -42,29 +42,39 @@ struct CacheSlot<V> {
 
 struct Insertion {
     tag: CacheTag,
-    origin: EntryOrigin,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum EntryOrigin {
-    ThisNode,
-    OtherNode,
+    origin: Origin,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct CacheEntry<V> {
+pub struct CacheEntry<V> {
     tag: CacheTag,
     value: V,
     expires_at: Timestamp,
 }
 
-/// Entries for another node.
+impl<V> CacheEntry<V> {
+    pub const fn tag(&self) -> CacheTag {
+        self.tag
+    }
+
+    pub const fn expires_at(&self) -> Timestamp {
+        self.expires_at
+    }
+}
+
+/// Entries for a node of release 0.3.0.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CachePage<V> {
     entries: Vec<CacheEntry<V>>,
     /// The position at which the next page begins.
     pub next: u64,
     pub has_more: bool,
+}
+
+impl<V> CachePage<V> {
+    pub fn into_entries(self) -> Vec<Relayed<CacheEntry<V>>> {
+        self.entries.into_iter().map(Relayed::of_unknown_origin).collect()
+    }
 }
 
 /// Hides the tags, because they depend on passwords.
@@ -111,6 +121,12 @@ impl<V: Clone> SharedCache<V> {
         self.entries.read().get(tag, now)
     }
 
+    /// When an entry expires. `None` if it has, or if it is missing.
+    pub fn end_of(&self, tag: &CacheTag, now: Timestamp) -> Option<Timestamp> {
+        let end = self.entries.read().by_tag.get(tag)?.expires_at;
+        (now < end).then_some(end)
+    }
+
     /// Like [`Self::get`]. If the entry expires before `due`, it is extended until `expires_at`.
     pub fn get_and_extend(&self, tag: &CacheTag, due: Timestamp, expires_at: Timestamp, now: Timestamp) -> Option<V> {
         if let Some(value) = self.get(tag, due) {
@@ -126,7 +142,7 @@ impl<V: Clone> SharedCache<V> {
             value: value.clone(),
             expires_at,
         };
-        self.add(&mut entries, entry, EntryOrigin::ThisNode, now);
+        self.add(&mut entries, entry, Origin::OWN, now);
         Some(value)
     }
 
@@ -157,46 +173,49 @@ impl<V: Clone> SharedCache<V> {
             value: value.clone(),
             expires_at,
         };
-        self.add(&mut entries, entry, EntryOrigin::ThisNode, now);
+        self.add(&mut entries, entry, Origin::OWN, now);
         value
     }
 
-    /// The entries from this position on. Entries of other nodes are included only `with_copies`.
-    pub fn page(&self, from: u64, with_copies: bool) -> CachePage<V> {
+    /// The entries from this position on.
+    pub fn read(&self, from: u64, limits: PageLimits<'_>) -> Page<CacheEntry<V>> {
         let entries = self.entries.read();
-        let mut page = CachePage {
-            entries: Vec::new(),
-            next: entries.next_position,
-            has_more: false,
-        };
-        let mut bytes = 0;
-        for (count, (position, Insertion { tag, origin })) in entries.by_position.range(from..).enumerate() {
-            if count == PAGE_ENTRIES || bytes >= PAGE_BYTES {
-                page.next = *position;
-                page.has_more = true;
-                break;
-            }
-            if (with_copies || *origin == EntryOrigin::ThisNode)
-                && let Some(slot) = entries.by_tag.get(tag)
-            {
-                bytes += (self.bytes_of)(&slot.value);
-                page.entries.push(CacheEntry {
-                    tag: *tag,
-                    value: slot.value.clone(),
-                    expires_at: slot.expires_at,
-                });
-            }
-        }
-        page
+        let listed = entries
+            .by_position
+            .range(from..)
+            .filter_map(|(position, Insertion { tag, origin })| {
+                let slot = entries.by_tag.get(tag)?;
+                Some(ListedEntry {
+                    position: *position,
+                    origin: *origin,
+                    bytes: ENTRY_BYTES + (self.bytes_of)(&slot.value),
+                    entry: (tag, slot),
+                })
+            });
+        limits.page_of(listed, entries.next_position, |(tag, slot)| CacheEntry {
+            tag: *tag,
+            value: slot.value.clone(),
+            expires_at: slot.expires_at,
+        })
     }
 
-    /// Adds the entries of another node. Of two entries with the same tag, the one that expires later stays.
-    pub fn merge(&self, page: CachePage<V>, now: Timestamp) {
-        for entry in page.entries {
+    /// Like [`Self::read`], in the form of release 0.3.0.
+    pub fn page(&self, from: u64, with_copies: bool) -> CachePage<V> {
+        let page = self.read(from, PageLimits::released(with_copies));
+        CachePage {
+            next: page.next,
+            has_more: page.has_more,
+            entries: page.into_entries(),
+        }
+    }
+
+    /// Adds the entries of other nodes. Of two entries with the same tag, the one that expires later stays.
+    pub fn merge(&self, copies: Vec<Relayed<CacheEntry<V>>>, now: Timestamp) {
+        for Relayed { origin, entry } in copies {
             let mut entries = self.entries.write();
             let known_until = entries.by_tag.get(&entry.tag).map_or(now, |old| old.expires_at);
             if known_until < entry.expires_at {
-                self.add(&mut entries, entry, EntryOrigin::OtherNode, now);
+                self.add(&mut entries, entry, origin, now);
             }
         }
     }
@@ -207,10 +226,10 @@ impl<V: Clone> SharedCache<V> {
             let earliest = Timestamp(old.expires_at.0.saturating_add(1));
             entry.expires_at = entry.expires_at.max(earliest);
         }
-        self.add(entries, entry, EntryOrigin::ThisNode, now);
+        self.add(entries, entry, Origin::OWN, now);
     }
 
-    fn add(&self, entries: &mut CacheEntries<V>, entry: CacheEntry<V>, origin: EntryOrigin, now: Timestamp) {
+    fn add(&self, entries: &mut CacheEntries<V>, entry: CacheEntry<V>, origin: Origin, now: Timestamp) {
         let CacheEntry { tag, value, expires_at } = entry;
         let position = entries.next_position;
         self.remove(entries, &tag);
@@ -261,6 +280,7 @@ impl<V: Clone> CacheEntries<V> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::auth::{LARGE_PAGE_BYTES, PAGE_ENTRIES};
 
     const NOW: Timestamp = Timestamp(0);
     const LATER: Timestamp = Timestamp(100);
@@ -296,14 +316,14 @@ mod tests {
 
     #[test]
     fn a_cache_is_copied_in_bounded_pages() {
-        for (count, bytes) in [(PAGE_ENTRIES + 1, 0), (3, PAGE_BYTES / 2)] {
+        for (count, bytes) in [(PAGE_ENTRIES + 1, 0), (3, LARGE_PAGE_BYTES / 2)] {
             let source = filled(count, count, bytes);
             let copy = filled(count, 0, 0);
             let first = source.page(0, false);
             let second = source.page(first.next, false);
             assert!(first.has_more && !second.has_more);
-            copy.merge(first, NOW);
-            copy.merge(second, NOW);
+            copy.merge(first.into_entries(), NOW);
+            copy.merge(second.into_entries(), NOW);
             assert_eq!(copy.count(), count);
             assert!(copy.page(0, false).entries.is_empty() && !copy.page(0, true).entries.is_empty());
         }
@@ -313,10 +333,10 @@ mod tests {
     fn the_last_insert_wins_on_both_nodes_although_its_clock_is_behind() {
         let one = filled(9, 1, 1);
         let other = filled(9, 0, 0);
-        other.merge(one.page(0, true), NOW);
+        other.merge(one.page(0, true).into_entries(), NOW);
         other.insert(tag(0), 2, Timestamp(50), NOW);
-        other.merge(one.page(0, true), NOW);
-        one.merge(other.page(0, true), NOW);
+        other.merge(one.page(0, true).into_entries(), NOW);
+        one.merge(other.page(0, true).into_entries(), NOW);
         assert_eq!([one, other].map(|cache| cache.get(&tag(0), NOW)), [Some(2); 2]);
     }
 }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{
-    Access, ClientRules, Clock, Credentials, LoginResult, NAMESPACE_ATTRIBUTE, Patience, Permission, PermissionSource,
-    Placeholders, ProviderError, Reason, RequestedNamespace, SourceAnswer, SourceLink, SourcePurpose, SourceReply,
-    SourceRequest, SourceRule,
+    Access, ClientRules, Clock, ConnectionValue, ConnectionValues, Credentials, LoginResult, NAMESPACE_ATTRIBUTE,
+    Patience, Permission, PermissionSource, Placeholders, ProviderError, Reason, RequestedNamespace, SourceAnswer,
+    SourceLink, SourcePurpose, SourceReply, SourceRequest, SourceRule,
 };
 
 /// One source among the rules of a client.
@@ -90,7 +90,16 @@ impl SourceStep {
         permission
     }
 
-    async fn ask(&mut self, mut request: SourceRequest) {
+    /// A source that needs an unknown value has failed, because it could have denied with the real one.
+    async fn ask(&mut self, mut request: SourceRequest, connection: &ConnectionValues) {
+        if let Some(unknown) = self.link.reads.iter().find(|value| connection.get(**value).is_none()) {
+            let why = format!(
+                "the source reads `{}`, which is unknown until the client logs in again",
+                unknown.variable()
+            );
+            self.reply = Err(ProviderError::new(Reason::BackendBadResponse, why));
+            return;
+        }
         request.client.username.clone_from(&self.username);
         self.reply = self.link.provider.ask_for_rules(request).await;
     }
@@ -117,9 +126,9 @@ impl ClientRules {
             if step.reply == Ok(SourceReply::NeedsTopic) {
                 let mut request = self.request(SourcePurpose::Decision, call);
                 request.client.access = Some(Box::new(access.clone()));
-                step.ask(request).await;
+                step.ask(request, &self.connection).await;
             }
-            let permission = step.decide(access, self.placeholders(call.sent.names()));
+            let permission = step.decide(access, self.shared_placeholders(call.sent.names()));
             if !call.sent.trace.is_recording() {
                 let now = call.clock.instant();
                 step.link
@@ -139,7 +148,7 @@ impl ClientRules {
         }
         let mut steps = std::mem::take(&mut self.sources);
         for step in &mut steps {
-            step.ask(self.request(purpose, call)).await;
+            step.ask(self.request(purpose, call), &self.connection).await;
             if step.rules().is_none() {
                 break;
             }
@@ -156,8 +165,20 @@ impl ClientRules {
         times.min()
     }
 
+    /// The values that a source reads, and that are empty for this client.
+    pub fn empty_values(&self) -> impl Iterator<Item = ConnectionValue> {
+        let read = self.sources.iter().flat_map(|step| step.link.reads.iter().copied());
+        read.filter(|value| self.connection.get(*value).is_some_and(<[u8]>::is_empty))
+    }
+
     pub fn source_failure(&self) -> Option<&ProviderError> {
         self.sources.iter().find_map(|step| step.reply.as_ref().err())
+    }
+
+    /// The id of the source whose failure that is.
+    pub fn failed_source(&self) -> Option<&str> {
+        let failed = self.sources.iter().find(|step| step.reply.is_err())?;
+        Some(&failed.link.id)
     }
 
     /// The namespace and the attributes come from the login, because a client can choose those of its broker.
@@ -167,15 +188,16 @@ impl ClientRules {
         if !self.namespace.is_empty() {
             client_attrs.insert(NAMESPACE_ATTRIBUTE.to_owned(), self.namespace.clone());
         }
+        let connection = self.connection.clone();
         let client = Credentials {
             listener: sent.listener.clone(),
             client_id: sent.client_id.clone(),
-            peer_host: sent.peer_host.clone(),
+            peer_host: connection.peer_host.unwrap_or_default(),
             peer_port: sent.peer_port,
-            cert_common_name: sent.cert_common_name.clone(),
-            cert_subject: sent.cert_subject.clone(),
-            cert_pem: sent.cert_pem.clone(),
-            zone: sent.zone.clone(),
+            cert_common_name: connection.cert_common_name.unwrap_or_default(),
+            cert_subject: connection.cert_subject.unwrap_or_default(),
+            cert_pem: connection.cert_pem.unwrap_or_default(),
+            zone: connection.zone.unwrap_or_default(),
             client_attrs,
             namespace: RequestedNamespace {
                 name: self.namespace.clone(),

@@ -6,9 +6,8 @@ const MAX_BYTES: usize = 65_535;
 /// Checks a topic filter.
 pub(super) fn check_filter(filter: &str) -> Result<(), &'static str> {
     let is_mixed = |level: &str| level.len() > 1 && level.contains(['+', '#']);
-    if filter.is_empty() || filter.len() > MAX_BYTES || filter.contains('\0') {
-        Err("must have 1 to 65535 bytes and no NUL")
-    } else if filter.split('/').any(is_mixed) || filter.contains("#/") {
+    check_bytes(filter)?;
+    if filter.split('/').any(is_mixed) || filter.contains("#/") {
         Err("may have `+` only as a whole level, and `#` only as the whole last level")
     } else {
         Ok(())
@@ -20,7 +19,14 @@ pub(super) fn check_name(name: &str) -> Result<(), &'static str> {
     if name.contains(['+', '#']) {
         return Err("may contain `+` and `#` only in a subscription");
     }
-    check_filter(name)
+    check_bytes(name)
+}
+
+fn check_bytes(topic: &str) -> Result<(), &'static str> {
+    if topic.is_empty() || topic.len() > MAX_BYTES || topic.contains('\0') {
+        return Err("must have 1 to 65535 bytes and no NUL");
+    }
+    Ok(())
 }
 
 /// Checks a name of another protocol. A level `+` or `#` in it counts as a wildcard, so it gets no more than a subscription would.
@@ -69,6 +75,24 @@ pub fn overlaps(one: &str, other: &str) -> bool {
             (Some("+"), Some(_)) | (Some(_), Some("+")) => {}
             (one, other) if one == other => {}
             _ => return false,
+        }
+    }
+}
+
+/// The filter of the topics that match both filters. `None` if no topic does.
+pub(super) fn intersection(one: &str, other: &str) -> Option<String> {
+    if !overlaps(one, other) {
+        return None;
+    }
+    let mut one = one.split('/');
+    let mut other = other.split('/');
+    let mut levels = Vec::new();
+    loop {
+        match (one.next(), other.next()) {
+            (Some("#"), Some(level)) => levels.extend(std::iter::once(level).chain(other.by_ref())),
+            (Some(level), Some("#")) => levels.extend(std::iter::once(level).chain(one.by_ref())),
+            (Some("+"), Some(level)) | (Some(level), Some(_)) => levels.push(level),
+            (None, _) | (_, None) => return Some(levels.join("/")),
         }
     }
 }

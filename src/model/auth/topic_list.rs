@@ -56,6 +56,10 @@ fn add_rules(list: &mut String, rules: &ClientRules, names: ClientNames<'_>) -> 
         return ListVerdict::Allow;
     }
     for (rule, values) in rules.in_order(names) {
+        if rule.is_wide_denial() {
+            add_line(list, ListVerdict::Deny, messages_of(rule), "");
+            continue;
+        }
         let Some(filter) = rule.filter(values) else {
             continue;
         };

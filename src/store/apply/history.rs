@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use portcullis_model::auth::Feature;
+
 use crate::actor::Actor;
 use crate::command::Command;
 use crate::error::StoreError;
@@ -98,7 +100,7 @@ fn add_to_earlier_batch(tx: &mut Transaction<'_>, summary: &ChangeSummary, users
             && earlier.summary.owner == summary.owner
             && import_of(&earlier.request_id) == Some(import);
         // From version 2 on, the state must not depend on a text.
-        if is_same_import && (tx.version >= 2 || earlier.summary == *summary) {
+        if is_same_import && (tx.has(Feature::NumberedFields) || earlier.summary == *summary) {
             earlier.users += users;
             tx.set(change_key(number), Some(value::encode_unhashed(tx.version, &earlier)?));
             return Ok(true);

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
-use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, OnFailure, UserOwner};
+use portcullis_model::auth::{
+    AuthenticatorKey, AuthenticatorRecord, ClusterSettings, Feature, NoAuthenticator, OnFailure, UserOwner,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_name};
@@ -78,6 +80,7 @@ impl Definition for CreateAuthenticator {
         if tx.exists(&key) {
             return Err(Refusal::already_exists("authenticator", &id).into());
         }
+        announce_if_closing(tx, &record)?;
         put(tx, key, &mut record)?;
         validity::end_logins(tx, &record.key)?;
         let mut ids = order(tx, &chain)?;
@@ -134,7 +137,16 @@ impl Definition for UpdateAuthenticator {
         record.precondition = precondition.unwrap_or(record.precondition);
         record.on_failure = on_failure.unwrap_or(record.on_failure);
         record.timeout = timeout.unwrap_or(record.timeout);
-        if tx.has_tickets() && record.enabled && enabled == Some(false) && !record.is_rule_source() {
+        if enabled == Some(true) {
+            announce_if_closing(
+                tx,
+                &AuthenticatorRecord {
+                    enabled: true,
+                    ..record.clone()
+                },
+            )?;
+        }
+        if tx.has(Feature::Tickets) && record.enabled && enabled == Some(false) && !record.is_rule_source() {
             revocations::record(
                 tx,
                 RevocationCause::LoginsEnded,
@@ -192,7 +204,7 @@ impl Definition for DeleteAuthenticator {
         };
         tx.remove(key);
         tx.remove(key::bootstraps(&self.key));
-        if tx.has_tickets() {
+        if tx.has(Feature::Tickets) {
             tx.remove(key::valid_from(&self.key));
         }
         let mut ids = order(tx, chain)?;
@@ -364,4 +376,25 @@ fn list(ids: &BTreeSet<&String>) -> String {
         list += &format!(" and {} more", ids.len() - MAX_LISTED);
     }
     list
+}
+
+/// The first enabled authenticator of a chain ends the logins that the open chain has admitted. Call this before it is stored.
+fn announce_if_closing(tx: &mut Transaction<'_>, record: &AuthenticatorRecord) -> Result<(), StoreError> {
+    let decides = |record: &AuthenticatorRecord| record.enabled && !record.is_rule_source();
+    if !tx.has(Feature::ClosingChains) || !decides(record) {
+        return Ok(());
+    }
+    let settings: ClusterSettings = tx.get(&[key::SETTINGS])?.unwrap_or_default();
+    let all = tx.list::<AuthenticatorRecord>(key::AUTHENTICATORS)?;
+    let is_closed = all
+        .iter()
+        .any(|(_, other)| other.key.chain == record.key.chain && decides(other));
+    if is_closed || settings.no_authenticator == NoAuthenticator::Deny {
+        return Ok(());
+    }
+    revocations::record(
+        tx,
+        RevocationCause::LoginsEnded,
+        Revoked::Owner(record.key.clone().into()),
+    )
 }

@@ -1,5 +1,6 @@
 //! Adds and removes bans.
 
+use portcullis_model::auth::encoding::Since;
 use portcullis_model::auth::{Ban, ClientSelector, Timestamp, UserOwner};
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -18,16 +19,31 @@ pub struct NewBan {
     /// `None` bans for good.
     pub until: Option<Timestamp>,
     pub reason: String,
+    /// This takes no bytes while it is unset.
+    #[serde(default)]
+    pub spares_tenants: bool,
 }
+
+#[derive(Serialize)]
+#[serde(transparent)]
+struct NewFlag(#[serde(serialize_with = "Since::<4>::serialize")] bool);
 
 impl Serialize for NewBan {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Self { subject, until, reason } = self;
+        let Self {
+            subject,
+            until,
+            reason,
+            spares_tenants,
+        } = self;
+        if *spares_tenants {
+            return (subject, until, reason, NewFlag(true)).serialize(serializer);
+        }
         (subject, until, reason).serialize(serializer)
     }
 }
 
-/// Adds bans with their expiry and reason, or replaces them. A ban that lasts longer stays.
+/// Adds bans with their expiry and reason, or replaces them. A ban neither ends earlier nor spares more than before.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddBans {
     pub namespace: String,
@@ -49,7 +65,13 @@ impl Definition for AddBans {
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
         check_namespace(&self.namespace)?;
-        for NewBan { subject, until, reason } in &self.bans {
+        for NewBan {
+            subject,
+            until,
+            reason,
+            spares_tenants,
+        } in &self.bans
+        {
             check_name("value", &subject.to_string())?;
             check_note("reason", reason)?;
             let key = key::ban(&self.namespace, subject);
@@ -57,19 +79,22 @@ impl Definition for AddBans {
             if self.only_new && old.is_some() {
                 return Err(Refusal::already_exists("ban", &subject.to_string()).into());
             }
-            if let Some(old) = old
-                && until.is_some_and(|end| old.is_active(end))
-            {
-                continue;
-            }
-            let ban = Ban {
+            let mut ban = Ban {
                 namespace: self.namespace.clone(),
                 subject: subject.clone(),
                 until: *until,
                 reason: reason.clone(),
                 created_at: tx.at,
                 created_by: tx.author().to_owned(),
+                spares_tenants: *spares_tenants,
+                tenants_until: None,
             };
+            if let Some(old) = old {
+                let Some(merged) = ban.merged_with(&old) else {
+                    continue;
+                };
+                ban = merged;
+            }
             tx.put("reason", key, &ban)?;
             revocations::record(
                 tx,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ipnet::IpNet;
-use portcullis_model::auth::{ClusterSettings, GuessLimitChange, NoAuthenticator};
+use portcullis_model::auth::{ClusterSettings, Feature, GuessLimitChange, NoAuthenticator};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
@@ -12,7 +12,6 @@ use crate::history::{ChangeSummary, VersionedObject};
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
 use crate::transaction::Transaction;
-use crate::validity::TICKETS_VERSION;
 use crate::{key, validity, value};
 
 /// New values for some of the cluster's settings.
@@ -58,7 +57,7 @@ impl SettingsChange {
     /// must not be refused.
     #[must_use]
     pub fn for_version(mut self, cluster_version: u32) -> Self {
-        if cluster_version < 3 {
+        if !Feature::ExemptNetworks.is_in(cluster_version) {
             self.exempt_networks.take_if(|networks| networks.is_empty());
         }
         self
@@ -88,6 +87,7 @@ impl Definition for UpdateSettings {
         let Self { change } = self;
         let mut settings: ClusterSettings = tx.get(&[key::SETTINGS])?.unwrap_or_default();
         tx.check_revision("settings", "cluster", settings.revision)?;
+        let was_open = settings.no_authenticator == NoAuthenticator::Allow;
         settings = change.applied_to(&settings);
         for (field, value) in [
             ("max_staleness", settings.max_staleness),
@@ -102,6 +102,10 @@ impl Definition for UpdateSettings {
         settings.updated_at = tx.at;
         tx.author().clone_into(&mut settings.updated_by);
         tx.put("updated_by", vec![key::SETTINGS], &settings)?;
+        // The logins end that a chain without an enabled authenticator has admitted.
+        if was_open && settings.no_authenticator == NoAuthenticator::Deny && tx.has(Feature::ClosingChains) {
+            super::AnnounceEndOfTickets.apply(tx)?;
+        }
         Ok(Reply::Done)
     }
 
@@ -128,11 +132,14 @@ impl Definition for SetClusterVersion {
         if tx.get(&[key::CLUSTER_VERSION])? < Some(version) {
             // The version has format 1, so that every release can read it.
             tx.set(vec![key::CLUSTER_VERSION], Some(value::encode(&version)?));
-            if version >= 2 && !tx.exists(&[key::LOGINS_SINCE]) {
+            if Feature::LastLogins.is_in(version) && !tx.exists(&[key::LOGINS_SINCE]) {
                 tx.set(vec![key::LOGINS_SINCE], Some(value::encode(&tx.at)?));
             }
-            if version >= TICKETS_VERSION && !tx.has_tickets() {
+            if Feature::Tickets.is_in(version) && !tx.has(Feature::Tickets) {
                 validity::record_upgrade(tx)?;
+            }
+            if Feature::TenantTopics.is_in(version) && !tx.has(Feature::TenantTopics) {
+                super::rules::keep_sharing_tenant_topics(tx)?;
             }
         }
         Ok(Reply::Done)
@@ -163,7 +170,7 @@ pub struct NextVersionProbe;
 
 #[cfg(feature = "next-version")]
 impl Definition for NextVersionProbe {
-    const SINCE: u32 = 4;
+    const SINCE: u32 = 5;
     const ROLE: Option<Role> = Some(Role::Admin);
     const SECRETS: Secrets<Self> = None;
 

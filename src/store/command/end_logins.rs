@@ -1,6 +1,6 @@
 //! Ends the logins of connected clients whose users and credentials stay as they are.
 
-use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, UserOwner};
+use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, Feature, UserOwner};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
@@ -16,7 +16,7 @@ use crate::{key, revocations, validity};
 pub struct EndLogins(pub AuthenticatorKey);
 
 impl Definition for EndLogins {
-    const SINCE: u32 = validity::TICKETS_VERSION;
+    const SINCE: u32 = Feature::Tickets.version();
     const ROLE: Option<Role> = Some(Role::Editor);
     const SECRETS: Secrets<Self> = None;
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
@@ -49,7 +49,7 @@ impl Definition for EndLogins {
 pub struct AnnounceEndOfTickets;
 
 impl Definition for AnnounceEndOfTickets {
-    const SINCE: u32 = validity::TICKETS_VERSION;
+    const SINCE: u32 = Feature::Tickets.version();
     const ROLE: Option<Role> = Some(Role::Admin);
     const SECRETS: Secrets<Self> = None;
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
@@ -59,7 +59,7 @@ impl Definition for AnnounceEndOfTickets {
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
-        if tx.has_tickets() {
+        if tx.has(Feature::Tickets) {
             revocations::record(tx, RevocationCause::LoginsEnded, Revoked::Owner(UserOwner::default()))?;
         }
         Ok(Reply::Done)

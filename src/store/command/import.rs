@@ -3,14 +3,14 @@
 use std::borrow::Cow;
 use std::ops::AddAssign;
 
-use portcullis_model::auth::{NewUser, PasswordRecord, Since, UserOwner, UserRecord, is_unset};
+use portcullis_model::auth::{Feature, NewUser, PasswordRecord, Since, UserOwner, UserRecord, is_unset};
 use serde::{Deserialize, Serialize};
 
 use super::users::{check_authenticator, digest, record};
 use super::{ApplyResult, Definition, Secrets, check_name, check_namespace};
 use crate::error::StoreError;
 use crate::history::ChangeSummary;
-use crate::merge::{MERGE_VERSION, StatedFields};
+use crate::merge::StatedFields;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
 use crate::requests::{RememberedRequest, import_of};
@@ -42,7 +42,7 @@ pub struct ImportCounts {
     pub unchanged: u64,
     /// Users that [`OnConflict::Skip`] has kept.
     pub skipped: u64,
-    /// Replaced users that have lost a restriction. Apply counts them from [`MERGE_VERSION`] on.
+    /// Replaced users that have lost a restriction. Apply counts them from [`Feature::MergingImports`] on.
     #[serde(default, skip_serializing_if = "is_unset", with = "Since::<3>")]
     pub restrictions_lifted: u64,
 }
@@ -172,7 +172,7 @@ fn import(
                     continue;
                 }
                 counts.replaced += 1;
-                let is_lifted = tx.version >= MERGE_VERSION && !LiftedRestrictions::between(&old, &user).is_empty();
+                let is_lifted = tx.has(Feature::MergingImports) && !LiftedRestrictions::between(&old, &user).is_empty();
                 if is_lifted && !is_of_this_import(tx, &old)? {
                     counts.restrictions_lifted += 1;
                 }

@@ -1,6 +1,6 @@
 //! Deletes a namespace with all that belongs to it, so that nothing comes back with a later one of the same name.
 
-use portcullis_model::auth::{AuthenticatorRecord, UserOwner};
+use portcullis_model::auth::{AuthenticatorRecord, Feature, UserOwner};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_name, check_namespace, deleted_users, rule_sets, sessions, users};
@@ -27,24 +27,56 @@ impl Definition for DeleteNamespace {
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
         let Self(name) = self;
-        check_name("namespace", name)?;
-        check_namespace(name)?;
-
-        let deleted = remove_users(tx, name)?;
-        let rule_sets = remove_rule_sets(tx, name)?;
-        let bans = remove_bans(tx, name)?;
-        let operators = remove_operators(tx, name)?;
-        if deleted == 0 && rule_sets + bans + operators == 0 {
+        let removed = remove_all(tx, name)?;
+        if removed.users == 0 && removed.others == 0 {
             return Err(Refusal::not_found("namespace", name).into());
         }
-
-        if tx.has_tickets() {
-            validity::record_namespace_deletion(tx, name)?;
-            let in_all_chains = UserOwner::whole_namespace(name);
-            revocations::record(tx, RevocationCause::NamespaceDeleted, Revoked::Owner(in_all_chains))?;
-        }
-        Ok(Reply::UsersDeleted { deleted, missing: 0 })
+        end_logins(tx, name, removed.users)
     }
+}
+
+/// Deletes a namespace that tokens or backends have named. It need not have anything stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteNamespaceOfTokens(pub String);
+
+impl Definition for DeleteNamespaceOfTokens {
+    const SINCE: u32 = Feature::NamespacesOfTokens.version();
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(ChangeSummary::of_cluster("deleted namespace", &self.0))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let Self(name) = self;
+        let removed = remove_all(tx, name)?;
+        end_logins(tx, name, removed.users)
+    }
+}
+
+struct RemovedCounts {
+    users: u64,
+    others: usize,
+}
+
+fn remove_all(tx: &mut Transaction<'_>, name: &str) -> Result<RemovedCounts, ApplyError> {
+    check_name("namespace", name)?;
+    check_namespace(name)?;
+    Ok(RemovedCounts {
+        users: remove_users(tx, name)?,
+        others: remove_rule_sets(tx, name)? + remove_bans(tx, name)? + remove_operators(tx, name)?,
+    })
+}
+
+fn end_logins(tx: &mut Transaction<'_>, name: &str, deleted: u64) -> ApplyResult {
+    if tx.has(Feature::Tickets) {
+        validity::record_namespace_deletion(tx, name)?;
+        let in_all_chains = UserOwner::whole_namespace(name);
+        revocations::record(tx, RevocationCause::NamespaceDeleted, Revoked::Owner(in_all_chains))?;
+    }
+    Ok(Reply::UsersDeleted { deleted, missing: 0 })
 }
 
 /// Returns the number of removed users.

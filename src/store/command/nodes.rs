@@ -1,5 +1,6 @@
-//! Keeps removed nodes out of the cluster.
+//! Admits nodes, and keeps removed ones out of the cluster.
 
+use portcullis_model::auth::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
@@ -8,7 +9,33 @@ use crate::key;
 use crate::operators::Role;
 use crate::reply::Reply;
 use crate::transaction::Transaction;
-use crate::validity::TICKETS_VERSION;
+
+/// Records that a node may join, and whether it may get a vote. A later admission of the node replaces an earlier one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdmitNode {
+    pub id: u64,
+    pub incarnation: u64,
+    pub may_vote: bool,
+}
+
+impl Definition for AdmitNode {
+    const SINCE: u32 = Feature::Admissions.version();
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        let role = if self.may_vote { "as a voter" } else { "as a learner" };
+        let summary = ChangeSummary::of_cluster("admitted node", &self.id.to_string());
+        Some(summary.with_detail([Some(role.to_owned())]))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let key = key::numbered(key::ADMITTED_NODES, &[self.id, self.incarnation]);
+        tx.put("may_vote", key, &self.may_vote)?;
+        Ok(Reply::Done)
+    }
+}
 
 /// Removes a node for good: its id is never accepted again.
 ///
@@ -19,6 +46,10 @@ pub struct RetireNode {
     pub incarnation: u64,
 }
 
+impl RetireNode {
+    pub(crate) const ACTION: &str = "removed node";
+}
+
 impl Definition for RetireNode {
     const SINCE: u32 = 1;
     const ROLE: Option<Role> = Some(Role::Admin);
@@ -26,7 +57,7 @@ impl Definition for RetireNode {
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster("removed node", &self.id.to_string()))
+        Some(ChangeSummary::of_cluster(Self::ACTION, &self.id.to_string()))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -34,7 +65,7 @@ impl Definition for RetireNode {
         let key = key::numbered(key::RETIRED_NODES, &[id]);
         if !tx.exists(&key) {
             tx.put("incarnation", key, &incarnation)?;
-            if tx.has_tickets() {
+            if tx.has(Feature::Tickets) {
                 let removed_at = tx.at;
                 tx.put("id", key::numbered(key::UNCONFIRMED_REMOVALS, &[id]), &removed_at)?;
             }
@@ -48,7 +79,7 @@ impl Definition for RetireNode {
 pub struct ConfirmRemoval(pub u64);
 
 impl Definition for ConfirmRemoval {
-    const SINCE: u32 = TICKETS_VERSION;
+    const SINCE: u32 = Feature::Tickets.version();
     const ROLE: Option<Role> = Some(Role::Admin);
     const SECRETS: Secrets<Self> = None;
     const IS_ALLOWED_ON_LOW_DISK: bool = true;

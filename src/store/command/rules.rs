@@ -1,15 +1,17 @@
 //! Changes the permission rules of a chain.
 
-use portcullis_model::auth::{AclRule, ChainRules, GLOBAL_CHAIN, Since, is_unset};
+use std::collections::BTreeSet;
+
+use portcullis_model::auth::{AclRule, AuthenticatorRecord, ChainRules, Feature, GLOBAL_CHAIN, Since, is_unset};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, VersionedObject};
-use crate::key;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
 use crate::transaction::Transaction;
+use crate::{key, value};
 
 /// Changes the permission rules of a chain. `None` keeps a value.
 ///
@@ -23,15 +25,20 @@ pub struct UpdateChainRules {
     pub denies_forgotten: Option<bool>,
     #[serde(default, skip_serializing_if = "is_unset", with = "Since::<3>")]
     pub client_id_prefix: Option<String>,
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<4>")]
+    pub shares_tenant_topics: Option<bool>,
 }
 
 impl UpdateChainRules {
-    /// Leaves out the fields of cluster version 3 that change nothing, so that an older cluster accepts the command.
+    /// Leaves out the fields of later cluster versions that change nothing, so that an older cluster accepts the command.
     #[must_use]
     pub fn without_unchanged(self, present: &ChainRules) -> Self {
         Self {
             denies_forgotten: self.denies_forgotten.filter(|new| *new != present.denies_forgotten),
             client_id_prefix: self.client_id_prefix.filter(|new| *new != present.client_id_prefix),
+            shares_tenant_topics: self
+                .shares_tenant_topics
+                .filter(|new| *new != present.shares_tenant_topics),
             ..self
         }
     }
@@ -58,6 +65,7 @@ impl Definition for UpdateChainRules {
             allows_no_match,
             denies_forgotten,
             client_id_prefix,
+            shares_tenant_topics,
         } = self;
         check_chain(tx, chain)?;
         let key = key::chain_rules(chain);
@@ -71,6 +79,7 @@ impl Definition for UpdateChainRules {
             updated_by: tx.author().to_owned(),
             denies_forgotten: denies_forgotten.unwrap_or(old.denies_forgotten),
             client_id_prefix: client_id_prefix.clone().unwrap_or(old.client_id_prefix),
+            shares_tenant_topics: shares_tenant_topics.unwrap_or(old.shares_tenant_topics),
         };
         tx.put("acl", key, &rules)?;
         Ok(Reply::Done)
@@ -88,4 +97,26 @@ pub(super) fn check_chain(tx: &Transaction<'_>, chain: &str) -> Result<(), Refus
     } else {
         Err(Refusal::not_found("chain", chain))
     }
+}
+
+/// Earlier releases have let tenants use every rule of a chain and its sources. A chain that can rely on this keeps doing so.
+pub(super) fn keep_sharing_tenant_topics(tx: &mut Transaction<'_>) -> Result<(), StoreError> {
+    let mut keys = BTreeSet::new();
+    for (_, record) in tx.list::<AuthenticatorRecord>(key::AUTHENTICATORS)? {
+        if record.is_rule_source() {
+            keys.insert(key::chain_rules(&record.key.chain));
+        }
+    }
+    for (key, rules) in tx.list::<ChainRules>(key::CHAIN_RULES)? {
+        if rules.acl.iter().any(AclRule::trusts_tenants_names) {
+            keys.insert(key);
+        }
+    }
+
+    for key in keys {
+        let mut rules: ChainRules = tx.get(&key)?.unwrap_or_default();
+        rules.shares_tenant_topics = true;
+        tx.set(key, Some(value::encode_for(Feature::TenantTopics.version(), &rules)?));
+    }
+    Ok(())
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use portcullis_model::auth::{
-    Moment, NewUser, OldPassword, PasswordRecord, UserChange, UserKey, UserOwner, UserRecord,
+    Feature, Moment, NewUser, OldPassword, PasswordRecord, UserChange, UserKey, UserOwner, UserRecord,
 };
 use serde::{Deserialize, Serialize};
 
@@ -237,7 +237,7 @@ impl Definition for UpgradePasswords {
             let Some(user) = user.filter(|user| user.revision == upgrade.if_revision) else {
                 continue;
             };
-            let is_first_upgrade = tx.has_tickets() && user.weaker_hash == 0;
+            let is_first_upgrade = tx.has(Feature::Tickets) && user.weaker_hash == 0;
             let user = UserRecord {
                 password: upgrade.password.clone(),
                 valid_from: validity::keeping_logins(tx, &user),
@@ -278,7 +278,7 @@ pub(super) fn check_authenticator(tx: &Transaction<'_>, owner: &UserOwner) -> Re
     check_name("chain", owner.chain())?;
     check_name("authenticator", owner.stored_id())?;
     // Nodes of release 0.1.0 know no namespaces, and must get the same result.
-    let id = if tx.version < 2 {
+    let id = if !tx.has(Feature::NumberedFields) {
         owner.stored_id()
     } else {
         owner.authenticator_id()

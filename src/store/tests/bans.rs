@@ -8,10 +8,37 @@ pub(super) fn username(name: &str) -> ClientSelector {
     ClientSelector::Username(name.into())
 }
 
+#[test]
+fn two_bans_of_one_name_each_keep_their_time_and_their_reach() {
+    let own_for_good = {
+        let mut command = add_ban("", username("ann"), None);
+        command.bans[0].spares_tenants = true;
+        command
+    };
+    let all_for_a_while = add_ban("", username("ann"), Some(5000));
+    for commands in [[&own_for_good, &all_for_a_while], [&all_for_a_while, &own_for_good]] {
+        let (_dir, store) = finalised_store();
+        for command in commands {
+            accept(&store, command.clone());
+        }
+        let is_banned = |is_tenants, now| {
+            let names = BannedNames {
+                namespace: "acme",
+                username: "ann",
+                is_tenants,
+                ..BannedNames::default()
+            };
+            store.ban_of(names, Timestamp(now)).is_some()
+        };
+        assert!(is_banned(true, 4999) && !is_banned(true, 5000) && is_banned(false, 5000));
+    }
+}
+
 pub(super) fn add_ban(namespace: &str, subject: ClientSelector, until: Option<u64>) -> command::AddBans {
     command::AddBans {
         namespace: namespace.into(),
         bans: vec![command::NewBan {
+            spares_tenants: false,
             subject,
             until: until.map(Timestamp),
             reason: "stolen".into(),

@@ -1,5 +1,7 @@
 //! Imports that keep the fields that their file lacks.
 
+use portcullis_model::auth::Feature;
+
 use super::*;
 
 fn store_with_ann(version: u32) -> (TempDir, Store) {
@@ -39,7 +41,7 @@ fn disable() -> Command {
 
 #[test]
 fn a_merge_keeps_a_change_that_is_committed_just_before_it() {
-    let (_dir, store) = store_with_ann(MERGE_VERSION);
+    let (_dir, store) = store_with_ann(Feature::MergingImports.version());
     apply_all(&store, [disable(), merge_password("new")]);
     let ann = read(&store, "ann").unwrap();
     assert!(ann.disabled);
@@ -48,7 +50,7 @@ fn a_merge_keeps_a_change_that_is_committed_just_before_it() {
 
 #[test]
 fn a_merge_ends_a_rotation_only_with_another_password() {
-    let (_dir, store) = store_with_ann(MERGE_VERSION);
+    let (_dir, store) = store_with_ann(Feature::MergingImports.version());
     let rotation = command::RotatePasswords {
         users: vec![command::Rotation {
             key: user_key("ann"),
@@ -65,7 +67,7 @@ fn a_merge_ends_a_rotation_only_with_another_password() {
 
 #[test]
 fn apply_counts_lifted_restrictions_only_if_all_nodes_do() {
-    for (version, restrictions_lifted) in [(2, 0), (MERGE_VERSION, 1)] {
+    for (version, restrictions_lifted) in [(2, 0), (Feature::MergingImports.version(), 1)] {
         let (_dir, store) = store_with_ann(version);
         apply(&store, disable());
         let reply = apply(&store, import(OnConflict::Replace, &[("ann", "new")]));

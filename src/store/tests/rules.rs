@@ -91,3 +91,24 @@ fn an_update_of_chain_rules_keeps_the_other_fields_and_needs_the_chain() {
         Refusal::not_found("chain", "other")
     );
 }
+
+#[test]
+fn finalising_lets_tenants_keep_the_topics_of_their_names() {
+    for (rule, shares) in [
+        ("allow all status/${username}", true),
+        ("allow all ${namespace}/${username}", false),
+    ] {
+        let (_dir, store) = new_store();
+        accept(&store, command::SetClusterVersion(3));
+        accept(
+            &store,
+            command::UpdateChainRules {
+                chain: "global".into(),
+                acl: Some(vec![rule.parse().unwrap()]),
+                ..Default::default()
+            },
+        );
+        accept(&store, command::SetClusterVersion(4));
+        assert_eq!(store.chain_rules("global").shares_tenant_topics, shares, "{rule}");
+    }
+}

@@ -54,6 +54,7 @@ fn returns(id: &str, result: ProviderResult) -> Link {
         metrics: Arc::default(),
         users: None,
         anonymous: None,
+        has_unordered_groups: false,
     }
 }
 

@@ -53,9 +53,10 @@ fn level_matches(level: &str, name: &str, values: Placeholders<'_>, allows: bool
     for (sign, escape) in ESCAPES.into_iter().rev() {
         text = text.replace(escape, sign).replace(&escape.to_lowercase(), sign);
     }
-    match values.fill(&text, allows) {
-        Some(text) if prefix.is_some() => name.starts_with(&text),
-        Some(text) => name == text,
+    let mut filled = String::new();
+    match values.fill(&text, allows, &mut filled) {
+        Some(()) if prefix.is_some() => name.starts_with(&filled),
+        Some(()) => name == filled,
         None => !allows,
     }
 }

@@ -7,7 +7,9 @@ impl AclRule {
     pub fn can_override(&self, later: &Self) -> bool {
         let shares_action =
             self.action == later.action || self.action == RuleAction::All || later.action == RuleAction::All;
-        self.permission != later.permission && shares_action && can_share_topic(&self.topic, &later.topic)
+        let shares_topic =
+            self.is_wide_denial() || later.is_wide_denial() || can_share_topic(&self.topic, &later.topic);
+        self.permission != later.permission && shares_action && shares_topic
     }
 }
 

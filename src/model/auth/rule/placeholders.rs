@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::auth::is_separator;
+
 pub(super) const NAMESPACE: &str = "${namespace}";
 pub(super) const ATTRIBUTE: &str = "${client_attrs.";
 
@@ -21,6 +23,8 @@ pub struct Placeholders<'a> {
     pub namespace: &'a str,
     /// The attributes that an authenticator has returned. Those of the broker do not count, because a client can choose them.
     pub attributes: &'a BTreeMap<String, String>,
+    /// A tenant has chosen the user name and the attributes, so they earn it no topic outside its namespace.
+    pub is_confined: bool,
 }
 
 impl<'a> From<ClientNames<'a>> for Placeholders<'a> {
@@ -29,15 +33,20 @@ impl<'a> From<ClientNames<'a>> for Placeholders<'a> {
             names,
             namespace: "",
             attributes: &NO_ATTRIBUTES,
+            is_confined: false,
         }
     }
 }
 
 impl Placeholders<'_> {
-    /// Replaces the placeholders of a level. `None` if one has no value, or none with which a rule may allow.
-    pub(super) fn fill(self, level: &str, allows: bool) -> Option<String> {
+    /// Appends a level with its placeholders replaced. `None` if one has no value, or none with which a rule may allow.
+    pub(super) fn fill(self, level: &str, allows: bool, filled: &mut String) -> Option<()> {
+        if !level.contains('$') {
+            filled.push_str(level);
+            return Some(());
+        }
         let mut parts = level.split("${");
-        let mut filled = parts.next()?.to_owned();
+        filled.push_str(parts.next()?);
         for part in parts {
             let (name, rest) = part.split_once('}')?;
             let value = self.value(name)?;
@@ -47,7 +56,7 @@ impl Placeholders<'_> {
             }
             filled.extend([value, rest]);
         }
-        Some(filled)
+        Some(())
     }
 
     fn value(&self, name: &str) -> Option<&str> {
@@ -66,6 +75,21 @@ fn attribute_name(placeholder: &str) -> Option<&str> {
     placeholder
         .strip_prefix("client_attrs.")
         .filter(|name| !name.is_empty() && name.bytes().all(is_plain))
+}
+
+/// Whether a user name or an attribute stands in the topic before any namespace. In `${namespace}-${username}`, the name can
+/// continue the namespace, so that one does not count.
+pub(super) fn has_name_before_namespace(topic: &str) -> bool {
+    for (name, rest) in topic.split("${").skip(1).filter_map(|part| part.split_once('}')) {
+        if ["namespace", "client_attrs.tns"].contains(&name) {
+            if rest.contains(is_separator) {
+                return false;
+            }
+        } else if name == "username" || attribute_name(name).is_some() {
+            return true;
+        }
+    }
+    false
 }
 
 /// The topic with a letter in place of each known placeholder.

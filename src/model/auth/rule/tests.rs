@@ -37,12 +37,61 @@ fn a_rule_matches_by_action_and_topic() {
         (r#"allow all "eq a/#""#, Receive, "a/b", true),
         ("allow subscribe a qos=1", Receive, "a", true),
         ("deny subscribe a qos=2", Receive, "a", false),
+        ("deny all #", Publish, "$aws/things/a", false),
+        ("deny all $everything", Publish, "$aws/things/a", true),
+        ("deny all $everything", Subscribe, "$share/group/$SYS/#", true),
+        ("deny all $everything", Publish, "$response", true),
+        ("deny publish $everything", Subscribe, "a", false),
+        ("deny all $topics", Receive, "$SYS/uptime", true),
+        ("deny all $topics", Publish, "$response", false),
     ] {
         assert_eq!(
             rule(text).matches(&Access::new(action, topic), ANN.into()),
             expected,
             "{text}: {action:?} {topic}"
         );
+    }
+}
+
+#[test]
+fn a_tenant_gets_no_topic_outside_its_namespace_by_a_name() {
+    for (text, topic, expected) in [
+        ("allow all status/${username}", "status/ann", false),
+        ("allow all %u/${namespace}", "ann/acme", false),
+        ("allow all ${client_attrs.site}/#", "east/a", false),
+        ("allow all ${namespace}-${username}", "acme-ann", false),
+        ("allow all ${namespace}:${username}", "acme:ann", true),
+        ("allow all ${namespace}/${username}", "acme/ann", true),
+        ("allow all by-id/${clientid}", "by-id/c1", true),
+        ("deny all status/${username}", "status/ann", true),
+    ] {
+        let attributes = [("site".to_owned(), "east".to_owned())].into();
+        let shared = Placeholders {
+            names: ANN,
+            namespace: "acme",
+            attributes: &attributes,
+            is_confined: false,
+        };
+        let confined = Placeholders {
+            is_confined: true,
+            ..shared
+        };
+        let access = Access::new(Publish, topic);
+        assert!(rule(text).matches(&access, shared), "{text}");
+        assert_eq!(rule(text).matches(&access, confined), expected, "{text}");
+        assert_eq!(rule(text).filter(confined).is_some(), expected, "{text}");
+    }
+}
+
+#[test]
+fn a_rule_that_only_resembles_a_wide_denial_is_refused() {
+    for text in [
+        "deny all $everything/#",
+        "deny all $Everything",
+        "deny all $topics/+",
+        "allow all $everything",
+    ] {
+        assert!(text.parse::<AclRule>().is_err(), "{text}");
     }
 }
 
@@ -158,6 +207,10 @@ fn a_wide_subscription_needs_a_permitted_part_that_deliveries_can_enforce() {
         ("allow all a/b; deny all #", "a/+", true),
         (r#"deny all "eq #"; allow all a"#, "#", false),
         (r#"deny all "eq #"; allow all a"#, "+", true),
+        (r#"deny all "eq box/+/key"; allow all box/+/key"#, "+/+/key", false),
+        (r#"deny all "eq box/+/key"; allow all box/+/key"#, "#", false),
+        (r#"deny all "eq box/+/key"; allow all box/+/key"#, "+/7/key", true),
+        ("deny all $everything; allow all $SYS/a", "$SYS/#", false),
         ("allow all a; allow all b qos=0", "#", false),
         ("allow all a; allow all b qos=1", "#", true),
         ("deny all b qos=1; allow all #", "#", false),
