@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use portcullis_hash::Algorithm;
 use portcullis_model::auth::{
-    AuthenticatorKey, BackendUsage, BoxFuture, Clock, Credentials, FailureScope, Health, LoginTrace, LookupName,
-    NameProof, Provider, ProviderError, Reason, Rejection, Verdict,
+    AuthenticatorKey, BackendUsage, BoxFuture, Clock, Credentials, FailureScope, GROUPS_ATTRIBUTE, Health, LoginTrace,
+    LookupName, NameProof, Provider, ProviderError, Reason, Rejection, Verdict,
 };
 use serde_json::{Map, Value};
 
@@ -14,6 +14,7 @@ use super::account::{Account, assumption, has_bare_hash};
 use super::backend::{Context, Opened};
 use super::passwords::{HashSettings, PasswordAttempt, PasswordChecker};
 use super::resilience::{BackendClient, CachedResult, Lookup, LookupOutput, LookupTimeout, RemoteSettings};
+use crate::groups::NamedGroups;
 
 /// What a backend says about a client.
 pub(super) enum LookupResult {
@@ -46,6 +47,7 @@ impl LookupResult {
         };
         let names = fields.keys().map(String::as_str);
         note_found(format_args!("a {kind}"), names, &credentials.trace);
+        note_unread_groups(&fields, &credentials.trace);
         let account = Account::read(&fields, algorithm).map_err(|error| {
             if has_bare_hash(&fields) {
                 credentials.trace.note(|| assumption(algorithm));
@@ -68,6 +70,13 @@ pub(super) fn note_found<'a>(what: impl fmt::Display, names: impl Iterator<Item 
         [] => format!("found {what}"),
         names => format!("found {what} with {}", names.join(", ")),
     });
+}
+
+pub(super) fn note_unread_groups(fields: &Map<String, Value>, trace: &LoginTrace) {
+    let is_unread = |groups| NamedGroups::read_field(groups).is_none();
+    if trace.is_recording() && fields.get(GROUPS_ATTRIBUTE).is_some_and(is_unread) {
+        trace.note(|| "`groups` has no effect: it must be a list of names, or a text with commas".to_owned());
+    }
 }
 
 /// An open authenticator that looks clients up in a backend.

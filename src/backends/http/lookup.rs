@@ -1,8 +1,8 @@
 //! Asks an HTTP server about clients.
 
 use portcullis_model::auth::{
-    Access, Action, AuthenticatorKey, Credentials, ProviderError, Reason, Rejection, RequestedNamespace, Secret,
-    Verdict,
+    Access, Action, AuthenticatorKey, Credentials, Feature, ProviderError, Reason, Rejection, RequestedNamespace,
+    Secret, Verdict,
 };
 use serde_json::{Map, Value};
 
@@ -13,7 +13,7 @@ use super::settings::HttpBackendSettings;
 use super::template::UnsendableValue;
 use crate::account::{bad_response, identity};
 use crate::backend::{BackendSettings, Context, Opened, VersionedSetting};
-use crate::remote::{LookupResult, RemoteProvider};
+use crate::remote::{LookupResult, RemoteProvider, note_unread_groups};
 use crate::resilience::Lookup;
 use crate::template::Placeholder;
 
@@ -34,7 +34,7 @@ impl BackendSettings for HttpBackendSettings {
     fn since(&self) -> Option<VersionedSetting> {
         self.response_mode.map(|_| VersionedSetting {
             name: "response_mode",
-            version: 3,
+            feature: Feature::ResponseModes,
         })
     }
 
@@ -84,6 +84,7 @@ impl Lookup for HttpLookup {
             return Ok(LookupResult::Decided(Verdict::Allow(Box::default())));
         };
         credentials.trace.note(|| describe_response(&fields));
+        note_unread_groups(&fields, &credentials.trace);
         match fields.get("result").map(Value::as_str) {
             None | Some(Some("ignore")) => Ok(LookupResult::Unknown),
             Some(Some("allow")) => Ok(LookupResult::Decided(Verdict::Allow(Box::new(identity(&fields)?)))),

@@ -14,7 +14,9 @@ use crate::account::bad_response;
 use crate::backend::{BackendSettings, Context, Opened, VersionedSetting};
 use crate::expected;
 use crate::resilience::Lookup;
-use crate::sources::{RuleProvider, SOURCES_SINCE, SourceSettings, check_inputs, for_rules, unusable_value};
+use crate::sources::{
+    RuleProvider, SOURCES_SINCE, SourceSettings, StaleSettings, check_inputs, for_rules, unusable_value,
+};
 use crate::template::{Placeholder, TemplateUse};
 
 const HELP: &[(&str, &str)] = &[(
@@ -42,6 +44,8 @@ pub(crate) struct HttpRuleSettings {
     backend: HttpBackendSettings,
     #[serde(flatten)]
     source: SourceSettings,
+    #[serde(flatten)]
+    stale: StaleSettings,
 }
 
 impl HttpRuleSettings {
@@ -55,6 +59,7 @@ impl HttpRuleSettings {
 
 impl Fields for HttpRuleSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {
+        self.stale.apply(&mut self.backend.remote, violations);
         self.backend.usage = TemplateUse::Access;
         self.backend.check(violations);
         check_inputs("body", &self.inputs(), violations);

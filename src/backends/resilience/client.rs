@@ -18,7 +18,8 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::breaker::Breaker;
-use super::cache::{CachedResult, LookupCache, LookupOutput, with_jitter};
+use super::cache::{AnswerCache, CachedResult, LookupOutput, with_jitter};
+use super::late_answers::LateAnswers;
 use super::limiter::{LookupCounts, LookupLimiter, LookupPermit};
 use super::settings::{LookupTimeout, OnMissingValue, RemoteSettings};
 use crate::Context;
@@ -65,7 +66,8 @@ pub(crate) struct BackendClient<L: Lookup> {
     limiter: LookupLimiter,
     /// Limits the lookups that may outlast their login to half of the pool.
     detached: Arc<Semaphore>,
-    cache: Option<LookupCache<L::Output>>,
+    pub(crate) cache: AnswerCache<L::Output>,
+    late_answers: LateAnswers<L::Output>,
     inputs: Vec<Placeholder>,
     /// Whether clients without one of the inputs are skipped.
     skip_if_missing: bool,
@@ -116,11 +118,9 @@ impl<L: Lookup> BackendClient<L> {
     ) -> Result<Self, ProviderError> {
         let runtime = tokio::runtime::Handle::try_current().map_err(|error| unavailable(error.to_string()))?;
         let inputs = lookup.inputs();
-        let cache = if settings.cache.enable {
-            Some(LookupCache::new(&settings.cache, inputs.clone())?)
-        } else {
-            None
-        };
+        // A login that has ended by its age must not find the answer that has admitted it.
+        let longest_use = settings.max_login_age.map_or(Duration::MAX, |age| *age / 2);
+        let cache = AnswerCache::new(&settings.cache, longest_use, inputs.clone())?;
         let backend = Arc::new(SharedBackend {
             lookup,
             breaker: Breaker::new(Arc::clone(&context.clock), *timeout),
@@ -132,6 +132,7 @@ impl<L: Lookup> BackendClient<L> {
         let probes = supervise("backend-probes", state, |(key, backend)| probe(key, backend));
         Ok(Self {
             cache,
+            late_answers: LateAnswers::new(),
             limiter: LookupLimiter::new(settings.pool_size, settings.max_waiting),
             detached: Arc::new(Semaphore::new(settings.pool_size / 2)),
             inputs,
@@ -152,30 +153,46 @@ impl<L: Lookup> BackendClient<L> {
             .find(|input| !input.is_of_access() && input.value(credentials).is_none())
     }
 
-    /// Looks a client up, or returns the cached result.
+    /// Looks a client up, or returns the cached result. A lookup is repeated if an operator has purged the cache meanwhile.
     pub(crate) async fn look_up(&self, credentials: &Credentials) -> Result<CachedResult<L::Output>, ProviderError> {
-        let lookup = pin!(self.look_up_uncached(credentials));
-        let Some(cache) = &self.cache else {
-            return Ok(CachedResult {
-                output: Arc::new(lookup.await?),
-                is_cached: false,
-            });
-        };
-        if self.inputs.contains(&Placeholder::Password) {
+        if self.cache.is_enabled() && self.inputs.contains(&Placeholder::Password) {
             credentials.standing.mark_compared();
         }
-        let result = Box::pin(cache.get(credentials, lookup)).await?;
-        if result.is_cached {
-            credentials.trace.note(|| "answered from the cache".to_owned());
+        let is_given_up = || {
+            let end = credentials.deadline.given_up_at();
+            end.map(|end| end <= Instant::now().into_std())
+        };
+        let late_key = || self.cache.key_with_password(credentials);
+        if is_given_up() == Some(false)
+            && let Some(output) = self.late_answers.take(late_key)
+        {
+            return Ok(CachedResult {
+                output,
+                is_cached: false,
+            });
         }
-        Ok(result)
+        loop {
+            let purges = self.cache.purge_count();
+            let lookup = pin!(self.look_up_uncached(credentials));
+            let result = self.cache.get_or_look_up(credentials, lookup).await?;
+            // The key is made before the check, so that no later purge can come between them.
+            let key = (is_given_up() == Some(true) && !result.is_cached).then(late_key);
+            if self.cache.purge_count() != purges {
+                continue;
+            }
+            if let Some(key) = key {
+                self.late_answers.keep(key, &result.output);
+            }
+            if result.is_cached {
+                credentials.trace.note(|| "answered from the cache".to_owned());
+            }
+            return Ok(result);
+        }
     }
 
     /// Looks a client up again, because its cached result may be outdated.
     pub(crate) async fn refresh(&self, credentials: &Credentials) -> Result<CachedResult<L::Output>, ProviderError> {
-        if let Some(cache) = &self.cache {
-            cache.remove(credentials).await;
-        }
+        self.cache.remove(credentials).await;
         self.look_up(credentials).await
     }
 
@@ -227,11 +244,22 @@ impl<L: Lookup> BackendClient<L> {
         deadline: Instant,
     ) -> Result<LookupPermit, ProviderError> {
         let _queued = credentials.trace.time(Phase::Queued);
-        let Ok(permit) = timeout_at(deadline, self.limiter.acquire(client)).await else {
+        let acquire = async {
+            match credentials.deadline.given_up_at() {
+                Some(end) => Box::pin(self.limiter.acquire_awaited_until(client, end.into())).await,
+                None => self.limiter.acquire_in_time(client, deadline).await,
+            }
+        };
+        let Ok(permit) = timeout_at(deadline, acquire).await else {
             let why = format!("no free connection (`pool_size`) within {:.1?}", started.elapsed());
             return Err(ProviderError::new(Reason::Overloaded, why));
         };
         permit
+    }
+
+    /// Waits until a lookup may begin for which nobody waits. The permit must be kept until its end.
+    pub(crate) async fn background_turn(&self) -> Option<OwnedSemaphorePermit> {
+        self.limiter.background_turn().await
     }
 
     /// Starts a lookup that continues until its own deadline, even if its login ends first.
@@ -337,14 +365,12 @@ impl<L: Lookup> BackendClient<L> {
         BackendUsage {
             asking: running as u64,
             waiting: waiting as u64,
-            cache: self.cache.as_ref().map(LookupCache::usage),
+            cache: self.cache.usage(),
         }
     }
 
     pub(crate) fn purge(&self) {
-        if let Some(cache) = &self.cache {
-            cache.clear();
-        }
+        self.cache.purge();
     }
 }
 

@@ -3,9 +3,10 @@
 mod breaker;
 mod cache;
 mod client;
+mod late_answers;
 mod limiter;
 mod settings;
 
-pub(super) use self::cache::{CacheSettings, CachedResult, LookupOutput};
+pub(super) use self::cache::{AnswerKey, CachedResult, LookupOutput, TimedAnswer};
 pub(super) use self::client::{BackendClient, Lookup};
 pub(super) use self::settings::{LookupTimeout, RemoteSettings};

@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::cache::CacheSettings;
+use crate::login_age::{LoginAge, MAX_LOGIN_AGE};
 
 /// Timeout of one lookup. EMQX calls it `query_timeout` or `request_timeout`, so it is a field of each backend.
 pub(crate) type LookupTimeout = BoundedDuration<10, 60_000, 5_000>;
@@ -15,6 +16,7 @@ const ALL: &[&str] = &[
     "connect_timeout",
     "probe_interval",
     "on_missing_value",
+    MAX_LOGIN_AGE,
     "cache",
 ];
 
@@ -44,6 +46,10 @@ pub(crate) struct RemoteSettings {
     /// # Missing values
     /// What happens if a client has no value for a placeholder.
     pub(crate) on_missing_value: OnMissingValue,
+    /// # Longest login
+    /// Optional. A client must log in again within this time, so that changes in the backend reach it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) max_login_age: Option<LoginAge>,
     /// # Cache
     /// Results on each node. Changes in the backend take effect when they expire.
     #[serde(deserialize_with = "nested")]
@@ -68,6 +74,7 @@ impl Default for RemoteSettings {
             connect_timeout: BoundedDuration::default(),
             probe_interval: BoundedDuration::default(),
             on_missing_value: OnMissingValue::default(),
+            max_login_age: None,
             cache: CacheSettings::default(),
         }
     }

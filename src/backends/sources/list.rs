@@ -4,10 +4,10 @@ use std::future::ready;
 use std::sync::Arc;
 
 use portcullis_model::auth::{
-    AclRule, AuthenticatorKey, BoxFuture, Credentials, Health, Provider, ProviderError, Reason, SourceAnswer,
-    SourceReply, SourceRequest, SourceRule, Timestamp, Verdict,
+    AclRule, AuthenticatorKey, AuthenticatorRecord, BoxFuture, Credentials, Health, Provider, ProviderError, Reason,
+    SourceAnswer, SourceReply, SourceRequest, SourceRule, Timestamp, Verdict,
 };
-use portcullis_model::fields::{Fields, Texts, Violation, nested_list, required};
+use portcullis_model::fields::{self, Fields, Texts, Violation, nested_list, required};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -147,4 +147,16 @@ impl Provider for RuleList {
     fn health(&self) -> Health {
         Health::connected(self.opened)
     }
+}
+
+/// All rules of a rule list. Other sources and authenticators have none.
+pub fn listed_rules(record: &AuthenticatorRecord) -> Vec<AclRule> {
+    if !record.is_rule_source() || record.backend != "list" {
+        return Vec::new();
+    }
+    let settings = serde_json::from_str(&record.settings).unwrap_or_default();
+    let blocks = fields::read::<RuleListSettings>(&settings)
+        .map(|list| list.blocks)
+        .unwrap_or_default();
+    blocks.into_iter().flat_map(|block| block.acl).collect()
 }

@@ -11,16 +11,31 @@ use crate::acl;
 /// The limit of the rows, and of the rules, that a source returns for one client.
 pub(crate) const MAX_ROWS: usize = 10_000;
 
+pub(crate) struct FoundRow {
+    /// The place in the answer, counted from 1.
+    pub(crate) number: u32,
+    pub(crate) fields: Value,
+    /// False if the backend has found the row for another spelling of the client's name. Such a row allows nothing.
+    pub(crate) is_own: bool,
+}
+
+pub(crate) fn own_rows(rows: &[FoundRow]) -> impl Iterator<Item = &FoundRow> {
+    rows.iter().filter(|row| row.is_own)
+}
+
 /// Fails at a row that cannot be read, because that row could deny.
-pub(crate) fn read_rows(rows: &[Value]) -> Result<SourceAnswer, ProviderError> {
+pub(crate) fn read_rows(rows: &[FoundRow]) -> Result<SourceAnswer, ProviderError> {
     let mut rules = Vec::with_capacity(rows.len());
-    for (row, fields) in (1..).zip(rows) {
-        for rule in acl::rule(fields).map_err(|why| bad_row(row, why))? {
+    for found in rows {
+        let row = found.number;
+        for rule in acl::rule(&found.fields).map_err(|why| bad_row(row, why))? {
             let topic = rule.topic.strip_prefix("eq ").unwrap_or(&rule.topic);
             if let Err((_, why)) = Access::new(Action::Subscribe, topic).check() {
                 return Err(bad_row(row, format!("has an invalid topic: it {why}")));
             }
-            rules.push(SourceRule { row, rule });
+            if found.is_own || !rule.allows() {
+                rules.push(SourceRule { row, rule });
+            }
         }
     }
     if rows.len().max(rules.len()) > MAX_ROWS {

@@ -1,18 +1,20 @@
 //! The settings of a rule source are those of the authenticator of its type, without the ones about passwords.
 
-use portcullis_model::auth::AuthenticatorRecord;
-use portcullis_model::fields::{KEEPS_SECRETS, Violation, marked};
+use portcullis_model::auth::{AuthenticatorRecord, Feature};
+use portcullis_model::fields::{BoundedDuration, KEEPS_SECRETS, Violation, marked};
 use schemars::{JsonSchema, Schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::backend::VersionedSetting;
+use crate::login_age::MAX_LOGIN_AGE;
+use crate::resilience::RemoteSettings;
 use crate::template::Placeholder;
 
 /// An older node would take a source for an authenticator that it cannot open.
 pub(crate) const SOURCES_SINCE: VersionedSetting = VersionedSetting {
     name: "mechanism",
-    version: 3,
+    feature: Feature::RuleSources,
 };
 
 /// The settings that every source has.
@@ -23,6 +25,30 @@ pub(crate) struct SourceSettings {
     /// # Unproven user names
     /// `${username}` is the name that the client sends, also if its login has not checked that name.
     use_sent_username: bool,
+}
+
+/// The name of the setting in [`StaleSettings`].
+pub(crate) const MAX_STALE: &str = "max_stale";
+
+/// What a source with a backend does while that fails.
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(transform = marked(KEEPS_SECRETS, &[MAX_STALE]))]
+pub(crate) struct StaleSettings {
+    /// # Keep in outages
+    /// Optional. While the source fails, a cached answer is used for this long after its end. Changes in the source cannot apply meanwhile.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_stale: Option<BoundedDuration<0, 604_800_000, 3_600_000>>,
+}
+
+impl StaleSettings {
+    /// Passes the setting on to the cache, which it needs.
+    pub(crate) fn apply(&self, remote: &mut RemoteSettings, violations: &mut Vec<Violation>) {
+        remote.cache.max_stale = self.max_stale.map(|time| *time).unwrap_or_default();
+        if !remote.cache.max_stale.is_zero() && !remote.cache.enable {
+            violations.push(Violation::new(MAX_STALE, "needs the cache: set `cache.enable`"));
+        }
+    }
 }
 
 /// The program whose layout the data has.
@@ -52,7 +78,7 @@ pub(crate) fn check_inputs(field: &str, inputs: &[Placeholder], violations: &mut
 
 fn is_login_setting(name: &str) -> bool {
     // The settings that end with `_field` name the parts of a user's document in MongoDB.
-    ["password_hash_algorithm", "allow_legacy_hashes", "name_matching"].contains(&name) || name.ends_with("_field")
+    ["password_hash_algorithm", "allow_legacy_hashes", MAX_LOGIN_AGE].contains(&name) || name.ends_with("_field")
 }
 
 /// Turns the schema of an authenticator into that of a source. `texts` has the names and the new help of some settings.
@@ -96,6 +122,8 @@ pub(crate) fn for_rules(texts: &'static [(&'static str, &'static str)]) -> impl 
 /// Removes the settings that only an authenticator has.
 pub(crate) fn without_login_settings(settings: &mut Value) {
     if let Value::Object(members) = settings {
+        // A source of release 0.3.0 has no `name_matching`, so it is stored only if it is set.
+        members.retain(|name, value| name != "name_matching" || !value.is_null());
         members.retain(|name, _| !is_login_setting(name));
     }
     if let Some(Value::Object(cache)) = settings.get_mut("cache") {

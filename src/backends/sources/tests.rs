@@ -1,12 +1,12 @@
 //! Tests of what all rule sources share, with a service as the backend.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use portcullis_model::auth::{
-    Access, Action, Credentials, Patience, Provider, Reason, SourceAnswer, SourcePurpose, SourceReply, SourceRequest,
-    TestClock,
+    Access, Action, Credentials, Patience, Provider, ProviderStatus, Reason, SourceAnswer, SourcePurpose, SourceReply,
+    SourceRequest, TestClock, Waiter,
 };
 use serde_json::{Value, json};
 
@@ -35,10 +35,7 @@ fn question(topic: &str, wait: Duration) -> SourceRequest {
             ..Credentials::default()
         },
         purpose: SourcePurpose::Decision,
-        patience: Patience {
-            deadline: Instant::now() + wait,
-            blocks_broker: true,
-        },
+        patience: Patience::of(Waiter::Broker, wait),
     }
 }
 
@@ -51,6 +48,48 @@ async fn equal_questions_share_a_lookup_also_without_a_cache() {
             assert_eq!(reply, Ok(SourceReply::ForTopic(SourceAnswer::Allow)));
         }
         assert_eq!(server.requests().len(), round);
+    }
+}
+
+#[tokio::test]
+async fn an_answer_in_use_is_renewed_before_it_ends() {
+    let server = AuthServer::start(|_| Reply::status("204 No Content")).await.unwrap();
+    let source = open(&server, json!({"cache": {"ttl": "8s"}}));
+    source.ask_for_rules(question("a", LONG)).await.unwrap();
+    server.set_delay(LONG);
+    let mut ticks = tokio::time::interval(Duration::from_millis(20));
+    while server.requests().len() == 1 {
+        ticks.tick().await;
+        let reply = source.ask_for_rules(question("a", Duration::ZERO)).await;
+        assert_eq!(reply, Ok(SourceReply::ForTopic(SourceAnswer::Allow)));
+    }
+}
+
+#[tokio::test]
+async fn max_stale_keeps_an_answer_only_while_the_source_fails_and_until_a_purge() {
+    let allowed = Ok(SourceReply::ForTopic(SourceAnswer::Allow));
+    for (more, is_kept) in [(json!(null), false), (json!("1h"), true)] {
+        let server = AuthServer::start(|_| Reply::status("204 No Content")).await.unwrap();
+        let source = open(&server, json!({"cache": {"ttl": "1ms"}, "max_stale": more}));
+        let ask_later = async |topic| {
+            let _ttl = tokio::time::timeout(Duration::from_millis(10), std::future::pending::<()>()).await;
+            source.ask_for_rules(question(topic, LONG)).await
+        };
+        assert_eq!(ask_later("a").await, allowed);
+        assert_eq!(ask_later("b").await, allowed);
+        server.decide(|_| Reply::json(json!({"result": "deny"})));
+        assert_eq!(ask_later("b").await, Ok(SourceReply::ForTopic(SourceAnswer::Deny)));
+        server.decide(|_| Reply::status("503 Service Unavailable"));
+        assert_eq!(ask_later("a").await == allowed, is_kept);
+        let is_reported = || source.health().status == ProviderStatus::Failing && source.health().error.contains("503");
+        assert_eq!(is_reported(), is_kept);
+        server.decide(|_| Reply::status("204 No Content"));
+        assert_eq!(ask_later("a").await, allowed);
+        assert!(!is_reported());
+        server.decide(|_| Reply::status("503 Service Unavailable"));
+        assert!(ask_later("unknown").await.is_err());
+        source.purge();
+        assert!(ask_later("a").await.is_err());
     }
 }
 

@@ -31,7 +31,7 @@ struct SourceTest {
     shell: Shell,
     ada: MqttClient,
     observer: MqttClient,
-    _broker: Mosquitto,
+    broker: Mosquitto,
 }
 
 impl SourceTest {
@@ -44,7 +44,7 @@ impl SourceTest {
             json!({"id": "acl", "mechanism": "rules", "backend": backend, "timeout": "2s", "settings": settings});
         create_authenticator(&test.cluster.client(1).await?, source).await?;
 
-        let options = "plugin_opt_cache_ms 3600000\nplugin_opt_timeout_ms 20000\n";
+        let options = "plugin_opt_cache_ms 3600000\nplugin_opt_stale_ms 0\nplugin_opt_timeout_ms 20000\n";
         let broker = Mosquitto::start(&(plugin_lines(&test)? + options)).await?;
         let connect = async |(name, password)| {
             Connect::new(name, password)
@@ -60,7 +60,7 @@ impl SourceTest {
             test,
             ada,
             observer,
-            _broker: broker,
+            broker,
         })
     }
 
@@ -91,8 +91,21 @@ impl SourceTest {
     }
 
     async fn may_publish(&mut self, topic: &str) -> Result<bool> {
-        self.ada.publish(topic).await?;
-        Ok(self.observer.received_topics().await? == [topic])
+        self.publish(topic).await?.context("the connection is closed")
+    }
+
+    /// Whether the message arrives. `None` if the broker has closed the connection; `ada` then tries to connect again.
+    async fn publish(&mut self, topic: &str) -> Result<Option<bool>> {
+        let is_acknowledged = self.ada.publish(topic).await.is_ok();
+        let has_arrived = self.observer.received_topics().await? == [topic];
+        if is_acknowledged {
+            return Ok(Some(has_arrived));
+        }
+        assert!(!has_arrived, "{topic}");
+        if let Some(ada) = Connect::new(ADA.0, ADA.1).attempt(self.broker.address()).await? {
+            self.ada = ada;
+        }
+        Ok(None)
     }
 
     async fn wait_for_broker(&mut self, topic: &str, is_allowed: bool) -> Result<()> {
@@ -120,12 +133,17 @@ impl SourceTest {
         Ok(())
     }
 
-    /// No later rule allows, and the client stays connected.
+    /// No later rule allows, and the broker acknowledges no message that it drops.
     async fn check_undecided(&mut self) -> Result<()> {
         self.purge().await?;
         let question = format!("authorize --username ada publish {OF_CHAIN}");
         assert_eq!(self.shell.run(&question).await?.status.code(), Some(2));
-        self.wait_for_broker(OF_CHAIN, false).await
+        wait_for("the closed connection", async || {
+            let has_arrived = self.publish(OF_CHAIN).await?;
+            assert_ne!(has_arrived, Some(false));
+            Ok(has_arrived.is_none().then_some(()))
+        })
+        .await
     }
 
     async fn check_frozen(&mut self, server: &impl Server) -> Result<()> {

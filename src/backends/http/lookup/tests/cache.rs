@@ -1,5 +1,7 @@
 //! The cache.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use futures_util::future::join_all;
 
 use super::*;
@@ -49,6 +51,38 @@ async fn equal_requests_at_the_same_time_are_sent_once() {
     let results = join_all((0..20).map(|_| test.login("ann", "pw"))).await;
     assert!(results.iter().all(|result| result == "allow"));
     assert_eq!(test.server.requests().len(), 1);
+}
+
+#[tokio::test]
+async fn an_answer_is_not_kept_beyond_the_age_of_its_login() {
+    let mut settings = cache(json!({"ttl": "1h"}));
+    settings["max_login_age"] = json!("1s");
+    let test = start(allow_pw, settings).await;
+    let end = Instant::now() + TIMEOUT;
+    while test.server.requests().len() < 2 {
+        assert!(Instant::now() < end, "the answer is still cached");
+        test.login("ann", "pw").await;
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test]
+async fn a_purge_reaches_a_lookup_that_is_running() {
+    let test = start(allow_pw, cache(json!({}))).await;
+    let provider = Arc::clone(&test.provider);
+    let is_deleted = AtomicBool::new(false);
+    // The user is deleted, and the cache purged, while the first answer is on its way.
+    test.server.decide(move |_| {
+        if is_deleted.swap(true, Ordering::Relaxed) {
+            return Reply::json(json!({"result": "deny"}));
+        }
+        provider.purge();
+        Reply::json(json!({"result": "allow"}))
+    });
+    for _ in 0..2 {
+        assert_eq!(test.login("ann", "pw").await, "deny NOT_AUTHORIZED");
+    }
+    assert_eq!(test.server.requests().len(), 2);
 }
 
 #[tokio::test]
