@@ -8,9 +8,10 @@ use serde_json::{Map, Value};
 
 use super::acl;
 use super::json::to_text;
+use crate::groups::NamedGroups;
 
 /// The fields of an account. Backends leave out all others, whatever their type.
-pub(super) const FIELDS: [&str; 8] = [
+pub(super) const FIELDS: [&str; 9] = [
     "password_hash",
     "password",
     "salt",
@@ -19,6 +20,7 @@ pub(super) const FIELDS: [&str; 8] = [
     "client_attrs",
     "expire_at",
     "acl",
+    GROUPS_ATTRIBUTE,
 ];
 /// Longest binary value, in bytes.
 const MAX_BINARY: usize = 4096;
@@ -146,9 +148,9 @@ fn identity_until(fields: &Map<String, Value>, expire_at: Option<&Value>) -> Res
         None | Some(Value::Null) => Vec::new(),
         Some(rules) => acl::rules(&rules).map_err(|why| bad_response(format!("`acl` {why}")))?,
     };
-    let client_attrs = match fields.get("client_attrs").map(parse_text).transpose()? {
-        None | Some(Value::Null) => BTreeMap::new(),
-        Some(Value::Object(attributes)) => client_attrs(&attributes),
+    let attributes = match fields.get("client_attrs").map(parse_text).transpose()? {
+        None | Some(Value::Null) => Map::new(),
+        Some(Value::Object(attributes)) => attributes,
         Some(_) => return Err(bad_response("`client_attrs` is not an object")),
     };
     let client_id_override = match fields.get("clientid_override") {
@@ -156,14 +158,20 @@ fn identity_until(fields: &Map<String, Value>, expire_at: Option<&Value>) -> Res
         Some(Value::String(text)) => text.clone(),
         Some(_) => return Err(bad_response("`clientid_override` is not text")),
     };
-    Ok(ClientIdentity {
+    let mut identity = ClientIdentity {
         is_superuser: fields.get("is_superuser").is_some_and(is_true),
-        client_attrs,
+        client_attrs: client_attrs(&attributes),
+        denying_groups: denying_groups(&attributes),
         expire_at: expiry(expire_at.unwrap_or(&Value::Null))?,
         client_id_override,
         acl,
         ..ClientIdentity::default()
-    })
+    };
+    // The application that owns a record can use this name for something else, such as a list of objects.
+    if let Some(groups) = fields.get(GROUPS_ATTRIBUTE).and_then(NamedGroups::read_field) {
+        groups.add_to(&mut identity);
+    }
+    Ok(identity)
 }
 
 /// SQL tables and Redis store objects and lists as JSON text.
@@ -252,6 +260,12 @@ pub(super) fn client_attrs(fields: &Map<String, Value>) -> BTreeMap<String, Stri
     attributes
 }
 
+/// The doubtful names in the attribute `groups`.
+pub(super) fn denying_groups(attributes: &Map<String, Value>) -> Vec<String> {
+    let named = attributes.get(GROUPS_ATTRIBUTE).and_then(NamedGroups::read);
+    named.map(NamedGroups::only_denying).unwrap_or_default()
+}
+
 pub(super) fn is_attribute_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'-';
     (1..=MAX_ATTRIBUTE_NAME).contains(&name.len()) && name.bytes().all(is_allowed)
@@ -318,7 +332,7 @@ mod tests {
             .map(|(name, value)| (&**name, &**value))
             .collect();
         assert_eq!(attrs, [("n", "7"), ("tns", "acme")]);
-        assert_eq!((identity.client_id_override.as_str(), identity.acl.len()), ("c1", 3));
+        assert_eq!((identity.client_id_override.as_str(), identity.acl.len()), ("c1", 4));
     }
 
     #[test]

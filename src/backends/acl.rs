@@ -1,12 +1,12 @@
 //! Access rules that EMQX's authenticators return with a login: lists of topics by action, or a list of rules.
 
-use portcullis_model::auth::{AclRule, RuleAction, RulePermission};
+use portcullis_model::auth::{ALL_TOPICS, AclRule, RuleAction, RulePermission};
 use serde_json::{Map, Value, json};
 
 use super::json::to_text;
 
-/// Filters for all topics. `#` does not match those that begin with `$`.
-const ALL_TOPICS: [&str; 2] = ["#", "$SYS/#"];
+/// The last one covers all topics. The others are for older nodes, and for callers that apply the rules themselves.
+const OTHER_TOPICS: [&str; 3] = ["#", "$SYS/#", ALL_TOPICS];
 
 /// Conditions that cannot be passed on to the broker. Without them, the rule would apply to all clients.
 pub(super) const UNSUPPORTED_CONDITIONS: [&str; 7] = [
@@ -71,7 +71,7 @@ fn by_action(lists: &Map<String, Value>) -> Result<Vec<AclRule>, &'static str> {
             rules.push(AclRule::new(RulePermission::Allow, action.clone(), topic));
         }
     }
-    for topic in ALL_TOPICS {
+    for topic in OTHER_TOPICS {
         rules.push(AclRule::new(RulePermission::Deny, RuleAction::All, topic));
     }
     Ok(rules)
@@ -180,7 +180,8 @@ mod tests {
                 "allow publish a/${clientid} [] None",
                 "allow subscribe b/# [] None",
                 "deny all # [] None",
-                "deny all $SYS/# [] None"
+                "deny all $SYS/# [] None",
+                "deny all $topics [] None",
             ]
         );
     }
@@ -231,7 +232,11 @@ mod tests {
         ] {
             assert_eq!(rule(action, more.clone()), expected, "{action} {more}");
         }
-        let nothing = ["deny all # [] None", "deny all $SYS/# [] None"];
+        let nothing = [
+            "deny all # [] None",
+            "deny all $SYS/# [] None",
+            "deny all $topics [] None",
+        ];
         assert_eq!(shown(&json!({"publish": ["a"], "sub": null, "all": [""]})), nothing);
     }
 

@@ -4,7 +4,7 @@ use std::future::ready;
 use std::sync::Arc;
 
 use portcullis_model::auth::{
-    ANONYMOUS, AnonymousRights, AuthenticatorKey, AuthenticatorRecord, BoxFuture, ClientIdentity, Credentials,
+    ANONYMOUS, AnonymousRights, AuthenticatorKey, AuthenticatorRecord, BoxFuture, ClientIdentity, Credentials, Feature,
     GROUPS_ATTRIBUTE, Health, Provider, ProviderError, Reason, Rejection, Timestamp, Verdict,
 };
 use portcullis_model::fields::Fields;
@@ -44,7 +44,7 @@ impl BackendSettings for AnonymousSettings {
     fn since(&self) -> Option<VersionedSetting> {
         Some(VersionedSetting {
             name: "mechanism",
-            version: 3,
+            feature: Feature::AnonymousClients,
         })
     }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use portcullis_hash::{Algorithm, Hasher};
 use portcullis_model::auth::{
-    AuthenticatorKey, Clock, KeyRing, Provider, ProviderError, RULES_MECHANISM, Reason, Rehasher, UserDirectory,
-    UserSource,
+    AuthenticatorKey, Clock, Feature, KeyRing, Provider, ProviderError, RULES_MECHANISM, Reason, Rehasher,
+    UserDirectory, UserSource,
 };
 use portcullis_model::fields;
 use portcullis_model::fields::{Fields, Violation};
@@ -64,7 +64,7 @@ pub(super) trait BackendSettings {
 #[derive(Clone, Copy)]
 pub(super) struct VersionedSetting {
     pub(super) name: &'static str,
-    pub(super) version: u32,
+    pub(super) feature: Feature,
 }
 
 /// A type of authenticator: an entry of the registry in [`super::catalog`].

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use portcullis_hash::{Algorithm, StoredHash, is_generated};
 use portcullis_model::auth::{
-    AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Health, LastLogin, LookupName, LookupSource, NameKind,
-    PasswordRecord, Provider, ProviderError, Reason, Rejection, Timestamp, UserKind, UserName, UserOwner, UserPresence,
-    UserRecord, UserSource, Verdict,
+    AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Feature, Health, LastLogin, LookupName, LookupSource,
+    NameKind, PasswordRecord, Provider, ProviderError, Reason, Rejection, Timestamp, UserKind, UserName, UserOwner,
+    UserPresence, UserRecord, UserSource, Verdict,
 };
 
 pub(super) use self::settings::BuiltinSettings;
@@ -48,7 +48,7 @@ impl BackendSettings for BuiltinSettings {
         if self.client_id_is_username {
             return Some(VersionedSetting {
                 name: "client_id_is_username",
-                version: 2,
+                feature: Feature::ClientIds,
             });
         }
         if self.namespace_separator.is_empty() {
@@ -56,7 +56,7 @@ impl BackendSettings for BuiltinSettings {
         }
         Some(VersionedSetting {
             name: namespaces::SEPARATOR,
-            version: 2,
+            feature: Feature::ClientIds,
         })
     }
 
@@ -72,6 +72,7 @@ impl BuiltinSettings {
             separator: namespaces::separator(&self.namespace_separator),
             kind: UserKind::Password,
             is_optional: false,
+            client_id_is_username: self.client_id_is_username,
         }
     }
 }
@@ -80,7 +81,6 @@ impl BuiltinSettings {
 struct Builtin {
     key: AuthenticatorKey,
     source: UserSource,
-    client_id_is_username: bool,
     passwords: PasswordChecker,
     context: Context,
     opened: Timestamp,
@@ -121,7 +121,6 @@ impl Builtin {
         Self {
             key: key.clone(),
             source,
-            client_id_is_username: settings.client_id_is_username,
             passwords: PasswordChecker::with_owner(hashes, Some(key.clone()), context),
             context: context.clone(),
             opened: context.clock.now(),
@@ -235,11 +234,7 @@ impl Builtin {
         if let Some(rejection) = self.passwords.too_weak(&checked.stored, checked.encoded) {
             return Some(rejection);
         }
-        let client_id = if self.client_id_is_username && user.client_id.is_empty() {
-            &credentials.username
-        } else {
-            &user.client_id
-        };
+        let client_id = self.source.required_client_id(&user.client_id, &credentials.username);
         let why = wrong_client_id(client_id, &credentials.client_id)?;
         Some(Rejection::new(Reason::ClientIdMismatch, why))
     }

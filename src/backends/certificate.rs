@@ -1,6 +1,7 @@
 //! Admits clients by their TLS certificates. The broker has checked that the client has the private key.
 
 mod authorities;
+mod constraints;
 mod encoding;
 mod list;
 mod list_scope;
@@ -20,8 +21,9 @@ use std::sync::Arc;
 
 use portcullis_hash::{Algorithm, pinned_certificate};
 use portcullis_model::auth::{
-    AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Health, LastLogin, NAMESPACE_ATTRIBUTE, Provider,
-    ProviderError, Reason, Rejection, Timestamp, TrustedAuthority, UserRecord, UserSource, Verdict, namespace_error,
+    AuthenticatorKey, BoxFuture, ClientIdentity, Credentials, Feature, Health, LastLogin, NAMESPACE_ATTRIBUTE,
+    Provider, ProviderError, Reason, Rejection, Timestamp, TrustedAuthority, UserRecord, UserSource, Verdict,
+    namespace_error,
 };
 use portcullis_model::fields::Violation;
 
@@ -66,10 +68,13 @@ impl BackendSettings for CertificateSettings {
 
     fn since(&self) -> Option<VersionedSetting> {
         match self.needs_version_3() {
-            Some(name) => Some(VersionedSetting { name, version: 3 }),
+            Some(name) => Some(VersionedSetting {
+                name,
+                feature: Feature::RabbitMq,
+            }),
             None => Some(VersionedSetting {
                 name: "mechanism",
-                version: 2,
+                feature: Feature::Certificates,
             }),
         }
     }
@@ -125,7 +130,12 @@ impl Certificates {
         if matches!(pin, PinStatus::Matches { .. }) {
             self.trust.check_pinned(&sent, now)?;
         } else {
-            self.trust.check(&sent, now)?;
+            let common_name = if self.name_from == NameSource::CommonName {
+                proven
+            } else {
+                None
+            };
+            self.trust.check(&sent, common_name.map(String::as_str), now)?;
         }
 
         let (Some(proven), Some(name)) = (proven, name) else {
@@ -153,7 +163,7 @@ impl Certificates {
                 ClientIdentity::of_user(name, &user, LastLogin::at(now, pin.is_old()))
             }
         };
-        identity.expire_at = identity.expire_at.into_iter().chain([sent.own.end]).min();
+        identity.end_at(sent.own.end);
         identity.subject = Some(proven.clone());
         identity.is_named_by_subject = true;
         Ok(Box::new(identity))

@@ -37,6 +37,7 @@ const OWN_SETTINGS: &[&str] = &[
     "issuer",
     "leeway",
     "max_age",
+    "max_login_age",
     "max_stale",
     "max_waiting",
     "name_from",

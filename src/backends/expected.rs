@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 
 /// What an account or a response can grant a client.
-const GRANTS: [(&str, &str); 5] = [
+const GRANTS: [(&str, &str); 6] = [
+    ("groups", "Names of groups, as a list or with commas."),
     ("is_superuser", "`true` or `1` bypasses all permission checks."),
     ("expire_at", "When the login ends, in seconds since 1970."),
     ("acl", "Permission rules, as JSON."),
@@ -47,7 +48,10 @@ pub(super) fn token() -> Value {
         ("exp", "When the token expires, in seconds since 1970."),
         ("nbf", "When the token becomes valid, in seconds since 1970."),
     ];
-    let shared: Vec<_> = GRANTS.into_iter().filter(|(name, _)| *name != "expire_at").collect();
+    let shared: Vec<_> = GRANTS
+        .into_iter()
+        .filter(|(name, _)| !["expire_at", "groups"].contains(name))
+        .collect();
     list("Optional claims", &own, &shared)
 }
 

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use portcullis_model::auth::{
-    AuthenticatorKey, AuthenticatorRecord, BackendUsage, BoxFuture, ClientIdentity, Credentials, Health, LookupName,
-    LookupSource, NameProof, Provider, ProviderError, ProviderStatus, Reason, SourceReply, SourceRequest, StepLimit,
-    Timestamp, TrustedAuthority, UserPresence, Verdict,
+    AuthenticatorKey, AuthenticatorRecord, BackendUsage, BoxFuture, ClientIdentity, Clock, Credentials, Health,
+    LookupName, LookupSource, NameProof, Provider, ProviderError, ProviderStatus, Reason, SourceReply, SourceRequest,
+    StepLimit, Timestamp, TrustedAuthority, UserPresence, Verdict,
 };
 use portcullis_model::fields::Violation;
 use tokio::sync::SetOnce;
@@ -22,12 +22,12 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::backend::{Context, unavailable};
-use super::catalog;
 use super::egress::check_secret_hosts;
 use super::expression::Precondition;
 use super::failures::FailedClients;
 use super::secrets::NamedSecrets;
 use super::tenants::confine;
+use super::{catalog, login_age};
 
 /// How long a login waits until the authenticator is open.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -44,6 +44,8 @@ pub(super) struct OpenAuthenticator {
     pub(super) timeout: Duration,
     /// A rule list looks nothing up, so its precondition alone chooses who gets its rules.
     is_conditional_list: bool,
+    max_login_age: Option<Duration>,
+    clock: Arc<dyn Clock>,
     failed: FailedClients,
     hasher: RandomState,
 }
@@ -83,6 +85,8 @@ impl OpenAuthenticator {
             is_conditional_list: precondition.is_some() && record.is_rule_source() && record.backend == "list",
             precondition,
             timeout: record.timeout,
+            max_login_age: login_age::max_age_of(record),
+            clock: Arc::clone(&context.clock),
             failed: FailedClients::new(record.key.clone(), Arc::clone(&context.clock)),
             hasher: RandomState::new(),
         })
@@ -168,13 +172,21 @@ impl OpenAuthenticator {
         let mut decision = self.provider.authenticate(credentials);
         // Most logins end at once, and need no timer.
         if let Poll::Ready(verdict) = futures_util::poll!(&mut decision) {
-            return Ok(confine(verdict?, &*self.provider, credentials));
+            return Ok(self.restrict(verdict?, credentials));
         }
         let verdict = timeout(self.timeout, decision).await.unwrap_or_else(|_| {
             let detail = format!("no decision within {:?}", self.timeout);
             Err(ProviderError::new(self.provider.timeout_reason(), detail))
         })?;
-        Ok(confine(verdict, &*self.provider, credentials))
+        Ok(self.restrict(verdict, credentials))
+    }
+
+    /// Applies the guards that hold for every type of authenticator.
+    fn restrict(&self, mut verdict: Verdict, credentials: &Credentials) -> Verdict {
+        if let Some(max_age) = self.max_login_age {
+            login_age::limit(&mut verdict, max_age, self.clock.now());
+        }
+        confine(verdict, &*self.provider, credentials)
     }
 }
 
@@ -347,6 +359,10 @@ impl Provider for Instance {
         })
     }
 
+    fn looks_up_namespace(&self) -> bool {
+        self.provider().is_some_and(|provider| provider.looks_up_namespace())
+    }
+
     fn name_proof(&self) -> NameProof {
         self.provider()
             .map_or(NameProof::Subject, |provider| provider.name_proof())
@@ -362,7 +378,10 @@ impl Provider for Instance {
     fn lookup_name<'a>(&self, credentials: &'a Credentials) -> Option<LookupName<'a>> {
         let Some(opened) = self.opened.get() else {
             let client_id = || LookupName::new(LookupSource::ClientId, &credentials.client_id);
-            return LookupName::new(LookupSource::Username, &credentials.username).or_else(client_id);
+            let name = LookupName::new(LookupSource::Username, &credentials.username).or_else(client_id)?;
+            // The guesses with a tenant's key never count for a name outside its namespace.
+            let namespace = &credentials.namespace;
+            return Some(name.in_namespace(if namespace.is_from_key { &namespace.name } else { "" }));
         };
         let opened = opened.as_ref().ok()?;
         let name = opened.provider.lookup_name(credentials)?;

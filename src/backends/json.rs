@@ -1,6 +1,7 @@
 //! Reads JSON strictly: duplicate names and deep nesting are refused. Parsers differ in which of two values they use, so another
 //! system could read another token.
 
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::fmt;
 
@@ -153,6 +154,22 @@ impl<'t> Visitor<'t> for StrictValue<'_> {
             }
         }
         Ok(Value::Object(object))
+    }
+}
+
+/// Larger floats have lost digits (2⁵³).
+const MAX_EXACT_FLOAT: f64 = 9_007_199_254_740_992.0;
+
+/// Text, or the one way to write a number or a Boolean as text.
+pub(super) fn as_text(value: &Value) -> Option<Cow<'_, str>> {
+    match value {
+        Value::String(text) => Some(text.into()),
+        Value::Number(number) if number.is_f64() => {
+            let exact = number.as_f64().filter(|number| number.abs() < MAX_EXACT_FLOAT);
+            exact.map(|number| number.to_string().into())
+        }
+        Value::Number(_) | Value::Bool(_) => Some(value.to_string().into()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
     }
 }
 

@@ -123,6 +123,10 @@ impl JwtAuthenticator {
             }),
             _ => None,
         };
+        if self.settings.claims.identity.ignores_groups_of(&claims) {
+            let note = "the claim `groups` has no effect until `groups_claim` names it";
+            credentials.trace.note(|| note.to_owned());
+        }
         let credentials = named.as_ref().unwrap_or(credentials);
         match self.settings.claims.check(&claims, credentials, self.clock.now()) {
             Ok(identity) => Verdict::Allow(Box::new(identity)),

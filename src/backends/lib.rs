@@ -19,12 +19,14 @@ mod emqx_settings;
 mod expected;
 mod expression;
 mod failures;
+mod groups;
 mod guesses;
 mod http;
 mod instance;
 mod json;
 mod jwt;
 mod ldap;
+mod login_age;
 mod mask;
 mod mongodb;
 mod mysql;
@@ -64,8 +66,8 @@ pub use self::client_variables::AuthenticatorTexts;
 pub use self::credential_cache::CredentialCache;
 pub use self::egress::receivers;
 pub use self::guesses::{
-    Attempt, AttemptResult, GuessCounts, GuessLimiter, GuessReservation, LimitedAddress, LinkAnswer, LinkName,
-    NameLock, limited_network,
+    Attempt, AttemptResult, GuessCopies, GuessCounts, GuessLimiter, GuessReservation, LimitedAddress, LinkAnswer,
+    LinkName, NameLock, limited_network,
 };
 #[cfg(fuzzing)]
 pub use self::jwt::check_token;
@@ -78,6 +80,7 @@ pub use self::reconcile::Reconciler;
 pub use self::scram::rewrite_scram_message;
 pub use self::secrets::{SecretReference, named_secrets, names_a_secret};
 pub use self::settings::Settings;
-pub use self::sources::MAX_RULE_BLOCKS;
+pub use self::sources::{MAX_RULE_BLOCKS, listed_rules};
+pub use self::sql::query_around_scalar;
 pub use self::timing::with_dummy_hash;
 pub use self::unfilled::unfilled_secrets;

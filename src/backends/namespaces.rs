@@ -1,5 +1,6 @@
 //! The setting with which the name of a built-in user selects its namespace.
 
+use portcullis_model::auth::is_separator;
 use portcullis_model::fields::Violation;
 
 /// Release 0.1.0 does not know this setting, so it is left out of the stored settings while it is empty.
@@ -13,7 +14,7 @@ pub(super) fn separator(setting: &str) -> Option<char> {
 pub(super) fn check_separator(setting: &str) -> Option<Violation> {
     let is_valid = match setting.as_bytes() {
         [] => true,
-        [sign] => sign.is_ascii_punctuation() && !b"._-".contains(sign),
+        [sign] => is_separator(char::from(*sign)),
         _ => false,
     };
     if is_valid {

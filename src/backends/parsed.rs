@@ -1,14 +1,16 @@
 //! The settings of an authenticator, read once, with all that follows from them.
 
 use portcullis_hash::{Algorithm, StoredHash};
-use portcullis_model::auth::AuthenticatorRecord;
+use portcullis_model::auth::{AuthenticatorRecord, Feature, GROUPS_ATTRIBUTE, RULES_MECHANISM};
 use portcullis_model::fields::Violation;
 use serde_json::Value;
 
 use super::backend::{BackendSettings, VersionedSetting};
 use super::secrets::SecretReference;
 use super::{catalog, egress, secrets, timeouts, unfilled};
+use crate::login_age::MAX_LOGIN_AGE;
 use crate::passwords::HashSettings;
+use crate::sources::MAX_STALE;
 
 /// Reading settings compiles their queries and decodes their certificates, so callers pass this value on instead of the text.
 ///
@@ -142,11 +144,30 @@ impl ParsedSettings {
     /// A setting in use that the nodes of a cluster of this version need not know.
     pub fn newer_than(&self, cluster_version: u32) -> Option<&'static str> {
         // To older nodes, this placeholder is an error or plain text.
-        if cluster_version < 3 && self.text.contains("${namespace}") {
+        if !Feature::NamespaceLookups.is_in(cluster_version) && self.text.contains("${namespace}") {
             return Some("${namespace}");
         }
+        let command = self.json.get("cmd").and_then(Value::as_str).unwrap_or_default();
+        let has_groups_field = command
+            .split_whitespace()
+            .skip(2)
+            .any(|field| field.contains(GROUPS_ATTRIBUTE));
+        if has_groups_field && !Feature::GroupsField.is_in(cluster_version) {
+            return Some("cmd");
+        }
+        let has_spelling = self.mechanism == RULES_MECHANISM && self.json.get("name_matching").is_some();
+        if has_spelling && !Feature::SourceSpelling.is_in(cluster_version) {
+            return Some("name_matching");
+        }
+        let keeps_answers = self.mechanism == RULES_MECHANISM && self.json.get(MAX_STALE).is_some();
+        if keeps_answers && !Feature::StaleSources.is_in(cluster_version) {
+            return Some(MAX_STALE);
+        }
+        if self.json.get(MAX_LOGIN_AGE).is_some() && !Feature::LoginAge.is_in(cluster_version) {
+            return Some(MAX_LOGIN_AGE);
+        }
         let setting = self.since?;
-        (setting.version > cluster_version).then_some(setting.name)
+        (!setting.feature.is_in(cluster_version)).then_some(setting.name)
     }
 
     /// The servers that the settings name, as `host:port`.

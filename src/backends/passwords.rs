@@ -175,6 +175,8 @@ pub(super) struct PasswordChecker {
     settings: HashSettings,
     hasher: CachingHasher,
     dummies: Arc<DummyHashes>,
+    /// Only the passwords of built-in users may be saved: the disk has their hashes already, but not those of a backend.
+    has_own_users: bool,
 }
 
 impl PasswordChecker {
@@ -186,11 +188,13 @@ impl PasswordChecker {
     /// `owner` is the authenticator, if the cluster stores its users.
     pub(super) fn with_owner(settings: HashSettings, owner: Option<AuthenticatorKey>, context: &Context) -> Self {
         let hasher = CachingHasher::new(context);
+        let has_own_users = owner.is_some();
         let dummies = DummyHashes::new(&settings.password_hash_algorithm, owner, hasher.clone(), context);
         Self {
             settings,
             hasher,
             dummies: Arc::new(dummies),
+            has_own_users,
         }
     }
 
@@ -212,6 +216,9 @@ impl PasswordChecker {
         attempt: PasswordAttempt<'_>,
     ) -> Result<bool, ProviderError> {
         let is_correct = self.hasher.check(stored, encoded, attempt).await?;
+        if is_correct && self.has_own_users && !stored.is_cheap() && !attempt.trace.is_recording() {
+            self.hasher.cache.save(encoded, attempt.password);
+        }
         self.dummies.note(attempt.user, stored);
         Ok(is_correct)
     }

@@ -19,8 +19,8 @@ use super::backend::{Context, unavailable};
 use super::instance::{Instance, OpenAuthenticator};
 use super::secrets::{doubtful_passwords, unfilled_source};
 use super::{catalog, jwt};
-use crate::anonymous_rights;
 use crate::sources::uses_sent_username;
+use crate::{AuthenticatorTexts, anonymous_rights};
 
 const HEALTH_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How often changes of named secrets are noticed.
@@ -384,6 +384,7 @@ fn chains_of(running: &[RunningAuthenticator]) -> HashMap<String, Arc<Chain>> {
             chain.sources.push(Arc::new(SourceLink {
                 id: record.key.id.clone(),
                 uses_sent_username: uses_sent_username(record),
+                reads: AuthenticatorTexts::of(record).connection_values(),
                 provider,
                 metrics: Arc::clone(metrics),
             }));
@@ -403,6 +404,7 @@ pub(super) fn link(record: &AuthenticatorRecord, provider: Arc<dyn Provider>, me
         needs_password: catalog::needs_password(record),
         users: catalog::user_source(record),
         anonymous: anonymous_rights(record),
+        has_unordered_groups: record.mechanism == "jwt" || record.backend == "ldap",
         on_failure: record.on_failure,
         provider,
         metrics,

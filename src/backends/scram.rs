@@ -18,8 +18,8 @@ use std::sync::Arc;
 use portcullis_hash::{Algorithm, ScramHash};
 use portcullis_model::auth;
 use portcullis_model::auth::{
-    AuthenticatorKey, BackendUsage, BoxFuture, Credentials, Health, LookupName, LookupSource, Provider, ProviderError,
-    ProviderStatus, SharedKeys, Timestamp, UserKind, UserName, UserPresence, Verdict,
+    AuthenticatorKey, BackendUsage, BoxFuture, Credentials, Feature, Health, LookupName, LookupSource, Provider,
+    ProviderError, ProviderStatus, SharedKeys, Timestamp, UserKind, UserName, UserPresence, Verdict,
 };
 use portcullis_model::fields::to_json;
 use sha2::{Digest as _, Sha256};
@@ -67,7 +67,7 @@ impl BackendSettings for ScramDatabaseSettings {
         }
         Some(VersionedSetting {
             name: namespaces::SEPARATOR,
-            version: 2,
+            feature: Feature::Fleets,
         })
     }
 

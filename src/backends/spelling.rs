@@ -1,9 +1,9 @@
-//! Refuses clients that spell their name differently than the backend stores it.
+//! Compares the name of a client with the one that a backend has found for it, for logins and for rule sources.
 //!
 //! Many backends find `ada` for `ADA`, `àda` or `ada `. Brokers and rules use the name as the client sent it, so one password would
 //! give the topics of all these names.
 
-use portcullis_model::auth::{Credentials, Reason, Rejection};
+use portcullis_model::auth::{Credentials, NAMESPACE_ATTRIBUTE, NameKind, Reason, Rejection};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -11,6 +11,20 @@ use super::template::Placeholder;
 
 /// The values of a client that rules put into topics.
 pub(super) const NAMES: [Placeholder; 2] = [Placeholder::Username, Placeholder::ClientId];
+
+/// A login compares only the names that rules put into topics.
+pub(super) fn is_name_of_login(placeholder: &Placeholder) -> bool {
+    NAMES.contains(placeholder)
+}
+
+/// A source compares each name by which a client can get the rules of another.
+pub(super) fn is_name_of_source(placeholder: &Placeholder) -> bool {
+    match placeholder {
+        Placeholder::ClientAttr(name) => name == NAMESPACE_ATTRIBUTE,
+        Placeholder::Namespace | Placeholder::CertCommonName => true,
+        other => is_name_of_login(other),
+    }
+}
 
 /// How the name of a client may differ from the stored one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -57,6 +71,13 @@ impl NameMatching {
         Some(Rejection::new(Reason::BadUsernameOrPassword, why))
     }
 
+    /// Whether a row with these names is the client's own. The row of another name can still deny.
+    pub(super) fn is_own_row(self, stored: &[StoredName], credentials: &Credentials) -> bool {
+        !stored
+            .iter()
+            .any(|name| self.is_misspelled(&name.placeholder, stored, credentials))
+    }
+
     fn is_misspelled(self, placeholder: &Placeholder, stored: &[StoredName], credentials: &Credentials) -> bool {
         let given = name_of(placeholder, credentials);
         let mut names = stored.iter().filter(|name| name.placeholder == *placeholder).peekable();
@@ -71,6 +92,26 @@ impl NameMatching {
             Self::Any => true,
         }
     }
+}
+
+/// The stored names that differ from those of the client. An operator bans a client by the name in the backend.
+pub(super) fn other_spellings(stored: &[StoredName], credentials: &Credentials) -> Vec<(NameKind, String)> {
+    let mut others = Vec::new();
+    for StoredName { placeholder, text } in stored {
+        let given = name_of(placeholder, credentials);
+        let is_exact = stored
+            .iter()
+            .any(|name| name.placeholder == *placeholder && name.text == given);
+        if !is_exact {
+            let kind = if *placeholder == Placeholder::ClientId {
+                NameKind::ClientId
+            } else {
+                NameKind::Username
+            };
+            others.push((kind, text.clone()));
+        }
+    }
+    others
 }
 
 fn name_of(placeholder: &Placeholder, credentials: &Credentials) -> String {

@@ -12,6 +12,7 @@ use x509_cert::der::oid::db::rfc5280;
 use x509_cert::ext::pkix::KeyUsages;
 
 use super::authorities::PathCandidate;
+use super::constraints::forbidding_authority;
 use super::names::short_name;
 use super::policies::check_policies;
 use super::x509::{Certificate, shown_time};
@@ -58,6 +59,7 @@ impl<'a> PathFault<'a> {
 /// Returns the path, which begins with `own` and ends with an anchor. The caller must check the dates of `own`, and revocations.
 pub(super) fn check_path<'a>(
     own: &'a Certificate,
+    common_name: Option<&str>,
     candidates: &[PathCandidate<'a>],
     now: Timestamp,
 ) -> Result<Vec<&'a Certificate>, PathFault<'a>> {
@@ -82,6 +84,13 @@ pub(super) fn check_path<'a>(
             let why = format!("the CA `{}` {}", authority.name(), short_key(authority));
             return Err(PathFault::new(why, Some(authority)));
         }
+    }
+    if let Some(authority) = common_name.and_then(|name| forbidding_authority(&path, name)) {
+        let why = format!(
+            "the common name is outside the name constraints of the CA `{}`: issue one within them, or set `name_from` to `dns`",
+            authority.name()
+        );
+        return Err(PathFault::new(why, Some(authority)));
     }
     check_policies(&path).map_err(|why| PathFault::new(why, None))?;
     Ok(path)

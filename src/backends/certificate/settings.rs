@@ -14,6 +14,7 @@ use super::encoding::{LIST_LABEL, TRUSTED_LABEL, sections};
 use super::names::NameSource;
 use super::revocation::RevocationLists;
 use super::trust::Trust;
+use crate::login_age::LoginAge;
 use crate::namespaces::{check_separator, separator};
 use crate::secrets::SecretSource;
 
@@ -60,11 +61,16 @@ pub(crate) struct CertificateSettings {
     /// Admits a user whose name RabbitMQ has taken from a certificate. Only RabbitMQ checks that certificate.
     #[serde(skip_serializing_if = "is_unset")]
     pub(super) trust_rabbitmq: bool,
+    /// # Longest login
+    /// Optional. A client must log in again within this time, so that a new CRL reaches it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_login_age: Option<LoginAge>,
 }
 
 impl Default for CertificateSettings {
     fn default() -> Self {
         Self {
+            max_login_age: None,
             cacertfile: SecretSource::default(),
             crlfile: SecretSource::default(),
             crl_grace_period: None,

@@ -39,13 +39,19 @@ impl Trust {
     }
 
     /// A certificate without a valid path passes to the next authenticator, which can have its CA. Any other fault ends the login.
-    pub(super) fn check(&self, sent: &SentCertificates, now: Timestamp) -> Result<(), Verdict> {
+    /// `common_name` is set if it names the user.
+    pub(super) fn check(
+        &self,
+        sent: &SentCertificates,
+        common_name: Option<&str>,
+        now: Timestamp,
+    ) -> Result<(), Verdict> {
         let mut candidates = self.authorities.candidates(&sent.own, &sent.intermediates);
         let mut path_faults = Vec::new();
         let mut denial = None;
         // OpenSSL tries only the first issuer that fits, but a renewed CA has several certificates.
         for _ in 0..MAX_PATHS {
-            let culprit = match check_path(&sent.own, &candidates, now) {
+            let culprit = match check_path(&sent.own, common_name, &candidates, now) {
                 Ok(path) => {
                     let Err(fault) = self.lists.check(&path, now) else {
                         return sent.own.check_dates(now).map_err(Verdict::Deny);
@@ -81,7 +87,7 @@ impl Trust {
             && let Err(fault) = self.lists.check(&self.authorities.signers(&sent.own), now)
         {
             // The path through a renewed certificate of the CA can be good.
-            return self.check(sent, now).map_err(|_| Verdict::Deny(fault.rejection));
+            return self.check(sent, None, now).map_err(|_| Verdict::Deny(fault.rejection));
         }
         sent.own.check_dates(now).map_err(Verdict::Deny)
     }

@@ -41,6 +41,8 @@ fn instance(silent: Option<Reason>, precondition: &str) -> (Arc<Instance>, Arc<T
     let provider = Arc::new(TestProvider { silent, time_left });
     let authenticator = OpenAuthenticator {
         is_conditional_list: false,
+        max_login_age: None,
+        clock: Arc::new(TestClock::at(0)),
         provider: provider.clone(),
         precondition: Some(Precondition::compile(precondition).unwrap()),
         timeout: Duration::from_millis(250),
@@ -48,6 +50,20 @@ fn instance(silent: Option<Reason>, precondition: &str) -> (Arc<Instance>, Arc<T
         hasher: RandomState::new(),
     };
     (Instance::opened(authenticator, Timestamp(0)), provider)
+}
+
+#[test]
+fn a_tenants_guess_counts_in_its_namespace_while_the_authenticator_opens() {
+    let instance = Instance::with(None, NamedSecrets::None, Timestamp(0));
+    for (is_from_key, expected) in [(true, "acme"), (false, "")] {
+        let mut credentials = Credentials {
+            username: "meter".into(),
+            ..Credentials::default()
+        };
+        credentials.namespace.name = "acme".into();
+        credentials.namespace.is_from_key = is_from_key;
+        assert_eq!(instance.lookup_name(&credentials).unwrap().namespace, expected);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,7 +1,5 @@
 //! Checks the claims of a token (RFC 7519), and reads the client's identity from them.
 
-use std::borrow::Cow;
-
 use portcullis_model::auth::{ClientIdentity, Credentials, NameProof, Reason, Rejection, Timestamp};
 use portcullis_model::fields::{BoundedDuration, KEEPS_SECRETS, Texts, Violation, marked};
 use schemars::JsonSchema;
@@ -9,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Number, Value};
 
 use super::identity_claims::IdentityClaims;
-use crate::account::{client_attrs, is_true};
+use crate::account::{client_attrs, denying_groups, is_true};
+use crate::json::as_text;
 use crate::placeholders::foreign_warning;
 use crate::template::{Placeholder, Template};
 use crate::{acl, json};
@@ -22,8 +21,6 @@ const TIME_CLAIMS: [&str; 3] = ["exp", "iat", "nbf"];
 pub(super) const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
 /// Claims that name the application in tokens without `aud`.
 const APPLICATION_CLAIMS: [&str; 4] = ["azp", "client_id", "appid", "cid"];
-/// Larger floats have lost digits (2⁵³).
-const MAX_EXACT_FLOAT: f64 = 9_007_199_254_740_992.0;
 
 /// The payload of a token.
 pub(super) type Claims = Map<String, Value>;
@@ -219,6 +216,7 @@ impl ClaimSettings {
         let mut identity = ClientIdentity {
             is_superuser: claims.get("is_superuser").is_some_and(is_true),
             client_attrs: attributes.map(client_attrs).unwrap_or_default(),
+            denying_groups: attributes.map(denying_groups).unwrap_or_default(),
             client_id_override: client_id.unwrap_or_default().to_owned(),
             acl,
             subject: Some(claims.get("sub").and_then(as_text).unwrap_or_default().into_owned()),
@@ -276,19 +274,6 @@ pub(super) fn find<'a>(claims: &'a Claims, path: &str) -> Option<&'a Value> {
 
 pub(super) fn mismatch(name: &str, why: &str) -> Rejection {
     Rejection::new(Reason::TokenClaimMismatch, format!("claim `{name}` {why}"))
-}
-
-/// Text, or the one way to write a number or a Boolean as text.
-pub(super) fn as_text(value: &Value) -> Option<Cow<'_, str>> {
-    match value {
-        Value::String(text) => Some(text.into()),
-        Value::Number(number) if number.is_f64() => {
-            let exact = number.as_f64().filter(|number| number.abs() < MAX_EXACT_FLOAT);
-            exact.map(|number| number.to_string().into())
-        }
-        Value::Number(_) | Value::Bool(_) => Some(value.to_string().into()),
-        Value::Null | Value::Array(_) | Value::Object(_) => None,
-    }
 }
 
 /// An entry of `verify_claims`.

@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use portcullis_model::auth::{ClientIdentity, GROUPS_ATTRIBUTE, NAMESPACE_ATTRIBUTE, Rejection, group_error};
+use portcullis_model::auth::{ClientIdentity, Feature, GROUPS_ATTRIBUTE, NAMESPACE_ATTRIBUTE, Rejection};
 use portcullis_model::fields::{KEEPS_SECRETS, Violation, marked, section};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::claims::{Claims, SCOPE_CLAIMS, as_text, find, mismatch};
+use super::claims::{Claims, SCOPE_CLAIMS, find, mismatch};
 use crate::account::is_attribute_name;
 use crate::backend::VersionedSetting;
-use crate::json;
+use crate::groups::NamedGroups;
+use crate::json::as_text;
 
 const ALL: &[&str] = &["username_claim", "groups_claim", "attribute_claims"];
 const MAX_CLAIMED_NAME_BYTES: usize = 1024;
@@ -58,7 +59,15 @@ impl IdentityClaims {
         } else {
             return None;
         };
-        Some(VersionedSetting { name, version: 3 })
+        Some(VersionedSetting {
+            name,
+            feature: Feature::IdentityClaims,
+        })
+    }
+
+    /// Whether the token has a claim `groups` that no setting reads.
+    pub(super) fn ignores_groups_of(&self, claims: &Claims) -> bool {
+        self.groups_claim.is_empty() && claims.get(GROUPS_ATTRIBUTE).is_some()
     }
 
     pub(super) const fn gives_name(&self) -> bool {
@@ -83,10 +92,8 @@ impl IdentityClaims {
         }
         if !self.groups_claim.is_empty() {
             attributes.remove(GROUPS_ATTRIBUTE);
-            let groups = groups_in(claims, &self.groups_claim)?;
-            if !groups.is_empty() {
-                attributes.insert(GROUPS_ATTRIBUTE.to_owned(), groups.join(","));
-            }
+            identity.denying_groups.clear();
+            groups_in(claims, &self.groups_claim)?.add_to(identity);
         }
         Ok(())
     }
@@ -105,21 +112,13 @@ fn name_in(claims: &Claims, path: &str) -> Result<String, Rejection> {
 }
 
 /// A claim that cannot be read refuses the token, because one of its groups could deny.
-fn groups_in(claims: &Claims, path: &str) -> Result<Vec<String>, Rejection> {
-    let mut groups = Vec::new();
-    match find(claims, path) {
-        None | Some(Value::Null) => {}
-        Some(Value::String(scopes)) if SCOPE_CLAIMS.contains(&path) => {
-            groups.extend(scopes.split(' ').map(str::to_owned))
+fn groups_in(claims: &Claims, path: &str) -> Result<NamedGroups, Rejection> {
+    match find(claims, path).unwrap_or(&Value::Null) {
+        Value::String(scopes) if SCOPE_CLAIMS.contains(&path) => {
+            let mut groups = NamedGroups::default();
+            scopes.split(' ').for_each(|scope| groups.add(scope));
+            Ok(groups)
         }
-        Some(list) => {
-            for item in json::as_list(list) {
-                let group = as_text(item).ok_or_else(|| mismatch(path, "is no list of names"))?;
-                groups.push(group.into_owned());
-            }
-        }
+        list => NamedGroups::read(list).ok_or_else(|| mismatch(path, "is no list of names")),
     }
-    // Such a name can have no rules, and one with a comma would become two groups.
-    groups.retain(|group| group_error(group).is_none());
-    Ok(groups)
 }

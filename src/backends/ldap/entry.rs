@@ -1,16 +1,15 @@
 //! An entry of an LDAP directory, and what it says about a client.
 
-use std::collections::BTreeMap;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use portcullis_model::auth::{AclRule, ClientIdentity, GROUPS_ATTRIBUTE, ProviderError, Reason, Rejection, Timestamp};
+use portcullis_model::auth::{AclRule, ClientIdentity, ProviderError, Reason, Rejection, Timestamp};
 use portcullis_model::fields::parse_duration;
 use serde_json::{Value, json};
 
 use super::groups::groups_below;
 use super::settings::LdapSettings;
 use crate::account::{Account, StoredPassword, bad_response, is_true};
+use crate::groups::NamedGroups;
 use crate::{acl, json};
 
 /// Attribute that disables a user, as in EMQX.
@@ -91,13 +90,11 @@ impl LdapEntry {
     pub(super) fn identity(&self, settings: &LdapSettings, now: Timestamp) -> Result<ClientIdentity, ProviderError> {
         let acl = self.rules(settings)?;
         let client_id_override = self.single_value(&settings.method.clientid_override_attribute)?;
-        let groups = groups_below(&settings.groups_base_dn, &self.texts(settings.groups_attribute())?);
-        let mut client_attrs = BTreeMap::new();
-        if !groups.is_empty() {
-            client_attrs.insert(GROUPS_ATTRIBUTE.to_owned(), groups.join(","));
+        let mut groups = NamedGroups::default();
+        for name in groups_below(&settings.groups_base_dn, &self.texts(settings.groups_attribute())?) {
+            groups.add(&name);
         }
-        Ok(ClientIdentity {
-            client_attrs,
+        let mut identity = ClientIdentity {
             is_superuser: self.flag(&settings.method.is_superuser_attribute)?.unwrap_or(false),
             client_id_override: client_id_override.unwrap_or_default().to_owned(),
             // As in EMQX, only clients with rules must log in again.
@@ -107,7 +104,9 @@ impl LdapEntry {
             },
             acl,
             ..ClientIdentity::default()
-        })
+        };
+        groups.add_to(&mut identity);
+        Ok(identity)
     }
 
     /// Access rules in EMQX's order: `all`, `publish`, `subscribe`, then complete rules.

@@ -1,7 +1,5 @@
 //! Turns the DNs in `memberOf` into the groups of a client.
 
-use portcullis_model::auth::group_error;
-
 use super::query::unescape;
 
 /// The names of the groups below `base`, in alphabetical order, because the values of an attribute have none.
@@ -16,8 +14,7 @@ pub(super) fn groups_below(base: &str, group_dns: &[&str]) -> Vec<String> {
             groups.push(unescape(name));
         }
     }
-    // Such a name can have no rules, and one with a comma would become two groups.
-    groups.retain(|group| group_error(group).is_none());
+
     groups.sort();
     groups.dedup();
     groups
@@ -52,6 +49,6 @@ mod tests {
             r"cn=x\,admins,ou=groups,dc=test",
             "ou=groups,dc=test",
         ];
-        assert_eq!(groups_below("ou=groups, dc=test", &dns), ["Café", "Meters"]);
+        assert_eq!(groups_below("ou=groups, dc=test", &dns), ["Café", "Meters", "x,admins"]);
     }
 }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ldap3::LdapResult;
-use portcullis_model::auth::{AuthenticatorKey, Clock, Credentials, ProviderError, Reason, Rejection, Secret, Verdict};
+use portcullis_model::auth::{
+    AuthenticatorKey, ClientIdentity, Clock, Credentials, Feature, ProviderError, Reason, Rejection, Secret, Verdict,
+};
 use zeroize::Zeroizing;
 
 use super::connection::{INVALID_CREDENTIALS, LdapConnection, LdapServer, SUCCESS, SearchResult, describe, refused};
@@ -21,7 +23,7 @@ use crate::placeholders::{constant_warning, foreign_warning};
 use crate::pool::{ConnectionPool, Connector, QueryError};
 use crate::remote::{LookupResult, RemoteProvider, note_found};
 use crate::resilience::Lookup;
-use crate::spelling::NAMES;
+use crate::spelling::{NAMES, other_spellings};
 use crate::template::{Placeholder, Template, distinct};
 
 /// Results of a bind that concern the account, besides `invalidCredentials`: 389 DS, FreeIPA and eDirectory answer `constraintViolation`
@@ -54,7 +56,7 @@ impl BackendSettings for LdapSettings {
     fn since(&self) -> Option<VersionedSetting> {
         (!self.groups_base_dn.is_empty()).then_some(VersionedSetting {
             name: "groups_base_dn",
-            version: 3,
+            feature: Feature::IdentityClaims,
         })
     }
 
@@ -121,7 +123,13 @@ impl LdapLookup {
         self.search(query?).await.ok()?.single().ok()?
     }
 
-    fn spelling_refusal(&self, entry: &LdapEntry, credentials: &Credentials) -> Option<Rejection> {
+    /// Notes the stored spelling in the identity. Returns a refusal if the settings do not accept that of the client.
+    fn check_spelling(
+        &self,
+        entry: &LdapEntry,
+        credentials: &Credentials,
+        identity: &mut ClientIdentity,
+    ) -> Option<Rejection> {
         let attributes = self.settings.name_attributes.iter();
         let names: Vec<_> = attributes
             .flat_map(|name| name.stored_names(entry, credentials))
@@ -130,6 +138,7 @@ impl LdapLookup {
             let note = "the spelling of the name is not checked, because the entry does not show it";
             credentials.trace.note(|| note.to_owned());
         }
+        identity.stored_spellings = other_spellings(&names, credentials);
         self.settings
             .name_matching
             .unwrap_or_default()
@@ -157,10 +166,13 @@ impl LdapLookup {
                 Verdict::Deny(Rejection::new(Reason::BadUsernameOrPassword, why))
             }
             Ok(_) if is_disabled => Verdict::deny(Reason::UserDisabled),
-            Ok(_) => match self.spelling_refusal(&entry, credentials) {
-                Some(refusal) => Verdict::Deny(refusal),
-                None => Verdict::Allow(Box::new(entry.identity(&self.settings, self.clock.now())?)),
-            },
+            Ok(_) => {
+                let mut identity = entry.identity(&self.settings, self.clock.now())?;
+                match self.check_spelling(&entry, credentials, &mut identity) {
+                    Some(refusal) => Verdict::Deny(refusal),
+                    None => Verdict::Allow(Box::new(identity)),
+                }
+            }
             // An error would pass the disabled user to the next authenticator.
             Err(_) if is_disabled => {
                 Verdict::Deny(Rejection::new(Reason::BadUsernameOrPassword, "the user is disabled"))
@@ -206,7 +218,9 @@ impl Lookup for LdapLookup {
                     None
                 };
                 let mut account = entry.account(&self.settings, policy.as_ref(), self.clock.now())?;
-                account.refusal = account.refusal.or_else(|| self.spelling_refusal(&entry, credentials));
+                account.refusal = account
+                    .refusal
+                    .or_else(|| self.check_spelling(&entry, credentials, &mut account.identity));
                 Ok(LookupResult::Account(Box::new(account)))
             }
             LdapMethodType::Bind => self.bind(entry, credentials).await,

@@ -1,7 +1,7 @@
 //! Reads users from documents.
 
 use mongodb::bson::{Bson, Document};
-use portcullis_model::auth::ProviderError;
+use portcullis_model::auth::{GROUPS_ATTRIBUTE, ProviderError};
 use portcullis_model::fields::{KEEPS_SECRETS, Violation, marked, section};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -68,7 +68,7 @@ impl Default for DocumentFields {
 
 impl DocumentFields {
     /// Fields of a user (see [`crate::account`]), and their paths in documents.
-    fn paths(&self) -> [(&'static str, &str); 7] {
+    fn paths(&self) -> [(&'static str, &str); 8] {
         [
             ("password_hash", &self.password_hash_field),
             ("salt", &self.salt_field),
@@ -77,6 +77,7 @@ impl DocumentFields {
             ("client_attrs", &self.client_attrs_field),
             ("expire_at", &self.expire_at_field),
             ("acl", &self.acl_field),
+            (GROUPS_ATTRIBUTE, GROUPS_ATTRIBUTE),
         ]
     }
 
@@ -120,6 +121,9 @@ impl DocumentFields {
                 continue;
             };
             let Some(mut value) = to_json(value, MAX_DEPTH) else {
+                if field == GROUPS_ATTRIBUTE {
+                    continue;
+                }
                 return Err(bad_response(format!("the document's `{path}` cannot be read")));
             };
 

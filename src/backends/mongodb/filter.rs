@@ -9,7 +9,7 @@ use portcullis_model::fields::Violation;
 use serde_json::{Map, Number, Value};
 
 use crate::json;
-use crate::spelling::NAMES;
+use crate::spelling::is_name_of_source;
 use crate::template::{Placeholder, Template, TemplatePart, distinct};
 
 /// Allowed operators. Others run code or read several documents.
@@ -126,7 +126,7 @@ pub(super) fn name_fields(filter: &JsonObject) -> Vec<NameField> {
         } else if let Some(text) = value.get("$eq").unwrap_or(value).as_str()
             && let Ok(template) = Template::parse_strictly(text)
             && let [TemplatePart::Value(placeholder)] = template.parts()
-            && NAMES.contains(placeholder)
+            && is_name_of_source(placeholder)
             && !path.starts_with('$')
         {
             found.push(NameField {

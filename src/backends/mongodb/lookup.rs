@@ -7,7 +7,7 @@ use mongodb::bson::{Document, doc};
 use mongodb::error::{CommandError, Error, ErrorKind};
 use mongodb::options::{ClientOptions, ReadPreference, SelectionCriteria, ServerAddress, Tls};
 use mongodb::{Client, Collection};
-use portcullis_model::auth::{AuthenticatorKey, Credentials, ProviderError, Reason, Rejection, Secret};
+use portcullis_model::auth::{AuthenticatorKey, Credentials, ProviderError, Reason, Secret};
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout};
 
@@ -22,7 +22,7 @@ use crate::placeholders::{constant_warning, foreign_warning};
 use crate::pool::MAX_CONNECTION_AGE;
 use crate::remote::{LookupResult, RemoteProvider};
 use crate::resilience::Lookup;
-use crate::spelling::StoredName;
+use crate::spelling::{StoredName, is_name_of_login, other_spellings};
 use crate::ssl::explain_tls_error;
 use crate::template::Placeholder;
 
@@ -103,7 +103,13 @@ impl Lookup for MongoCollection {
         if let LookupResult::Account(account) = &mut found
             && let Some(document) = &document
         {
-            account.refusal = self.spelling_refusal(document, credentials);
+            let names = stored_names(&self.name_fields, document, credentials);
+            account.refusal = self
+                .settings
+                .name_matching
+                .unwrap_or_default()
+                .refusal(&names, credentials);
+            account.identity.stored_spellings = other_spellings(&names, credentials);
         }
         Ok(found)
     }
@@ -136,7 +142,8 @@ impl MongoCollection {
         } else {
             None
         };
-        let name_fields = filter::name_fields(&settings.filter);
+        let mut name_fields = filter::name_fields(&settings.filter);
+        name_fields.retain(|field| is_name_of_login(&field.placeholder));
         let projection = settings
             .document
             .projection(name_fields.iter().map(|field| field.path.as_str()));
@@ -148,18 +155,6 @@ impl MongoCollection {
             projection,
             client: OnceCell::new(),
         })
-    }
-
-    /// The collation of a collection can ignore case and accents.
-    fn spelling_refusal(&self, document: &Document, credentials: &Credentials) -> Option<Rejection> {
-        let mut names = Vec::new();
-        for field in &self.name_fields {
-            for text in texts(document, &field.path) {
-                names.extend(StoredName::if_similar(&field.placeholder, text, credentials));
-            }
-        }
-        let matching = self.settings.name_matching.unwrap_or_default();
-        matching.refusal(&names, credentials)
     }
 
     /// If the query is dropped, the driver closes its connection.
@@ -302,6 +297,17 @@ impl MongoCollection {
         options.tls = Some(self.tls.as_ref().map_or(Tls::Disabled, TlsFiles::options));
         Ok(options)
     }
+}
+
+/// The collation of a collection can ignore case and accents.
+pub(super) fn stored_names(fields: &[NameField], document: &Document, credentials: &Credentials) -> Vec<StoredName> {
+    let mut names = Vec::new();
+    for field in fields {
+        for text in texts(document, &field.path) {
+            names.extend(StoredName::if_similar(&field.placeholder, text, credentials));
+        }
+    }
+    names
 }
 
 pub(super) fn provider_error(error: &Error) -> ProviderError {

@@ -9,17 +9,18 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::MongoSettings;
 use super::document::{MAX_DEPTH, to_json};
-use super::lookup::{MongoCollection, provider_error};
-use super::{MongoSettings, filter};
+use super::filter::{self, NameField};
+use super::lookup::{MongoCollection, provider_error, stored_names};
 use crate::acl::UNSUPPORTED_CONDITIONS;
 use crate::backend::{BackendSettings, Context, Opened, VersionedSetting, unavailable};
 use crate::expected;
 use crate::placeholders::foreign_warning;
 use crate::resilience::Lookup;
 use crate::sources::{
-    GoAuthAccess, GoAuthTopics, MAX_ROWS, RuleFormat, RuleProvider, SOURCES_SINCE, SourceSettings, TopicKind, bad_row,
-    check_inputs, for_rules, read_rows, too_many_rows, unusable_value,
+    FoundRow, GoAuthAccess, GoAuthTopics, MAX_ROWS, RuleFormat, RuleProvider, SOURCES_SINCE, SourceSettings,
+    StaleSettings, TopicKind, bad_row, check_inputs, for_rules, own_rows, read_rows, too_many_rows, unusable_value,
 };
 use crate::template::Placeholder;
 
@@ -71,10 +72,13 @@ pub(crate) struct MongoRuleSettings {
     format: RuleFormat,
     #[serde(flatten)]
     source: SourceSettings,
+    #[serde(flatten)]
+    stale: StaleSettings,
 }
 
 impl Fields for MongoRuleSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {
+        self.stale.apply(&mut self.backend.remote, violations);
         self.backend.check_connection(violations);
         // Without a filter, all clients have the same rules. They must not all be superusers.
         if !self.backend.filter.is_empty() || self.format == RuleFormat::GoAuthSuperuser {
@@ -88,8 +92,11 @@ impl BackendSettings for MongoRuleSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
         let remote = self.backend.remote.clone();
         let timeout = self.backend.query_timeout;
+        let name_fields = filter::name_fields(&self.backend.filter);
         let rules = MongoRules {
-            projection: self.projection(),
+            projection: self.projection(&name_fields),
+            name_fields,
+            filter_text: serde_json::to_string(&self.backend.filter).unwrap_or_default(),
             server: MongoCollection::new(self.backend, context).map_err(unavailable)?,
             format: self.format,
             limit: self.limit.unwrap_or(u32::MAX).min(MAX_ROWS as u32 + 1),
@@ -117,7 +124,7 @@ impl BackendSettings for MongoRuleSettings {
 }
 
 impl MongoRuleSettings {
-    fn projection(&self) -> Document {
+    fn projection(&self, name_fields: &[NameField]) -> Document {
         // A condition that the filter checks has done its job.
         let conditions = UNSUPPORTED_CONDITIONS
             .into_iter()
@@ -131,7 +138,19 @@ impl MongoRuleSettings {
             .into_iter()
             .map(|name| (name.to_owned(), Bson::Int32(1)))
             .collect();
-        projection.insert("_id", 0);
+        for NameField { path, .. } in name_fields {
+            // The server refuses `a.b` beside `a`.
+            let overlaps = |one: &str, other: &str| one.strip_prefix(other).is_some_and(|rest| rest.starts_with('.'));
+            if !projection
+                .keys()
+                .any(|other| overlaps(path, other) || overlaps(other, path))
+            {
+                projection.insert(path, 1);
+            }
+        }
+        if !projection.keys().any(|path| path == "_id" || path.starts_with("_id.")) {
+            projection.insert("_id", 0);
+        }
         projection
     }
 }
@@ -139,6 +158,8 @@ impl MongoRuleSettings {
 struct MongoRules {
     server: MongoCollection,
     projection: Document,
+    name_fields: Vec<NameField>,
+    filter_text: String,
     format: RuleFormat,
     limit: u32,
     skip: u64,
@@ -171,15 +192,21 @@ impl Lookup for MongoRules {
         if documents.len() > MAX_ROWS {
             return Err(too_many_rows());
         }
+        let matching = self.server.settings.name_matching.unwrap_or_default();
         let mut rows = Vec::with_capacity(documents.len());
         for (number, document) in (1..).zip(documents) {
-            let row = to_json(&Bson::Document(document), MAX_DEPTH);
-            rows.push(row.ok_or_else(|| bad_row(number, "has a value of a type that cannot be read"))?);
+            let mut names = stored_names(&self.name_fields, &document, client);
+            // The filter can also ask for a holder that stands for all clients, such as `$all`.
+            names.retain(|name| !self.filter_text.contains(&Value::from(name.text.as_str()).to_string()));
+            let is_own = matching.is_own_row(&names, client);
+            let fields = to_json(&Bson::Document(document), MAX_DEPTH);
+            let fields = fields.ok_or_else(|| bad_row(number, "has a value of a type that cannot be read"))?;
+            rows.push(FoundRow { number, fields, is_own });
         }
         match self.format {
             RuleFormat::Emqx => read_rows(&rows),
             RuleFormat::GoAuth => topics_of_go_auth(&rows),
-            RuleFormat::GoAuthSuperuser => match rows.first().and_then(|user| user.get("superuser")) {
+            RuleFormat::GoAuthSuperuser => match own_rows(&rows).next().and_then(|user| user.fields.get("superuser")) {
                 Some(Value::Bool(true)) => Ok(SourceAnswer::Allow),
                 _ => Ok(SourceAnswer::Ignore),
             },
@@ -196,9 +223,14 @@ impl Lookup for MongoRules {
 }
 
 /// A document is a user with a list `acls`, or one topic for all users.
-fn topics_of_go_auth(documents: &[Value]) -> Result<SourceAnswer, ProviderError> {
+fn topics_of_go_auth(documents: &[FoundRow]) -> Result<SourceAnswer, ProviderError> {
     let mut topics = GoAuthTopics::default();
-    for (number, document) in (1..).zip(documents) {
+    for FoundRow {
+        number,
+        fields: document,
+        ..
+    } in own_rows(documents)
+    {
         let (items, kind) = match document.get("acls") {
             Some(Value::Array(items)) => (items.as_slice(), TopicKind::Plain),
             _ => (std::slice::from_ref(document), TopicKind::Pattern),
@@ -208,7 +240,7 @@ fn topics_of_go_auth(documents: &[Value]) -> Result<SourceAnswer, ProviderError>
             let acc = item.get("acc").and_then(Value::as_u64).unwrap_or_default();
             for access in GoAuthAccess::ALL {
                 if acc == ALL_RIGHTS || acc == access as u64 {
-                    topics.add(access, number, topic, kind);
+                    topics.add(access, *number, topic, kind);
                 }
             }
         }

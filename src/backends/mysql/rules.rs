@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::MySqlSettings;
 use crate::backend::{BackendSettings, Context, Opened, VersionedSetting};
 use crate::expected;
-use crate::sources::{RuleFormat, SOURCES_SINCE, SourceSettings, for_rules};
+use crate::sources::{RuleFormat, SOURCES_SINCE, SourceSettings, StaleSettings, for_rules};
 use crate::sql::{RULE_HELP, SqlDialect};
 
 /// # MySQL rules
@@ -34,10 +34,13 @@ pub(crate) struct MySqlRuleSettings {
     format: RuleFormat,
     #[serde(flatten)]
     source: SourceSettings,
+    #[serde(flatten)]
+    stale: StaleSettings,
 }
 
 impl Fields for MySqlRuleSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {
+        self.stale.apply(&mut self.backend.sql.remote, violations);
         self.backend
             .sql
             .check_rule_query(self.format, SqlDialect::MySql, violations);
@@ -50,7 +53,9 @@ impl BackendSettings for MySqlRuleSettings {
     }
 
     fn warnings(&self) -> Vec<String> {
-        self.backend.sql.rule_warnings()
+        let mut warnings = self.backend.sql.rule_warnings();
+        warnings.extend(self.backend.sql.rule_spelling_warning());
+        warnings
     }
 
     fn since(&self) -> Option<VersionedSetting> {

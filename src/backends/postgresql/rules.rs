@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::PostgreSqlSettings;
 use crate::backend::{BackendSettings, Context, Opened, VersionedSetting};
 use crate::expected;
-use crate::sources::{RuleFormat, SOURCES_SINCE, SourceSettings, for_rules};
+use crate::sources::{RuleFormat, SOURCES_SINCE, SourceSettings, StaleSettings, for_rules};
 use crate::sql::{RULE_HELP, SqlDialect};
 
 /// # PostgreSQL rules
@@ -34,10 +34,13 @@ pub(crate) struct PostgreSqlRuleSettings {
     format: RuleFormat,
     #[serde(flatten)]
     source: SourceSettings,
+    #[serde(flatten)]
+    stale: StaleSettings,
 }
 
 impl Fields for PostgreSqlRuleSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {
+        self.stale.apply(&mut self.backend.sql.remote, violations);
         self.backend
             .sql
             .check_rule_query(self.format, SqlDialect::PostgreSql, violations);

@@ -65,6 +65,11 @@ fn read(kind: &Type, raw: &[u8]) -> Option<Value> {
         Type::UUID => Value::from(uuid::Uuid::from_slice(raw).ok()?.to_string()),
         Type::TEXT | Type::VARCHAR | Type::NAME | Type::UNKNOWN | Type::CHAR => text(raw)?,
         Type::BYTEA => binary(raw)?,
+        Type::TEXT_ARRAY | Type::VARCHAR_ARRAY => Vec::<Option<&str>>::from_sql(kind, raw)
+            .ok()?
+            .into_iter()
+            .flatten()
+            .collect(),
         // `char(n)` is padded with spaces.
         Type::BPCHAR => text(raw.trim_ascii_end())?,
         _ if kind.name() == "citext" || matches!(kind.kind(), Kind::Enum(_)) => text(raw)?,
@@ -75,7 +80,7 @@ fn read(kind: &Type, raw: &[u8]) -> Option<Value> {
 /// Whether [`to_json`] can read values of this type.
 pub(super) fn is_readable(kind: &Type) -> bool {
     // Each type that can be read has one of these values.
-    let samples: [&[u8]; 6] = [&[0; 2], &[0; 4], &[0; 8], &[0; 16], b"0", b"\x010"];
+    let samples: [&[u8]; 7] = [&[0; 2], &[0; 4], &[0; 8], &[0; 12], &[0; 16], b"0", b"\x010"];
     samples
         .into_iter()
         .any(|raw| to_json(kind, Some(RawValue(raw))).is_ok())
@@ -206,9 +211,10 @@ mod tests {
             Type::JSONB,
             Type::UUID,
             Type::BYTEA,
+            Type::TEXT_ARRAY,
         ];
         assert!(numbers.iter().chain(&others).all(is_readable));
-        assert!(![Type::INET, Type::INTERVAL, Type::TEXT_ARRAY].iter().any(is_readable));
+        assert!(![Type::INET, Type::INTERVAL, Type::INT4_ARRAY].iter().any(is_readable));
     }
 
     fn decode(weight: i16, sign: u16, scale: u16, groups: &[u16]) -> Option<Value> {

@@ -16,8 +16,8 @@ use crate::backend::{BackendSettings, Context, Opened, VersionedSetting, unavail
 use crate::placeholders::foreign_warning;
 use crate::resilience::Lookup;
 use crate::sources::{
-    GoAuthAccess, GoAuthTopics, RuleFormat, RuleProvider, SOURCES_SINCE, SourceSettings, TopicKind, bad_row,
-    check_inputs, for_rules, read_rows,
+    FoundRow, GoAuthAccess, GoAuthTopics, RuleFormat, RuleProvider, SOURCES_SINCE, SourceSettings, StaleSettings,
+    TopicKind, bad_row, check_inputs, for_rules, read_rows,
 };
 use crate::template::Placeholder;
 use crate::{expected, json};
@@ -56,10 +56,13 @@ pub(crate) struct RedisRuleSettings {
     format: RuleFormat,
     #[serde(flatten)]
     source: SourceSettings,
+    #[serde(flatten)]
+    stale: StaleSettings,
 }
 
 impl Fields for RedisRuleSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {
+        self.stale.apply(&mut self.backend.remote, violations);
         self.backend.check_connection(violations);
         let needs_command = self.format == RuleFormat::Emqx;
         let given = self.backend.cmd.trim();
@@ -184,7 +187,11 @@ fn read_hash(flat: Vec<String>) -> Result<SourceAnswer, ProviderError> {
             ));
         }
         row.insert("topic".to_owned(), topic.into());
-        rows.push(Value::Object(row));
+        rows.push(FoundRow {
+            number,
+            fields: Value::Object(row),
+            is_own: true,
+        });
     }
     read_rows(&rows)
 }

@@ -14,6 +14,7 @@ use crate::pool::{ConnectionPool, Connector, QueryError};
 use crate::remote::{LookupResult, RemoteProvider};
 use crate::resilience::Lookup;
 use crate::sources::RuleProvider;
+use crate::spelling::other_spellings;
 use crate::template::{Placeholder, distinct};
 
 /// The driver of one database, with the settings of one authenticator.
@@ -109,7 +110,7 @@ pub(crate) fn open<D: SqlDriver>(key: &AuthenticatorKey, driver: D, context: &Co
 }
 
 pub(super) struct SqlConnector<D> {
-    driver: D,
+    pub(super) driver: D,
 }
 
 pub(super) struct SqlConnection<D: SqlDriver> {
@@ -268,6 +269,7 @@ impl<D: SqlDriver> Lookup for ConnectionPool<SqlConnector<D>> {
             && let Some(names) = names
         {
             account.refusal = settings.name_matching().refusal(&names, credentials);
+            account.identity.stored_spellings = other_spellings(&names, credentials);
         }
         Ok(found)
     }

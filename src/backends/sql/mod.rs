@@ -8,6 +8,8 @@ mod settings;
 mod statement;
 mod tokens;
 
+pub use self::names::query_around_scalar;
+
 pub(super) use self::lookup::{PreparedStatement, QueryPurpose, SqlDriver, open};
 pub(super) use self::names::is_name_column;
 pub(super) use self::row::{RowKind, SqlColumn, SqlRows, decimal, integer, server_message, time_literal};

@@ -1,6 +1,6 @@
 //! Makes a query return the stored name of the client, so that its spelling can be checked (see [`crate::spelling`]).
 //!
-//! Each comparison such as `login = ${username}` in the outer `WHERE` adds a column, which has the value of `login` if the comparison is
+//! Each comparison such as `login = ${username}` in the outer `WHERE` or in a join adds a column, which has the value of `login` if the comparison is
 //! true. The query finds the same rows as before.
 
 use portcullis_model::auth::Credentials;
@@ -19,6 +19,9 @@ const CASE_FUNCTIONS: [&str; 4] = ["lower", "upper", "lcase", "ucase"];
 const AFTER_WHERE: [&str; 10] = [
     "group", "having", "window", "order", "limit", "offset", "fetch", "for", "lock", ";",
 ];
+const AFTER_CONDITION: [&str; 12] = [
+    "and", "or", ")", ",", "where", "join", "inner", "left", "right", "full", "cross", "natural",
+];
 const AGGREGATES: [&str; 12] = [
     "any_value",
     "avg",
@@ -33,6 +36,13 @@ const AGGREGATES: [&str; 12] = [
     "min",
     "sum",
 ];
+
+/// These stand around a query of go-auth, whose only column can have any name.
+const BEFORE_SCALAR: &str = "SELECT password_hash FROM (SELECT (";
+const AFTER_SCALAR: &str = ") AS password_hash) AS found WHERE password_hash IS NOT NULL";
+
+/// Says which placeholders are names.
+pub(super) type NameTest = fn(&Placeholder) -> bool;
 
 /// The columns that are added to a query.
 #[derive(Clone, Debug, Default)]
@@ -52,7 +62,7 @@ struct OuterToken<'q> {
 
 /// A comparison of a column with a name of the client.
 struct Comparison<'q> {
-    text: &'q str,
+    text: String,
     column: &'q str,
     placeholder: Placeholder,
     ignores_case: bool,
@@ -83,35 +93,55 @@ struct Operand<'q> {
     changes_case: bool,
 }
 
+/// A query that returns the hash of a query with one column as `password_hash`.
+pub fn query_around_scalar(query: &str) -> String {
+    format!("{BEFORE_SCALAR}{query}{AFTER_SCALAR}")
+}
+
+/// A SELECT, split before its `FROM`.
+struct SplitQuery<'q> {
+    head: &'q str,
+    tail: &'q str,
+    /// The SQL for each stored name.
+    names: Vec<String>,
+    columns: NameColumns,
+    /// Its end can refer to its columns, or to a table that it defines before them.
+    needs_head: bool,
+}
+
 impl NameColumns {
     /// Returns the template with the added columns. `None` if it has no such comparison, or a form to which no column can be added.
-    pub(super) fn add_to(query: &str, dialect: SqlDialect) -> Option<(String, Self)> {
-        let tokens = outer_tokens(query, dialect);
-        let first = tokens.first()?.token;
-        let has = |words: &[&str]| tokens.iter().any(|outer| outer.token.is(words));
-        if !first.is(&["select", "with"]) || has(&["union", "intersect", "except", "into", "over"]) {
-            return None;
-        }
-        let (_, select) = split_at_word(&tokens, &["select"])?;
-        let (outputs, from) = split_at_word(select, &["from"])?;
-        let (_, conditions) = split_at_word(from, &["where"])?;
-        let (conditions, _) = split_at_word(conditions, &AFTER_WHERE).unwrap_or((conditions, &[]));
-        let is_grouped = split_at_word(from, &["group"]).is_some() || outputs.windows(2).any(is_aggregate);
-
-        let (head, tail) = query.split_at(from.first()?.token.start);
+    pub(super) fn add_to(query: &str, dialect: SqlDialect, is_name: NameTest) -> Option<(String, Self)> {
+        let scalar = query
+            .strip_prefix(BEFORE_SCALAR)
+            .and_then(|rest| rest.strip_suffix(AFTER_SCALAR));
+        let SplitQuery {
+            head,
+            tail,
+            names,
+            columns,
+            needs_head,
+        } = SplitQuery::of(scalar.unwrap_or(query), dialect, is_name)?;
         let mut added = String::new();
-        let mut columns = Self::default();
-        let comparisons = (0..conditions.len()).filter_map(|at| comparison(query, conditions.get(at..)?));
-        for (number, comparison) in comparisons.take(MAX_COLUMNS).enumerate() {
-            let value = comparison.stored_name_expression(dialect, is_grouped);
+        for (number, name) in names.iter().enumerate() {
+            let value = if scalar.is_some() {
+                format!("(SELECT {name} {tail})")
+            } else {
+                name.clone()
+            };
             added.push_str(&format!(", {value} AS {COLUMN_PREFIX}{number} "));
-            columns.placeholders.push(comparison.placeholder);
-            columns.ignores_case |= comparison.ignores_case;
         }
-        if added.is_empty() {
+
+        let Some(scalar) = scalar else {
+            return Some(([head, &added, tail].concat(), columns));
+        };
+        if needs_head {
             return None;
         }
-        Some(([head, &added, tail].concat(), columns))
+        let query = format!(
+            "SELECT * FROM (SELECT ({scalar}) AS password_hash{added}) AS found WHERE password_hash IS NOT NULL"
+        );
+        Some((query, columns))
     }
 
     /// Removes the names from a row. Without added columns, those named `username` and `clientid` count, if they are among `inputs`.
@@ -141,9 +171,51 @@ impl NameColumns {
     }
 }
 
+impl<'q> SplitQuery<'q> {
+    fn of(query: &'q str, dialect: SqlDialect, is_name: NameTest) -> Option<Self> {
+        let tokens = outer_tokens(query, dialect);
+        let first = tokens.first()?.token;
+        let has = |words: &[&str]| tokens.iter().any(|outer| outer.token.is(words));
+        if !first.is(&["select", "with"]) || has(&["union", "intersect", "except", "into", "over"]) {
+            return None;
+        }
+        let (_, select) = split_at_word(&tokens, &["select"])?;
+        let (outputs, from) = split_at_word(select, &["from"])?;
+        let (conditions, _) = split_at_word(from, &AFTER_WHERE).unwrap_or((from, &[]));
+        let is_grouped = split_at_word(from, &["group"]).is_some() || outputs.windows(2).any(is_aggregate);
+
+        let (head, tail) = query.split_at(from.first()?.token.start);
+        let mut names = Vec::new();
+        let mut columns = NameColumns::default();
+        let comparisons = (0..conditions.len()).filter_map(|at| comparison(query, conditions.get(at..)?));
+        for comparison in comparisons.filter(|one| is_name(&one.placeholder)).take(MAX_COLUMNS) {
+            names.push(comparison.stored_name_expression(dialect, is_grouped));
+            columns.placeholders.push(comparison.placeholder);
+            columns.ignores_case |= comparison.ignores_case;
+        }
+        if names.is_empty() {
+            return None;
+        }
+        let needs_head = first.is(&["with"])
+            || has(&["having"])
+            || outputs.iter().any(|outer| outer.token.is(&["as"])) && has(&["order", "group"]);
+        Some(Self {
+            head,
+            tail,
+            names,
+            columns,
+            needs_head,
+        })
+    }
+}
+
 /// Whether a column of a result has a stored name.
 pub(crate) fn is_name_column(column: &str) -> bool {
-    column.starts_with(COLUMN_PREFIX) || matches!(column, "username" | "clientid")
+    is_added_column(column) || matches!(column, "username" | "clientid")
+}
+
+pub(super) fn is_added_column(column: &str) -> bool {
+    column.starts_with(COLUMN_PREFIX)
 }
 
 /// Leaves out spaces, comments, and what is between the parentheses of subqueries.
@@ -196,23 +268,44 @@ fn is_aggregate(pair: &[OuterToken<'_>]) -> bool {
 
 /// Reads a whole condition after the first token.
 fn comparison<'q>(query: &'q str, tokens: &[OuterToken<'q>]) -> Option<Comparison<'q>> {
-    let start = after(tokens, &["where", "and", "or", "("])?;
+    let start = after(tokens, &["where", "on", "and", "or", "("])?;
     let (left, rest) = operand(query, start)?;
     let is_ilike = after(rest, &["ilike"]).is_some();
-    let (right, rest) = operand(query, after(rest, &["=", "like", "ilike"])?)?;
-    if !rest.is_empty() && after(rest, &["and", "or", ")"]).is_none() {
-        return None;
-    }
+    let (right, text) = if let Some(list) = after(rest, &["in"]) {
+        let right = placeholder_in_list(query, list)?;
+        let text = format!("{} = {}", left.text, right.text);
+        (right, text)
+    } else {
+        let is_null_safe = || after(after(after(rest, &["<"])?, &["="])?, &[">"]);
+        let (right, rest) = operand(query, after(rest, &["=", "like", "ilike"]).or_else(is_null_safe)?)?;
+        if !rest.is_empty() && after(rest, &AFTER_CONDITION).is_none() {
+            return None;
+        }
+        (right, text_between(query, start, rest)?.to_owned())
+    };
     let (column, value) = match (&left.placeholder, &right.placeholder) {
         (None, Some(_)) => (left, right),
         (Some(_), None) => (right, left),
         _ => return None,
     };
     Some(Comparison {
-        text: text_between(query, start, rest)?,
+        text,
         column: if value.changes_case { column.inner } else { column.text },
-        placeholder: value.placeholder.filter(|placeholder| NAMES.contains(placeholder))?,
+        placeholder: value.placeholder?,
         ignores_case: value.changes_case || is_ilike,
+    })
+}
+
+/// The first item of a list in parentheses that is a placeholder.
+fn placeholder_in_list<'q>(query: &'q str, list: &[OuterToken<'q>]) -> Option<Operand<'q>> {
+    after(list, &["("])?;
+    let depth = list.first()?.depth;
+    let length = list.iter().skip(1).position(|outer| outer.depth == depth)?;
+    (0..length).find_map(|at| {
+        let (item, rest) = operand(query, after(list.get(at..)?, &["(", ","])?)?;
+        let is_whole = rest.first().is_some_and(|next| next.depth <= depth + 1) && after(rest, &[",", ")"]).is_some();
+        let is_item = list.get(at + 1)?.depth == depth + 1;
+        (is_item && is_whole && item.placeholder.is_some()).then_some(item)
     })
 }
 
@@ -286,7 +379,8 @@ fn text_between<'q>(query: &'q str, tokens: &[OuterToken<'q>], rest: &[OuterToke
 mod tests {
     use proptest::prelude::proptest;
 
-    use super::{NameColumns, SqlDialect};
+    use super::{NameColumns, SqlDialect, query_around_scalar};
+    use crate::spelling::is_name_of_login;
 
     #[test]
     fn each_comparison_of_a_name_in_the_outer_query_adds_a_column() {
@@ -304,15 +398,38 @@ mod tests {
                 "b) , CASE WHEN id::text = ${username} THEN id::text END AS portcullis_name_0 FROM u",
             ),
             (
+                "SELECT a FROM r WHERE holder IN ('$all', ${username}) ORDER BY id",
+                "a , CASE WHEN holder = ${username} THEN holder END AS portcullis_name_0 FROM r",
+            ),
+            (
+                "SELECT a FROM r JOIN u ON u.id = r.holder AND u.name = ${username} LEFT JOIN v ON v.id = u.id WHERE r.on",
+                "a , CASE WHEN u.name = ${username} THEN u.name END AS portcullis_name_0 FROM r",
+            ),
+            (
+                "SELECT a FROM r WHERE name <=> ${username}",
+                "a , CASE WHEN name <=> ${username} THEN name END AS portcullis_name_0 FROM r",
+            ),
+            (
                 "SELECT json_agg(r) FROM u WHERE lower(mail) = lower(${username})",
                 ", MIN(CASE WHEN lower(mail) = lower(${username}) THEN CAST(mail AS text) END) AS portcullis_name_0 FROM",
             ),
         ] {
-            let (extended, columns) = NameColumns::add_to(query, SqlDialect::PostgreSql).unwrap();
+            let (extended, columns) = NameColumns::add_to(query, SqlDialect::PostgreSql, is_name_of_login).unwrap();
             assert!(extended.contains(added), "{extended}");
             assert_eq!(columns.placeholders.len(), 1, "{query}");
             assert_eq!(columns.ignores_case, query.contains("lower"), "{query}");
         }
+    }
+
+    #[test]
+    fn a_moved_query_of_go_auth_returns_its_name_too() {
+        let moved = query_around_scalar("SELECT hash FROM u WHERE login = ${username} LIMIT 1");
+        let (extended, _) = NameColumns::add_to(&moved, SqlDialect::PostgreSql, is_name_of_login).unwrap();
+        let name = "(SELECT CASE WHEN login = ${username} THEN login END FROM u WHERE login = ${username} LIMIT 1)";
+        assert!(
+            extended.contains(&format!("AS password_hash, {name} AS portcullis_name_0")),
+            "{extended}"
+        );
     }
 
     #[test]
@@ -323,10 +440,14 @@ mod tests {
             "SELECT * FROM (SELECT * FROM u WHERE n = ${username}) AS one",
             "SELECT * FROM u WHERE NOT EXISTS (SELECT 1 FROM banned WHERE n = ${username})",
             "SELECT * FROM u WHERE n = CONCAT('a', ${username})",
+            "SELECT * FROM u WHERE n IN ('a', CONCAT('a', ${username})) OR n NOT IN (${username})",
             "SELECT * FROM u WHERE n = ${username} + 1 OR 1 + n = ${username} OR n >= ${username}",
             "SELECT * FROM u WHERE secret = ${password} # AND n = ${username}",
         ] {
-            assert!(NameColumns::add_to(query, SqlDialect::MySql).is_none(), "{query}");
+            assert!(
+                NameColumns::add_to(query, SqlDialect::MySql, is_name_of_login).is_none(),
+                "{query}"
+            );
         }
     }
 
@@ -334,7 +455,7 @@ mod tests {
         #[test]
         fn any_conditions_are_read_without_a_panic(text in "(lower|é|[()=.:'\"$#/* ]|--| and |\\$\\{username\\}){0,20}") {
             for dialect in [SqlDialect::PostgreSql, SqlDialect::MySql] {
-                let _added = NameColumns::add_to(&format!("SELECT a FROM u WHERE {text}"), dialect);
+                let _added = NameColumns::add_to(&format!("SELECT a FROM u WHERE {text}"), dialect, is_name_of_login);
             }
         }
     }

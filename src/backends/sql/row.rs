@@ -1,7 +1,7 @@
 //! Converts rows, numbers and errors of SQL databases.
 
 use jiff::civil::DateTime;
-use portcullis_model::auth::ProviderError;
+use portcullis_model::auth::{GROUPS_ATTRIBUTE, ProviderError};
 use serde_json::{Map, Value};
 
 use super::names::is_name_column;
@@ -92,6 +92,9 @@ fn read_row<'r>(
     for (name, convert) in columns {
         if is_name_column(name) {
             row.entry(name).or_insert_with(|| convert().unwrap_or_default());
+        } else if name == GROUPS_ATTRIBUTE {
+            // Release 0.3.0 has ignored this column, so a type that cannot be read must not fail the logins of a stored query.
+            row.insert(name.to_owned(), convert().unwrap_or(Value::Object(Map::new())));
         } else if FIELDS.contains(&name) {
             let value = convert().map_err(|why| bad_response(format!("the column `{name}` {why}")))?;
             if row.insert(name.to_owned(), value).is_some() {

@@ -4,6 +4,7 @@ use portcullis_model::auth::{Credentials, ProviderError, SourceAnswer};
 use serde_json::{Map, Value};
 
 use super::lookup::{SqlConnector, SqlRequest};
+use super::names::{is_added_column, is_name_column};
 use super::{SqlColumn, SqlDriver};
 use crate::access_value::AccessValue;
 use crate::account::bad_response;
@@ -11,7 +12,8 @@ use crate::acl::UNSUPPORTED_CONDITIONS;
 use crate::pool::{ConnectionPool, QueryError};
 use crate::resilience::Lookup;
 use crate::sources::{
-    GoAuthAccess, GoAuthTopics, MAX_ROWS, RuleFormat, TopicKind, bad_row, read_rows, too_many_rows, unusable_value,
+    FoundRow, GoAuthAccess, GoAuthTopics, MAX_ROWS, RuleFormat, TopicKind, bad_row, own_rows, read_rows, too_many_rows,
+    unusable_value,
 };
 use crate::template::{Placeholder, distinct};
 
@@ -38,7 +40,7 @@ pub(super) struct SqlRules<D: SqlDriver> {
 }
 
 impl<D: SqlDriver> SqlRules<D> {
-    async fn select(&self, client: &Credentials, access: Option<GoAuthAccess>) -> Result<Vec<Value>, ProviderError> {
+    async fn select(&self, client: &Credentials, access: Option<GoAuthAccess>) -> Result<Vec<FoundRow>, ProviderError> {
         let mut values = Vec::new();
         for parameter in &self.parameters {
             let value = match access {
@@ -55,10 +57,17 @@ impl<D: SqlDriver> SqlRules<D> {
         if found.count > MAX_ROWS {
             return Err(too_many_rows());
         }
+        let settings = self.pool.connector.driver.settings();
         let mut rows = Vec::with_capacity(found.count);
         for (number, row) in (1..).zip(found.all) {
-            let row = row.map_err(|error| bad_row(number, error.detail))?;
-            rows.push(Value::Object(row));
+            let mut row = row.map_err(|error| bad_row(number, error.detail))?;
+            let mut names = settings.name_columns.take(&mut row, &self.parameters, client);
+            names.retain(|name| !settings.is_shared_holder(name));
+            rows.push(FoundRow {
+                number,
+                fields: Value::Object(row),
+                is_own: settings.name_matching().is_own_row(&names, client),
+            });
         }
         Ok(rows)
     }
@@ -66,10 +75,10 @@ impl<D: SqlDriver> SqlRules<D> {
     async fn topics_of_go_auth(&self, client: &Credentials) -> Result<SourceAnswer, ProviderError> {
         let mut topics = GoAuthTopics::default();
         for access in GoAuthAccess::ALL {
-            for (number, row) in (1..).zip(self.select(client, Some(access)).await?) {
-                let topic = row.get(ONLY_COLUMN).and_then(Value::as_str);
-                let topic = topic.ok_or_else(|| bad_row(number, "has no topic"))?;
-                topics.add(access, number, topic, TopicKind::Pattern);
+            for row in own_rows(&self.select(client, Some(access)).await?) {
+                let topic = row.fields.get(ONLY_COLUMN).and_then(Value::as_str);
+                let topic = topic.ok_or_else(|| bad_row(row.number, "has no topic"))?;
+                topics.add(access, row.number, topic, TopicKind::Pattern);
             }
         }
         topics.into_answer()
@@ -97,8 +106,8 @@ impl<D: SqlDriver> Lookup for SqlRules<D> {
 }
 
 /// go-auth's query for superusers returns a count.
-fn read_count(rows: &[Value]) -> Result<SourceAnswer, ProviderError> {
-    let Some(count) = rows.first().and_then(|row| row.get(ONLY_COLUMN)) else {
+fn read_count(rows: &[FoundRow]) -> Result<SourceAnswer, ProviderError> {
+    let Some(count) = own_rows(rows).next().and_then(|row| row.fields.get(ONLY_COLUMN)) else {
         return Ok(SourceAnswer::Ignore);
     };
     match count.as_i64() {
@@ -115,6 +124,10 @@ pub(super) fn read_rule_row<'r>(
 ) -> Result<Map<String, Value>, ProviderError> {
     let mut row = Map::new();
     for (name, convert) in columns {
+        if is_added_column(name) || format == RuleFormat::Emqx && is_name_column(name) {
+            row.entry(name).or_insert_with(|| convert().unwrap_or_default());
+            continue;
+        }
         let mut known = REQUIRED_COLUMNS
             .iter()
             .chain(&OPTIONAL_COLUMNS)
@@ -138,8 +151,8 @@ pub(super) fn read_rule_row<'r>(
 /// Fails if no row with these columns can be read.
 pub(super) fn check_rule_columns(format: RuleFormat, columns: &[SqlColumn]) -> Result<(), QueryError> {
     if format != RuleFormat::Emqx {
-        return match columns {
-            [_] => Ok(()),
+        return match columns.iter().filter(|column| !is_added_column(&column.name)).count() {
+            1 => Ok(()),
             _ => Err(QueryError::bad_response("a query of go-auth must return one column")),
         };
     }

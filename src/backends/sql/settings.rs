@@ -14,8 +14,9 @@ use crate::placeholders::{constant_warning, foreign_warning};
 use crate::resilience::{LookupTimeout, RemoteSettings};
 use crate::secrets::SecretSource;
 use crate::sources::{RuleFormat, check_inputs};
-use crate::spelling::{NAMES, NameMatching};
+use crate::spelling::{NAMES, NameMatching, StoredName, is_name_of_login, is_name_of_source};
 use crate::ssl::Ssl;
+use crate::template::Placeholder;
 
 /// The fields that all SQL databases share.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
@@ -58,7 +59,7 @@ pub(crate) struct SqlSettings {
     #[serde(flatten)]
     pub(super) hashes: HashSettings,
     #[serde(flatten)]
-    pub(super) remote: RemoteSettings,
+    pub(crate) remote: RemoteSettings,
 }
 
 impl SqlSettings {
@@ -71,8 +72,13 @@ impl SqlSettings {
             }
         }
         violations.extend(self.misplaced_placeholder());
+        let is_name = if self.row_kind == RowKind::Account {
+            is_name_of_login
+        } else {
+            is_name_of_source
+        };
         if self.name_matching != Some(NameMatching::Any)
-            && let Some((query, columns)) = NameColumns::add_to(&self.query, dialect)
+            && let Some((query, columns)) = NameColumns::add_to(&self.query, dialect, is_name)
             && let Ok(statement) = SqlStatement::parse(&query, dialect)
         {
             self.statement = statement;
@@ -88,8 +94,7 @@ impl SqlSettings {
         violations: &mut Vec<Violation>,
     ) {
         self.row_kind = RowKind::Rule(format);
-        // The query gets no further column with the stored name.
-        self.name_matching = Some(NameMatching::Any);
+
         self.check_query(dialect, violations);
         check_inputs("query", self.statement.placeholders(), violations);
     }
@@ -110,6 +115,23 @@ impl SqlSettings {
         let mut warnings = self.ssl.warnings("ssl", self.ssl.enable);
         warnings.extend(foreign_warning("query", &self.statement.code));
         warnings
+    }
+
+    /// For a database that usually ignores case.
+    pub(crate) fn rule_spelling_warning(&self) -> Option<String> {
+        let is_unchecked = |name: &Placeholder| {
+            self.statement.placeholders().contains(name) && !self.name_columns.placeholders.contains(name)
+        };
+        let name = NAMES.into_iter().find(is_unchecked)?.name();
+        self.name_matching.is_none().then(|| format!(
+"`query` does not show which column it compares with `${{{name}}}`. If the database ignores case, `ADA` gets the rules \
+                 of `ada`. Compare with `BINARY`, or return the stored name in a column `{name}`. Then set `name_matching` to `exact`"
+))
+    }
+
+    /// Whether a row has returned a name that the query itself asks for, such as `$all`. An added column never does.
+    pub(super) fn is_shared_holder(&self, name: &StoredName) -> bool {
+        !self.name_columns.placeholders.contains(&name.placeholder) && self.query.contains(&format!("'{}'", name.text))
     }
 
     pub(super) fn name_matching(&self) -> NameMatching {
@@ -147,7 +169,7 @@ impl SqlSettings {
         }
         Some(format!(
             "`query` does not show which column it compares with `${{{name}}}`. If the database ignores case, `ada` can log in \
-             as `ADA` and gets the topics of that spelling. Return the stored name in a column `{name}`, and set \
+             as `ADA`, which evades a ban and gets the topics of that spelling. Return the stored name in a column `{name}`, and set \
              `name_matching` to `exact` to confirm it"
         ))
     }

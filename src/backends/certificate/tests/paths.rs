@@ -12,7 +12,9 @@ fn an_intermediate_is_bound_by_its_own_limits_and_those_of_its_root() {
         issue servers /CN=Servers root "$CA;;extendedKeyUsage=serverAuth"
         issue lists /CN=Lists root "$CA;;keyUsage=cRLSign"
         issue deep /CN=Deep devices "$CA"
-        for ca in devices servers lists deep; do issue of-$ca /CN=ada $ca "$CLIENT"; done
+        for ca in devices servers lists deep; do issue of-$ca /CN=ada.plant.example $ca "$CLIENT"; done
+        issue plain-name /CN=billing devices "$CLIENT"
+        issue beside-dns /CN=ada.other.example devices subjectAltName=DNS:ada.plant.example
         issue foreign-dns /CN=ada devices subjectAltName=DNS:ada.other.example
         issue foreign-name /CN=ada.other.example devices "$CLIENT"
         issue encrypting /CN=ada devices keyUsage=keyEncipherment
@@ -20,7 +22,9 @@ fn an_intermediate_is_bound_by_its_own_limits_and_those_of_its_root() {
         "#,
     );
     let trust = pki.trust("root devices servers lists deep", "");
-    trust.assert_admits("of-devices", "ada");
+    trust.assert_admits("of-devices", "ada.plant.example");
+    trust.assert_denies("plain-name", "name constraints");
+    trust.assert_denies("beside-dns", "name constraints");
     trust.assert_denies("of-servers", "the CA `Servers` is not for clients");
     trust.assert_denies("of-lists", "the CA `Lists` may not issue");
     trust.assert_denies("of-deep", "`pathlen`");

@@ -71,7 +71,7 @@ async fn tokens_of_two_other_libraries_are_accepted() {
         let identity = ours.identity(token).await;
         assert!(identity.is_superuser, "{alg} by {}", entry["by"]);
         assert_eq!(identity.client_attrs["tenant"], "a");
-        assert_eq!(identity.acl.len(), 3);
+        assert_eq!(identity.acl.len(), 4);
     }
 }
 
