@@ -1,34 +1,30 @@
 //! The rules that a client would have after a login. They answer the questions of operators, and never those of a broker.
 
 use portcullis_model::auth::{
-    Chain, ClientRules, LiveChains, NameProof, UserKey, UserName, UserSource, namespace_error,
+    Chain, ClientRules, ConnectionValues, NameProof, UserKey, UserName, UserSource, namespace_error,
 };
 
 use super::client::{BackendRights, Client, Source, StoreView};
 use super::cut_off::cut_off;
+use super::facts::KeptLogin;
 use super::least::Basis;
 use super::memory::LoginMemory;
 use super::proof::LoginProof;
-use super::question::{Asker, PastLogin, Question};
+use super::question::{Asker, ExpiryCheck, PastLogin, Question};
 use super::rules::rules_of;
 
-pub(crate) fn assumed_rules_of_user(
-    user: &UserKey,
-    users: UserSource,
-    chains: &LiveChains,
-    view: StoreView<'_>,
-) -> ClientRules {
+pub(crate) fn assumed_rules_of_user(user: &UserKey, users: UserSource, view: StoreView<'_>) -> ClientRules {
     let owner = user.owner();
     let name = UserName {
         namespace: owner.namespace(),
         user_id: &user.user_id,
     };
     let client = Client::of_user(owner.chain(), owner.authenticator_id(), users, name);
-    rules_with_status(&client, chains, view)
+    rules_with_status(&client, view)
 }
 
 /// The client is taken to have proved its name. A client without a name is anonymous, if the chain admits such clients.
-pub(crate) fn assumed_rules_without_user(chain: &Chain, chains: &LiveChains, view: StoreView<'_>) -> ClientRules {
+pub(crate) fn assumed_rules_without_user(chain: &Chain, view: StoreView<'_>) -> ClientRules {
     let mut client = Client::without_login(&chain.name, &view.sent.namespace.name);
     client.subject.clone_from(&view.sent.username);
     // A certificate without a user can have its namespace in front of its name.
@@ -57,25 +53,25 @@ pub(crate) fn assumed_rules_without_user(chain: &Chain, chains: &LiveChains, vie
             ..BackendRights::default()
         });
     }
-    rules_with_status(&client, chains, view)
+    rules_with_status(&client, view)
 }
 
 /// The rules of a client that a token or a backend has admitted with these names, if the nodes remember its login.
 pub(crate) fn rules_of_remembered_login(
     memory: &LoginMemory,
     chain: &Chain,
-    chains: &LiveChains,
+
     view: StoreView<'_>,
 ) -> Option<ClientRules> {
     let found = memory.permissions(Question {
         view,
         chain,
-        chains,
         past: &PastLogin::default(),
         asker: Asker::Service,
         operator: "",
         only_chain: Some(&chain.name),
-        is_offline: false,
+        expiry: ExpiryCheck::Exact,
+        is_check: true,
     });
     if found.basis != Basis::RememberedLogin {
         return None;
@@ -84,14 +80,18 @@ pub(crate) fn rules_of_remembered_login(
         .clients
         .iter()
         .find(|client| matches!(client.source, Source::Backend(_)))?;
-    Some(rules_with_status(client, chains, view))
+    Some(rules_with_status(client, view))
 }
 
-fn rules_with_status(client: &Client, chains: &LiveChains, view: StoreView<'_>) -> ClientRules {
+fn rules_with_status(client: &Client, view: StoreView<'_>) -> ClientRules {
     let user = client.user(view.store);
     let blocked = cut_off(client, user.as_ref(), view);
-    ClientRules {
+    let mut rules = ClientRules {
         blocked,
-        ..rules_of(client, user, chains, view)
+        ..rules_of(client, user, view)
+    };
+    if client.kept == KeptLogin::Nothing {
+        rules.connection = ConnectionValues::of_login(view.sent);
     }
+    rules
 }

@@ -5,13 +5,15 @@
 use std::collections::BTreeMap;
 
 use portcullis_model::auth::{
-    AclRule, Chain, ClientIdentity, Credentials, Link, Moment, NameKind, NameProof, Timestamp, UserKind, UserName,
-    UserRecord, UserSource,
+    AclRule, Chain, ClientIdentity, ConnectionValue, ConnectionValues, Credentials, Link, LiveChains, Moment, NameKind,
+    NameProof, Timestamp, UserKind, UserName, UserRecord, UserSource,
 };
 use portcullis_store::Store;
 use serde::{Deserialize, Serialize};
 
+use super::facts::{KeptLogin, LoginFacts};
 use super::proof::LoginProof;
+use super::question::PastLogin;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Client {
@@ -26,6 +28,9 @@ pub struct Client {
     /// The user name for rules, if that is not the one that the client has sent.
     pub(super) rule_name: Option<String>,
     pub source: Source,
+    /// Tickets and remembered logins have this behind their other bytes.
+    #[serde(skip)]
+    pub(super) kept: KeptLogin,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,6 +73,8 @@ pub(super) enum LoginTime {
 #[derive(Clone, Copy)]
 pub(crate) struct StoreView<'a> {
     pub(crate) store: &'a Store,
+    /// A client has the rule sources and the separators of the chain that has allowed it.
+    pub(crate) chains: &'a LiveChains,
     /// The names and the address that the broker has sent.
     pub(crate) sent: &'a Credentials,
     pub(crate) now: Timestamp,
@@ -85,6 +92,8 @@ pub(crate) struct AllowedLogin<'a> {
     pub(crate) identity: &'a ClientIdentity,
     /// The revision that the node had applied before it asked the chain.
     pub(crate) revision: u64,
+    /// A rule source of the chain reads the whole certificate, which is too long to keep otherwise.
+    pub(crate) keeps_certificate: bool,
 }
 
 impl<'a> AllowedLogin<'a> {
@@ -97,7 +106,36 @@ impl<'a> AllowedLogin<'a> {
             name_proof: link.map_or(NameProof::Subject, Link::name_proof),
             identity,
             revision,
+            keeps_certificate: chain
+                .sources
+                .iter()
+                .any(|source| source.reads.contains(&ConnectionValue::Certificate)),
         }
+    }
+}
+
+impl AllowedLogin<'_> {
+    fn facts(self, sent: &Credentials) -> KeptLogin {
+        let mut facts = LoginFacts {
+            connection: ConnectionValues::of_login(sent),
+            ends_at: self.identity.login_end(),
+            denying_groups: self.identity.denying_groups.clone(),
+            ..LoginFacts::default()
+        };
+        if !self.keeps_certificate {
+            facts.connection.cert_pem.take_if(|certificate| !certificate.is_empty());
+        }
+        let replacement = &self.identity.client_id_override;
+        if !replacement.is_empty() && *replacement != sent.client_id {
+            facts.client_ids = vec![sent.client_id.clone(), replacement.clone()];
+        }
+        for (kind, name) in &self.identity.stored_spellings {
+            match kind {
+                NameKind::Username => facts.stored_usernames.push(name.clone()),
+                NameKind::ClientId => facts.client_ids.push(name.clone()),
+            }
+        }
+        KeptLogin::Whole(Box::new(facts))
     }
 }
 
@@ -124,11 +162,13 @@ impl Client {
                 // The user can be newer than the revision, because the node has applied changes during the login.
                 login: LoginTime::Revision(login.revision.max(user.revision)),
                 subject,
+                kept: login.facts(sent),
                 ..Self::of_user(login.chain, login.authenticator, login.users.unwrap_or_default(), name)
             };
         }
         let mut client = Self::without_login(login.chain, identity.namespace(&sent.namespace));
         client.login = LoginTime::Revision(login.revision);
+        client.kept = login.facts(sent);
         if !login.authenticator.is_empty() {
             login.authenticator.clone_into(&mut client.authenticator);
             client.rule_name = identity.rule_name().map(str::to_owned);
@@ -177,7 +217,51 @@ impl Client {
             subject: String::new(),
             rule_name: None,
             source: Source::NoLogin,
+            kept: KeptLogin::Nothing,
         }
+    }
+
+    /// The address in the question, or else that of the login.
+    pub(super) fn address<'a>(&'a self, sent: &'a Credentials) -> &'a str {
+        let at_login = self
+            .kept
+            .facts()
+            .and_then(|facts| facts.connection.peer_host.as_deref());
+        match at_login {
+            Some(address) if sent.peer_host.is_empty() => address,
+            _ => &sent.peer_host,
+        }
+    }
+
+    /// Notes what the broker will send with each question, besides the names.
+    pub(crate) fn note_marks(&mut self, marks: &PastLogin, sent: &Credentials) {
+        let is_tagged = marks.is_tagged.is_some() && self.has_alias(sent);
+        if let KeptLogin::Whole(facts) = &mut self.kept {
+            facts.session_scope.clone_from(&marks.session_scope);
+            facts.is_tagged = is_tagged;
+        }
+    }
+
+    pub(super) fn connection(&self) -> Option<&ConnectionValues> {
+        Some(&self.kept.facts()?.connection)
+    }
+
+    pub(super) fn session_scope(&self) -> Option<&str> {
+        self.kept.facts()?.session_scope.as_deref()
+    }
+
+    /// Whether a connection in this mountpoint or virtual host can be the client's. An unknown one can be any.
+    pub(super) fn is_in_scope(&self, scope: Option<&str>) -> bool {
+        self.session_scope().zip(scope).is_none_or(|(own, asked)| own == asked)
+    }
+
+    pub(crate) fn is_tagged(&self) -> bool {
+        self.kept.facts().is_some_and(|facts| facts.is_tagged)
+    }
+
+    /// When the client must log in again.
+    pub(super) fn ends_at(&self) -> Option<Timestamp> {
+        self.kept.facts()?.ends_at
     }
 
     /// Whether the client has logged in without any credential.

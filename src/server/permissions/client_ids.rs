@@ -1,6 +1,6 @@
 //! Keeps the client IDs of tenants apart. A broker finds a session by its client ID alone, so a client with another's ID takes it over.
 
-use portcullis_model::auth::{UserDirectory as _, UserName, namespace_error};
+use portcullis_model::auth::{Chain, UserDirectory as _, UserName, namespace_error};
 use portcullis_store::Store;
 
 /// The clients of one namespace in one chain.
@@ -8,7 +8,7 @@ use portcullis_store::Store;
 pub(crate) struct Tenant<'a> {
     pub(crate) store: &'a Store,
     pub(crate) chain: &'a str,
-    /// Empty for the clients without a namespace, which have no limit.
+    /// Empty for the clients without a namespace.
     pub(crate) namespace: &'a str,
 }
 
@@ -19,6 +19,28 @@ pub(crate) struct Separator<'a> {
 }
 
 impl Tenant<'_> {
+    /// Like [`Self::client_id_error`], for a client of a running chain. A client without a namespace must stay out of the prefixes.
+    pub(crate) fn client_id_error_in(self, client_id: &str, chain: &Chain) -> Option<String> {
+        if self.namespace.is_empty() {
+            let rules = self.store.chain_rules(self.chain);
+            let owner = rules.namespace_in_client_id(client_id)?;
+            let databases = chain
+                .links
+                .iter()
+                .filter(|link| link.users.is_some())
+                .map(|link| link.id.as_str());
+            let is_tenant = self.store.has_namespace(self.chain, databases, owner);
+            return is_tenant.then(|| format!("has the prefix of the namespace `{owner}`"));
+        }
+        let separators = chain.links.iter().filter_map(|link| {
+            Some(Separator {
+                authenticator: &link.id,
+                sign: link.users?.separator?,
+            })
+        });
+        self.client_id_error(client_id, separators)
+    }
+
     /// Why the tenant cannot have this client ID, as the end of a sentence about the ID. `separators` are those of its chain.
     pub(crate) fn client_id_error<'s>(
         self,

@@ -1,9 +1,10 @@
 //! Decides whether a client is cut off, and why. Such a client may use no topic, and its broker should disconnect it.
 
-use portcullis_model::auth::{Ban, Credentials, NameKind, Reason, UserName, UserRecord};
-use portcullis_store::BannedNames;
+use portcullis_model::auth::{NoAuthenticator, Reason, UserName, UserRecord};
 
 use super::client::{BackendRights, Client, Source, StoreView};
+use super::facts::KeptLogin;
+use super::names::ban_of;
 
 /// `user` is the result of [`Client::user`].
 pub(super) fn cut_off(client: &Client, user: Option<&UserRecord>, view: StoreView<'_>) -> Option<Reason> {
@@ -13,9 +14,32 @@ pub(super) fn cut_off(client: &Client, user: Option<&UserRecord>, view: StoreVie
     let own_reason = match &client.source {
         Source::User { .. } => user_reason(client, user, view),
         Source::Backend(rights) => backend_reason(client, rights, view),
-        Source::NoLogin => None,
+        Source::NoLogin => has_lost_open_chain(client, view).then_some(Reason::CredentialExpired),
     };
-    own_reason.or_else(|| is_in_deleted_namespace(client, view).then_some(Reason::NamespaceDeleted))
+    own_reason
+        .or_else(|| end_reason(client, view))
+        .or_else(|| is_in_deleted_namespace(client, view).then_some(Reason::NamespaceDeleted))
+}
+
+fn end_reason(client: &Client, view: StoreView<'_>) -> Option<Reason> {
+    if view.now < client.ends_at()? {
+        return None;
+    }
+    match client.source {
+        Source::User { .. } => Some(Reason::CredentialExpired),
+        Source::Backend(_) | Source::NoLogin => Some(Reason::TokenExpired),
+    }
+}
+
+/// Whether a chain without an enabled authenticator has admitted the client, and a new login would no longer be admitted so.
+fn has_lost_open_chain(client: &Client, view: StoreView<'_>) -> bool {
+    if client.kept == KeptLogin::Nothing {
+        return false;
+    }
+    let own = view.chains.named(&client.chain);
+    let of_listener = view.chains.named(&view.sent.listener);
+    view.store.settings().no_authenticator == NoAuthenticator::Deny
+        || own.into_iter().chain(of_listener).any(|chain| chain.has_enabled_link())
 }
 
 fn user_reason(client: &Client, user: Option<&UserRecord>, view: StoreView<'_>) -> Option<Reason> {
@@ -47,7 +71,8 @@ fn backend_reason(client: &Client, rights: &BackendRights, view: StoreView<'_>) 
     if has_got_user(client, view) {
         return Some(Reason::CredentialExpired);
     }
-    // Without its own rights the client would have the rules of the chain, which can allow more.
+    // This concerns a token with `disconnect_after_expire = false`, whose login has no end. Without its own rights the client would
+    // have the rules of the chain, which can allow more.
     let has_own_rights = !rights.acl.is_empty() || !rights.attributes.is_empty() || client.rule_name.is_some();
     (has_own_rights && rights.has_expired(view.now)).then_some(Reason::TokenExpired)
 }
@@ -75,50 +100,4 @@ pub(crate) fn is_in_deleted_namespace(client: &Client, view: StoreView<'_>) -> b
     };
     let namespaces = [&client.namespace, &view.sent.namespace.name];
     namespaces.into_iter().any(|name| !name.is_empty() && is_deleted(name))
-}
-
-/// A ban of the names that the client has sent, or of those that its login has proved.
-pub(crate) fn ban_of(client: &Client, view: StoreView<'_>) -> Option<Ban> {
-    if !view.store.has_bans() {
-        return None;
-    }
-    let in_own_namespace = BannedNames {
-        namespace: &client.namespace,
-        ..sent_names(view.sent)
-    };
-    let ban_of_names = |names| view.store.ban_of(names, view.now);
-    let ban_of_proven = |name: &str, id_type| {
-        let names = BannedNames {
-            namespace: &client.namespace,
-            username: name,
-            client_id: if id_type == NameKind::ClientId { name } else { "" },
-            address: "",
-        };
-        view.store.ban_of(names, view.now)
-    };
-    let ban_of_source = || match &client.source {
-        Source::User {
-            user_id,
-            id_type,
-            separator,
-        } => ban_of_proven(user_id, *id_type).or_else(|| {
-            let separator = separator.as_ref()?;
-            let full_name = format!("{}{separator}{user_id}", client.namespace);
-            ban_of_proven(&full_name, *id_type)
-        }),
-        Source::Backend(_) | Source::NoLogin => ban_of_proven(client.rule_name.as_deref()?, NameKind::Username),
-    };
-    ban_of_names(sent_names(view.sent))
-        .or_else(|| ban_of_names(in_own_namespace))
-        .or_else(|| ban_of_proven(&client.subject, NameKind::Username))
-        .or_else(ban_of_source)
-}
-
-pub(crate) fn sent_names(sent: &Credentials) -> BannedNames<'_> {
-    BannedNames {
-        namespace: &sent.namespace.name,
-        username: &sent.username,
-        client_id: &sent.client_id,
-        address: &sent.peer_host,
-    }
 }

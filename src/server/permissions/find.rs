@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use portcullis_model::auth::Reason;
 
+use super::aliases::keep_same_tag;
 use super::client::{Client, LoginTime, Source};
 use super::cut_off::cut_off;
 use super::least::{Basis, Candidate, ClientPermissions};
@@ -44,6 +45,12 @@ impl LoginMemory {
         let mut candidates = self.clients_by_names(question);
         for candidate in &mut candidates {
             forgotten::spare_if_older_than_its_user(&mut candidate.client, self, question.view.store);
+        }
+        if candidates
+            .iter()
+            .all(|candidate| forgotten::has_foreign_client_id(&candidate.client, question))
+        {
+            candidates = vec![Candidate::refused(question, Reason::ClientIdMismatch)];
         }
         ClientPermissions::new(Basis::Names, candidates, question)
     }
@@ -89,11 +96,22 @@ impl LoginMemory {
             namespace: &view.sent.namespace.name,
             listener: &view.sent.listener,
             chain: &question.chain.name,
+            is_proven_name: false,
         };
         // A login at one broker says nothing about the clients of another.
         let operator = (question.asker == Asker::Broker).then_some(question.operator);
         let mut found = remembered::find(&self.table, place, operator, view.now);
+        if found.is_empty() && question.is_check {
+            let by_proven_name = LoginPlace {
+                is_proven_name: true,
+                ..place
+            };
+            found = remembered::find(&self.table, by_proven_name, operator, view.now);
+        }
         found.retain(|found| is_within_scope(&found.client, question) && fits_past_login(&found.client, question));
+        if let Some(is_tagged) = question.past.is_tagged {
+            keep_same_tag(&mut found, is_tagged);
+        }
         if found.iter().any(|found| found.is_of(question.operator)) {
             found.retain(|found| found.is_of(question.operator));
         } else {
@@ -117,7 +135,8 @@ fn is_within_scope(client: &Client, question: Question<'_>) -> bool {
 
 fn fits_past_login(client: &Client, question: Question<'_>) -> bool {
     let authenticator = &question.past.authenticator;
-    authenticator.is_empty() || *authenticator == client.authenticator
+    (authenticator.is_empty() || *authenticator == client.authenticator)
+        && client.is_in_scope(question.past.session_scope.as_deref())
 }
 
 /// A remembered login is the latest one of its client, but the caller can know when the very connection has begun.

@@ -4,10 +4,11 @@ use portcullis_model::auth::{Link, NameProof, Reason, UserKind, UserName, namesp
 use portcullis_store::Store;
 
 use super::client::{BackendRights, Client, LoginTime, Source};
+use super::client_ids::Tenant;
 use super::least::Candidate;
 use super::memory::LoginMemory;
 use super::proof::LoginProof;
-use super::question::Question;
+use super::question::{Asker, Question};
 use super::removals::RemovedName;
 
 /// Every built-in user that can have these names, and a client without rules of its own if a token or a backend can have admitted it.
@@ -87,6 +88,36 @@ pub(super) fn is_certificate_of_other_namespace(question: Question<'_>) -> bool 
     !sent.namespace.name.is_empty()
         && links.iter().any(names_other_namespace)
         && links.iter().all(|link| users_at(link, question).is_empty())
+}
+
+/// Whether the login of this user would be refused for its client ID. A broker can admit a certificate without a login, and
+/// go-auth a password from its cache.
+pub(super) fn has_foreign_client_id(client: &Client, question: Question<'_>) -> bool {
+    if question.asker == Asker::Service || !matches!(client.source, Source::User { .. }) {
+        return false;
+    }
+    if question.asker == Asker::Broker && is_tied_to_other_client_id(client, question) {
+        return true;
+    }
+    let tenant = Tenant {
+        store: question.view.store,
+        chain: &client.chain,
+        namespace: &client.namespace,
+    };
+    tenant
+        .client_id_error_in(&question.view.sent.client_id, question.chain)
+        .is_some()
+}
+
+/// Not every question of a broker has the client ID, so a missing one proves nothing.
+fn is_tied_to_other_client_id(client: &Client, question: Question<'_>) -> bool {
+    let sent = question.view.sent;
+    let users = question.chain.link(&client.authenticator).and_then(|link| link.users);
+    let (Some(users), Some(user)) = (users, client.user(question.view.store)) else {
+        return false;
+    };
+    let required = users.required_client_id(&user.client_id, &sent.username);
+    !required.is_empty() && !sent.client_id.is_empty() && required != sent.client_id
 }
 
 /// The user that a login with these names would find at this authenticator now.

@@ -1,4 +1,4 @@
-//! The key that seals tickets and the file of remembered logins.
+//! The key that seals tickets and the files of remembered logins and verified passwords.
 
 use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use portcullis_model::auth::ClusterKey;
@@ -8,6 +8,7 @@ use portcullis_model::auth::ClusterKey;
 pub(crate) enum Purpose {
     Ticket = 1,
     SavedLogins = 2,
+    SavedPasswords = 3,
 }
 
 /// All nodes of a cluster have the same key. A restore and a rotation after a compromise each replace it.

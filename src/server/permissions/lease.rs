@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use portcullis_model::auth::{Chain, ClientRules, Reason, topic_list};
+use portcullis_model::auth::{Chain, ClientRules, FailureScope, Reason, topic_list};
 use portcullis_store::name_bucket;
 
-use super::client::{Source, StoreView};
+use super::client::StoreView;
 use super::least::{Basis, ClientPermissions};
+use super::names::AllNames;
 use super::released;
 
 /// A question extends what the nodes remember of a long ticket, so the broker must ask now and then.
@@ -27,6 +28,32 @@ pub(crate) struct Lease {
     pub(crate) expires_in: Option<Duration>,
     /// A new list costs a lookup at a rule source, so the broker should fetch none for an idle client.
     pub(crate) needs_lookup: bool,
+    /// Like `expires_in`, without the answers of sources. A broker that bridges their outages takes this.
+    pub(crate) rights_end_in: Option<Duration>,
+    /// The list leaves the topics of this source to the node.
+    pub(crate) missing_source: Option<MissingSource>,
+    pub(crate) must_log_in: bool,
+}
+
+/// A rule source without an answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct MissingSource {
+    pub(crate) id: String,
+    pub(crate) reason: Reason,
+    /// The source has not failed, and its answer can still come.
+    pub(crate) is_late: bool,
+}
+
+impl MissingSource {
+    fn of(rules: &ClientRules) -> Option<Self> {
+        let error = rules.source_failure()?;
+        let is_slow = error.reason == Reason::BackendTimeout && error.scope == FailureScope::Login;
+        Some(Self {
+            id: rules.failed_source()?.to_owned(),
+            reason: error.reason,
+            is_late: is_slow || error.reason.is_undecided(),
+        })
+    }
 }
 
 impl ClientPermissions {
@@ -36,7 +63,8 @@ impl ClientPermissions {
             .next_expiry
             .map(|end| Duration::from_millis(end.0.saturating_sub(view.now.0)));
         let sources_end = self.rules.iter().filter_map(ClientRules::sources_valid_for).min();
-        let has_failure = self.rules.iter().any(|rules| rules.source_failure().is_some());
+        let missing_source = self.missing_source();
+        let has_failure = missing_source.is_some();
         let mut renewable_for = self.renewable_for(view).min(sources_end.unwrap_or(Duration::MAX));
         if has_failure {
             renewable_for = renewable_for.min(RENEWABLE_AFTER_FAILURE);
@@ -47,7 +75,14 @@ impl ClientPermissions {
             renewable_for,
             expires_in: own_end.into_iter().chain(sources_end).min(),
             needs_lookup: has_failure || sources_end.is_some(),
+            rights_end_in: own_end,
+            missing_source,
+            must_log_in: self.must_log_in(),
         }
+    }
+
+    pub(crate) fn missing_source(&self) -> Option<MissingSource> {
+        self.rules.iter().find_map(MissingSource::of)
     }
 
     fn renewable_for(&self, view: StoreView<'_>) -> Duration {
@@ -76,17 +111,13 @@ impl ClientPermissions {
                 buckets.push(bucket);
             }
         };
-        add(&sent.username);
-        add(&sent.client_id);
         for client in &self.clients {
-            add(&client.subject);
-            add(client.rule_name.as_deref().unwrap_or_default());
-            if let Source::User { user_id, separator, .. } = &client.source {
-                add(user_id);
-                if let Some(separator) = separator {
-                    add(&format!("{}{separator}{user_id}", client.namespace));
-                }
-            }
+            let names = AllNames::of(client, view);
+            names
+                .usernames
+                .iter()
+                .chain(&names.client_ids)
+                .for_each(|name| add(name));
         }
         // Without a ticket, a user that is created later can become one of the clients.
         for users in chain.links.iter().filter_map(|link| link.users) {

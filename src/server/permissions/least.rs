@@ -1,14 +1,17 @@
 //! Gives a client the least of the rights of all clients that it can be.
 
+use std::collections::BTreeSet;
+
 use portcullis_model::auth::{
-    Access, ClientNames, ClientRules, Link, NameKind, NameProof, Permission, Reason, SourceCall, SourcePurpose,
-    Timestamp,
+    Access, Chain, ClientNames, ClientRules, ConnectionValue, ConnectionValues, Link, NameKind, NameProof, Permission,
+    Reason, SourceCall, SourcePurpose, Timestamp,
 };
 
 use super::Asker;
 use super::client::{Client, LoginTime, Source};
 use super::cut_off::cut_off;
-use super::question::Question;
+use super::expiry::{self, Standing};
+use super::question::{ExpiryCheck, Question};
 use super::rules::rules_of;
 
 /// How the node knows who a client is.
@@ -38,8 +41,20 @@ pub struct ClientPermissions {
     pub(super) rules: Vec<ClientRules>,
     /// When the next of their users and tokens expires.
     pub(super) next_expiry: Option<Timestamp>,
+    /// The worst standing among them.
+    pub standing: Standing,
+    /// The worst end of a login among them.
+    login_end: LoginEnd,
     /// The highest revision at which a ticket or a remembered login says that one of them has logged in; 0 if none does.
     pub(crate) login_revision: u64,
+}
+
+/// Whether a new login would help a client. Later variants are worse.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum LoginEnd {
+    NotEnded,
+    MustLogIn,
+    Final,
 }
 
 impl From<Client> for Candidate {
@@ -88,6 +103,8 @@ impl ClientPermissions {
             clients: Vec::with_capacity(candidates.len()),
             rules: Vec::with_capacity(candidates.len()),
             next_expiry: None,
+            standing: Standing::Valid,
+            login_end: LoginEnd::NotEnded,
             login_revision: 0,
         };
         for candidate in candidates {
@@ -98,26 +115,41 @@ impl ClientPermissions {
 
     fn add(&mut self, candidate: Candidate, question: Question<'_>) {
         let mut client = candidate.client;
-        if let Source::Backend(rights) = &mut client.source
-            && question.is_offline
-        {
-            rights.expires_at = None;
+        let mut user = client.user(question.view.store);
+        expiry::spare(&mut client, user.as_mut(), question);
+        let next_expiry = expiry::next(&client, user.as_ref(), question.view.now);
+        self.next_expiry = self.next_expiry.into_iter().chain(next_expiry).min();
+
+        let mut blocked = cut_off(&client, user.as_ref(), question.view).or(candidate.refusal);
+        if let Some(reason) = blocked {
+            let standing = match candidate.refusal {
+                Some(_) => Standing::Revoked,
+                None => expiry::standing_of_cut_off(&client, user.as_ref(), question.view),
+            };
+            let has_only_lost_login = standing == Standing::Revoked
+                && candidate.refusal.is_none()
+                && expiry::has_only_lost_login(&client, user.as_ref(), question.view);
+            let must_log_in = has_only_lost_login || is_unknown_login(reason);
+            self.login_end = self.login_end.max(if must_log_in {
+                LoginEnd::MustLogIn
+            } else {
+                LoginEnd::Final
+            });
+            if has_only_lost_login && question.expiry == ExpiryCheck::Stored {
+                blocked = None;
+            } else {
+                self.standing = self.standing.max(standing);
+            }
         }
-        let user = client.user(question.view.store);
-        let expiry = match &client.source {
-            Source::Backend(rights) => rights.expires_at,
-            Source::User { .. } | Source::NoLogin => user.as_ref().and_then(|user| user.expires_at),
-        };
-        if let Some(end) = expiry
-            && end > question.view.now
-        {
-            self.next_expiry = Some(self.next_expiry.map_or(end, |other| other.min(end)));
-        }
-        let blocked = cut_off(&client, user.as_ref(), question.view).or(candidate.refusal);
         let mut rules = ClientRules {
             blocked,
-            ..rules_of(&client, user, question.chains, question.view)
+            ..rules_of(&client, user, question.view)
         };
+        // No login was forgotten here: the client has had none, or the caller vouches for all that it sends.
+        let is_vouched = self.basis == Basis::Names && question.asker == Asker::Service;
+        if (is_vouched || self.basis == Basis::NoTicket) && !rules.sources.is_empty() {
+            rules.connection = ConnectionValues::of_login(question.view.sent);
+        }
         // A forgotten client can have had a token whose claim gave it another name than the one that it sends.
         if self.basis == Basis::Names
             && client.source == Source::NoLogin
@@ -132,8 +164,7 @@ impl ClientPermissions {
                 rule_name: Some(String::new()),
                 ..client.clone()
             };
-            self.rules
-                .push(rules_of(&nameless, None, question.chains, question.view));
+            self.rules.push(rules_of(&nameless, None, question.view));
         }
         // The caller can have checked the name itself, as a broker does with a certificate.
         if self.basis == Basis::Names && client.source == Source::NoLogin && !rules.sources.is_empty() {
@@ -141,7 +172,7 @@ impl ClientPermissions {
                 self.rules.push(rules.clone());
             }
             let name = &question.view.sent.username;
-            rules.sources = question.chains.source_steps(&client.chain, name, name);
+            rules.sources = question.view.chains.source_steps(&client.chain, name, name);
         }
         if rules.is_superuser && candidate.is_unproven {
             self.rules.push(ClientRules {
@@ -159,15 +190,43 @@ impl ClientPermissions {
         self.clients.push(client);
     }
 
-    /// Why the client may do nothing, and should be disconnected.
+    /// Why the client may do nothing. Its [`Standing`] says whether it must be disconnected.
     pub fn cut_off(&self) -> Option<Reason> {
         self.rules.iter().find_map(|rules| rules.blocked)
+    }
+
+    /// Whether the login has ended, and nothing else keeps the client from its rights.
+    pub(crate) fn must_log_in(&self) -> bool {
+        self.login_end == LoginEnd::MustLogIn
+    }
+
+    /// Whether the client's own login can have given it more than the node assumes without it.
+    pub(crate) fn is_guess(&self, chain: &Chain) -> bool {
+        let gives_rights = |link: &Link| link.users.is_none() && link.anonymous.is_none();
+        match self.cut_off() {
+            Some(Reason::Banned) => false,
+            Some(reason) if is_unknown_login(reason) => true,
+            _ => self.basis == Basis::Names && (self.clients.len() > 1 || chain.links.iter().any(gives_rights)),
+        }
     }
 
     pub fn is_superuser(&self) -> bool {
         self.rules
             .iter()
             .all(|rules| rules.is_superuser && rules.blocked.is_none())
+    }
+
+    /// The values that a source reads, and that the node has taken for empty because it knows no login.
+    pub fn assumed_empty(&self) -> BTreeSet<ConnectionValue> {
+        if self.basis != Basis::Names {
+            return BTreeSet::new();
+        }
+        self.rules.iter().flat_map(ClientRules::empty_values).collect()
+    }
+
+    /// When the login of a client with a ticket ends by itself.
+    pub(crate) fn login_ends_at(&self) -> Option<Timestamp> {
+        self.clients.iter().filter_map(Client::ends_at).min()
     }
 
     pub(crate) fn has_sources(&self) -> bool {
@@ -218,6 +277,10 @@ impl ClientPermissions {
         let least = self.rules.iter().map(decide).reduce(lesser);
         least.unwrap_or_else(|| ClientRules::default().decide(access, names))
     }
+}
+
+const fn is_unknown_login(reason: Reason) -> bool {
+    matches!(reason, Reason::LoginForgotten | Reason::TicketInvalid)
 }
 
 /// Whether a client of this authenticator can send the user name of another.

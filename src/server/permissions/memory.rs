@@ -3,8 +3,10 @@
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwapOption;
-use portcullis_model::auth::{Chain, ClientIdentity, ClientNames, Credentials, LoginEntry, NAMESPACE_ATTRIBUTE};
-use portcullis_store::{Store, TICKETS_VERSION};
+use portcullis_model::auth::{
+    Chain, ClientIdentity, ClientNames, Credentials, Feature, LoginEntry, NAMESPACE_ATTRIBUTE,
+};
+use portcullis_store::Store;
 
 use super::client::{AllowedLogin, Client, StoreView};
 use super::key::LoginKey;
@@ -42,6 +44,8 @@ pub(crate) struct NewLogin<'a> {
 pub(crate) struct AddedLogin {
     /// The ticket is empty if the caller cannot use one.
     pub(crate) ticket: String,
+    /// The broker must tag the connection, and send that tag with each question.
+    pub(crate) is_tagged: bool,
     /// Without these entries, another node would give the client the rights of an earlier login with its names.
     pub(crate) urgent_entries: Vec<LoginEntry>,
 }
@@ -69,16 +73,22 @@ impl LoginMemory {
         Some(key)
     }
 
+    /// Reads all remembered logins, so it blocks.
+    pub(crate) fn has_login_in(&self, namespace: &str, store: &Store) -> bool {
+        remembered::has_login_in(&self.table, namespace, store)
+    }
+
     /// Prepares for questions about the client of a login.
     pub(crate) fn add_login(&self, login: NewLogin<'_>, view: StoreView<'_>) -> AddedLogin {
         let mut added = AddedLogin::default();
         if login.later == LaterQuestions::None {
             return added;
         }
-        if view.store.cluster_version() < TICKETS_VERSION {
+        if !view.store.has(Feature::Tickets) {
             released::remember(self, login, view);
             return added;
         }
+        added.is_tagged = login.client.is_tagged();
         let key = self.key(view.store);
         let names = later_names(view.sent, login.allowed.identity);
         if login.later != LaterQuestions::ByTicket {
@@ -120,13 +130,35 @@ impl LoginMemory {
                     namespace,
                     listener: &view.sent.listener,
                     chain: &login.chain.name,
+                    is_proven_name: false,
                 };
                 if !is_found_by_name || remembered::has_any(&self.table, place, view.now) {
                     urgent.extend(remembered::add(&self.table, place, login, view));
                 }
             }
         }
+        self.remember_proven_name(login, view);
         urgent
+    }
+
+    /// An operator knows the client of a token by the name in its claim, which the denials show.
+    fn remember_proven_name(&self, login: NewLogin<'_>, view: StoreView<'_>) {
+        if view.sent.username.is_empty() || !login.client.has_alias(view.sent) {
+            return;
+        }
+        for namespace in later_namespaces(view.sent, login.client) {
+            let place = LoginPlace {
+                names: ClientNames {
+                    username: &login.client.subject,
+                    ..view.sent.names()
+                },
+                namespace,
+                listener: &view.sent.listener,
+                chain: &login.chain.name,
+                is_proven_name: true,
+            };
+            remembered::add(&self.table, place, login, view);
+        }
     }
 }
 
@@ -138,6 +170,8 @@ fn is_found_by_name(login: NewLogin<'_>, view: StoreView<'_>) -> bool {
     let claimed = users.claimed(&view.sent.namespace, users.id_type.pick(view.sent.names()));
     login.asker == Asker::Service
         && login.chain.links.len() == 1
+        && login.chain.sources.is_empty()
+        && login.client.ends_at().is_none()
         && claimed.namespace == user.namespace
         && claimed.user_id == user.user_id
         && !has_namespace_from_attribute(view.sent)

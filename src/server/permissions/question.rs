@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use portcullis_model::auth::{Chain, LiveChains, Timestamp};
+use portcullis_model::auth::{Chain, Timestamp};
 
 use super::client::{LoginTime, StoreView};
 use super::ticket;
@@ -47,6 +47,10 @@ pub struct PastLogin {
     pub authenticator: String,
     /// The name that the client's token or certificate has proved, or else the ID of its user.
     pub subject: String,
+    /// The mountpoint or virtual host of the connection, if the broker keeps a session for the client ID in each.
+    pub session_scope: Option<String>,
+    /// Whether the connection has the tag that its login got for an alias. `None` if the broker passes no tags on.
+    pub is_tagged: Option<bool>,
 }
 
 #[derive(Clone, Copy)]
@@ -54,16 +58,30 @@ pub(crate) struct Question<'a> {
     pub(crate) view: StoreView<'a>,
     /// The chain that would decide a login with this listener now.
     pub(crate) chain: &'a Chain,
-    /// A client has the rule sources of the chain that has allowed it.
-    pub(crate) chains: &'a LiveChains,
+
     pub(crate) past: &'a PastLogin,
     pub(crate) asker: Asker,
     /// The id of the caller's API key.
     pub(crate) operator: &'a str,
     /// The only chain that this key may use.
     pub(crate) only_chain: Option<&'a str>,
-    /// The client's connection has ended, so the expiry of its token does not count.
-    pub(crate) is_offline: bool,
+    pub(crate) expiry: ExpiryCheck,
+    /// An operator asks, who knows the client by the name that its login has proved.
+    pub(crate) is_check: bool,
+}
+
+/// How the expiry of a login counts for a question.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ExpiryCheck {
+    #[default]
+    Exact,
+    /// The broker closes the connection at the expiry, and then asks about the will as about any other message.
+    SparesWill,
+    /// The connection has ended, and the broker asks for its will.
+    Offline,
+    /// The broker asks for a retained message, or for a queue that it checks again after the next login. So a client that only has to
+    /// log in again keeps its rights.
+    Stored,
 }
 
 impl PastLogin {

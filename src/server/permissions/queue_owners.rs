@@ -46,6 +46,8 @@ struct StoredOwner {
 pub(crate) struct QueueClaim {
     key: LoginEntryKey,
     identities: Vec<u64>,
+    /// When the client's namespace was last deleted. Older queues have belonged to an earlier tenant.
+    deleted_at: Option<Timestamp>,
 }
 
 /// Whether queues can be in use that were declared under a release which did not record their owners.
@@ -55,7 +57,7 @@ pub(crate) fn expects_queues_without_owner(view: StoreView<'_>) -> bool {
 
 impl QueueClaim {
     /// `clients` are all that the sent names can mean.
-    pub(crate) fn new(queue: ServerNamedQueue<'_>, sent: &Credentials, clients: &[Client]) -> Self {
+    fn new(queue: ServerNamedQueue<'_>, sent: &Credentials, clients: &[Client]) -> Self {
         let number = u64::from_le_bytes(digest(&[queue.vhost.as_bytes(), queue.name.as_bytes()]));
         let user = digest(&[sent.namespace.name.as_bytes(), sent.username.as_bytes()]);
         let key = LoginEntryKey {
@@ -67,6 +69,18 @@ impl QueueClaim {
         Self {
             key,
             identities: clients.iter().map(identity_of).collect(),
+            deleted_at: None,
+        }
+    }
+
+    /// The claim of clients whose namespace can have had an earlier tenant.
+    pub(crate) fn in_store(queue: ServerNamedQueue<'_>, view: StoreView<'_>, clients: &[Client]) -> Self {
+        let deletions = clients
+            .iter()
+            .filter_map(|client| view.store.namespace_deletion(&client.namespace));
+        Self {
+            deleted_at: deletions.map(|deletion| deletion.moment.at).max(),
+            ..Self::new(queue, view.sent, clients)
         }
     }
 
@@ -87,7 +101,7 @@ impl QueueClaim {
             .identities
             .iter()
             .all(|identity| owner.identities.contains(identity));
-        if entry.key != self.key || !is_same_client {
+        if entry.key != self.key || !is_same_client || Some(owner.declared_at) <= self.deleted_at {
             return QueueOwner::AnotherClient;
         }
         if entry.written_at.plus(RENEWED_AFTER) <= now {

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use portcullis_model::auth::encoding::{decode_frame, encode_frame};
+use portcullis_model::auth::encoding::encode_frame;
 use portcullis_model::auth::{CacheTag, ClientNames, Credentials, LoginEntry, LoginEntryKey, Timestamp};
+use portcullis_store::Store;
 use serde::{Deserialize, Serialize};
 
 use super::client::{Client, LoginTime, Source, StoreView};
 use super::cut_off::cut_off;
+use super::facts::KeptLogin;
 use super::memory::NewLogin;
 use super::table::{LoginTable, digest};
 
@@ -26,6 +28,7 @@ struct StoredLogin {
 /// A client that has logged in with the names of a question.
 pub(super) struct RememberedClient {
     pub(super) client: Client,
+    listener: String,
     entry: LoginEntry,
 }
 
@@ -37,12 +40,19 @@ pub(super) struct LoginPlace<'a> {
     /// Either the listener or the chain must be equal, because a listener can get another chain while its clients are connected.
     pub(super) listener: &'a str,
     pub(super) chain: &'a str,
+    /// The user name is the one that the login has proved in place of the sent one. Only the checks of operators look here.
+    pub(super) is_proven_name: bool,
 }
 
 impl LoginPlace<'_> {
     /// The tag is a digest, because a user name can be a token.
     fn tag(self) -> CacheTag {
-        digest(&[self.names.username, self.names.client_id, self.namespace].map(str::as_bytes))
+        let [username, client_id, namespace] =
+            [self.names.username, self.names.client_id, self.namespace].map(str::as_bytes);
+        if self.is_proven_name {
+            return digest(&[b"proven", username, client_id, namespace]);
+        }
+        digest(&[username, client_id, namespace])
     }
 
     /// Whether a question at this place would find the client cut off.
@@ -64,10 +74,15 @@ impl LoginPlace<'_> {
     fn clients(self, entries: Vec<LoginEntry>) -> Vec<RememberedClient> {
         let mut clients = Vec::new();
         for entry in entries {
-            if let Ok((StoredLogin { listener, client }, _)) = decode_frame(&entry.bytes)
+            if let Some((StoredLogin { listener, client }, kept)) = KeptLogin::decode_behind(&entry.bytes)
                 && (listener == self.listener || client.chain == self.chain)
             {
-                clients.push(RememberedClient { client, entry });
+                let client = Client { kept, ..client };
+                clients.push(RememberedClient {
+                    client,
+                    listener,
+                    entry,
+                });
             }
         }
         clients.sort_by_key(|found| std::cmp::Reverse(found.entry.written_at));
@@ -81,7 +96,7 @@ impl RememberedClient {
     }
 
     pub(super) fn is_of(&self, operator: &str) -> bool {
-        self.entry.key.operator == number_of(operator)
+        self.entry.key.operator == operator_digest(operator)
     }
 
     /// Extends the entry. Otherwise a client that stays connected would be forgotten.
@@ -97,7 +112,7 @@ pub(super) fn find(
     operator: Option<&str>,
     now: Timestamp,
 ) -> Vec<RememberedClient> {
-    place.clients(table.find(place.tag(), operator.map(number_of), now))
+    place.clients(table.find(place.tag(), operator.map(operator_digest), now))
 }
 
 pub(super) fn has_any(table: &LoginTable, place: LoginPlace<'_>, now: Timestamp) -> bool {
@@ -117,8 +132,8 @@ pub(super) fn add(
     let NewLogin { operator, client, .. } = login;
     let key = LoginEntryKey {
         names: place.tag(),
-        operator: number_of(operator),
-        client: identity_of(client),
+        operator: operator_digest(operator),
+        client: number_of_session(client),
     };
     let entries = table.find(key.names, None, view.now);
     // The earlier entry can come from a node with a fast clock.
@@ -136,19 +151,28 @@ pub(super) fn add(
 
     let mut is_urgent = false;
     let mut is_known = false;
-    for earlier in place
-        .clients(entries)
-        .iter()
-        .filter(|earlier| earlier.entry.key.operator == key.operator)
-    {
+    let mut earlier_logins = place.clients(entries);
+    earlier_logins.retain(|earlier| {
+        earlier.entry.key.operator == key.operator
+            && (earlier.entry.key == key || can_be_confused(&earlier.client, client))
+    });
+    for earlier in &earlier_logins {
         let is_cut_off = || place.is_cut_off(&earlier.client, view);
+        let has_other_values = !login.chain.sources.is_empty() && earlier.client.connection() != client.connection();
+        let is_different = earlier.entry.key != key || has_other_rules(&earlier.client, client) || has_other_values;
         // A question that is denied fetches the new logins by itself.
-        is_urgent |= (earlier.entry.key != key || has_other_rules(&earlier.client, client)) && !is_cut_off();
+        is_urgent |= is_different && !is_cut_off();
         if earlier.entry.key != key {
-            if is_cut_off() {
+            // Release 0.3.0 has kept the client under a key without its mountpoint.
+            let is_same_session = earlier.entry.key.client == identity_of(client)
+                && earlier.listener == place.listener
+                && earlier.client.kept == KeptLogin::WithoutFacts;
+            if is_same_session || is_cut_off() {
                 table.put(new_entry(earlier.entry.key, Vec::new()), view.now);
             }
         } else if Some(earlier.logged_in_at()) == latest
+            // The listener can get a chain of its own, and then only its name finds the entry.
+            && earlier.listener == place.listener
             && has_same_rights(&earlier.client, client)
             && (is_as_valid_as(&earlier.client, login, view) || !is_cut_off())
         {
@@ -163,7 +187,7 @@ pub(super) fn add(
         listener: place.listener.to_owned(),
         client: client.clone(),
     };
-    let entry = new_entry(key, encode_frame(&login).ok()?);
+    let entry = new_entry(key, client.kept.encode_behind(&login)?);
     let urgent = is_urgent.then(|| entry.clone());
     table.put(entry, view.now);
     urgent
@@ -175,7 +199,7 @@ pub(super) fn keep_for_tickets(table: &LoginTable, client: &Client, now: Timesta
         login: LoginTime::Unknown,
         ..client.clone()
     };
-    let bytes = encode_frame(&without_time).ok()?;
+    let bytes = client.kept.encode_behind(&without_time)?;
     let names = digest(&[&bytes]);
     if of_ticket(table, names, now).is_none() {
         let key = LoginEntryKey {
@@ -200,8 +224,8 @@ pub(super) fn keep_for_tickets(table: &LoginTable, client: &Client, now: Timesta
 pub(super) fn of_ticket(table: &LoginTable, digest: CacheTag, now: Timestamp) -> Option<Client> {
     let entry = table.find(digest, None, now).pop()?;
     extend(table, &entry, now);
-    let (client, _) = decode_frame(&entry.bytes).ok()?;
-    Some(client)
+    let (client, kept) = KeptLogin::decode_behind(&entry.bytes)?;
+    Some(Client { kept, ..client })
 }
 
 fn extend(table: &LoginTable, entry: &LoginEntry, now: Timestamp) {
@@ -217,8 +241,23 @@ fn extend(table: &LoginTable, entry: &LoginEntry, now: Timestamp) {
     }
 }
 
-fn number_of(operator: &str) -> u64 {
+/// The id of an API key as the keys of entries have it.
+pub(crate) fn operator_digest(operator: &str) -> u64 {
     u64::from_le_bytes(digest(&[operator.as_bytes()]))
+}
+
+/// Separates the logins of one client at several mountpoints, whose connections do not replace each other.
+fn number_of_session(client: &Client) -> u64 {
+    let identity = identity_of(client);
+    match client.session_scope() {
+        Some(scope) => u64::from_le_bytes(digest(&[&identity.to_le_bytes(), scope.as_bytes()])),
+        None => identity,
+    }
+}
+
+/// Whether a question of one client can find the login of the other, if their names are equal.
+fn can_be_confused(one: &Client, other: &Client) -> bool {
+    one.is_in_scope(other.session_scope()) && one.is_tagged() == other.is_tagged()
 }
 
 /// Returns a number that is equal for all logins of one user or subject. The names at the login identify the client of a backend, but prove nothing about the
@@ -247,7 +286,10 @@ fn is_as_valid_as(earlier: &Client, login: NewLogin<'_>, view: StoreView<'_>) ->
 }
 
 fn has_same_rights(earlier: &Client, later: &Client) -> bool {
-    earlier.source == later.source && earlier.subject == later.subject && earlier.rule_name == later.rule_name
+    earlier.source == later.source
+        && earlier.kept == later.kept
+        && earlier.subject == later.subject
+        && earlier.rule_name == later.rule_name
 }
 
 /// Most new tokens of a client differ only in their expiry, which does not count here.
@@ -256,4 +298,26 @@ fn has_other_rules(earlier: &Client, later: &Client) -> bool {
         return false;
     };
     earlier.is_superuser != later.is_superuser || earlier.acl != later.acl || earlier.attributes != later.attributes
+}
+
+/// Whether the table has a login in this namespace that is newer than its last deletion. Blocking.
+pub(super) fn has_login_in(table: &LoginTable, namespace: &str, store: &Store) -> bool {
+    let deletion = store.namespace_deletion(namespace);
+    let is_in_namespace = |entry: &LoginEntry| {
+        let Some((StoredLogin { client, .. }, _)) = KeptLogin::decode_behind(&entry.bytes) else {
+            return false;
+        };
+        client.namespace == namespace && deletion.is_none_or(|deletion| !client.login.is_before(deletion.moment))
+    };
+    let mut position = 0;
+    loop {
+        let page = table.page(position, true);
+        if page.entries.iter().any(is_in_namespace) {
+            return true;
+        }
+        if !page.has_more {
+            return false;
+        }
+        position = page.next;
+    }
 }

@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use parking_lot::RwLock;
-use portcullis_model::auth::{AuthenticatorKey, Chain, Moment, NameKind, Timestamp, UserKey, UserName, UserOwner};
+use portcullis_model::auth::{
+    AuthenticatorKey, Chain, Moment, NameKind, Timestamp, UserKey, UserName, UserOwner, is_separator,
+};
 use portcullis_store::{Revocation, RevocationCause, Revoked, Store, Version1Change};
 
 use super::client::{Client, LoginTime, Source, StoreView};
 use super::question::Question;
 
-/// How long the name of a deleted user is denied, unless it was disabled first. The user can have moved to another authenticator.
+/// How long the name of a deleted user is denied. The user can have moved to another authenticator.
 const DENIED_FOR: Duration = Duration::from_secs(24 * 3600);
 const FOR_GOOD: Timestamp = Timestamp(u64::MAX);
 /// Beyond this, the index is built again from the records that the store still has.
@@ -152,7 +154,7 @@ fn readings<'a>(name: &'a str, view: StoreView<'a>) -> impl Iterator<Item = User
         user_id: name,
     };
     let with_prefix = name
-        .split_once(|sign: char| sign.is_ascii_punctuation() && !"._-".contains(sign))
+        .split_once(is_separator)
         .filter(|(prefix, _)| !prefix.is_empty() && (requested.name.is_empty() || requested.name == *prefix))
         .map(|(namespace, user_id)| UserName { namespace, user_id });
     let fallback = (!requested.is_from_key && !requested.name.is_empty()).then(|| in_namespace(""));
@@ -215,7 +217,11 @@ impl RemovalIndex {
         let end = revocation.at.plus(DENIED_FOR);
         match (revocation.cause, &revocation.revoked) {
             (UserDisabled, Revoked::User(user)) => self.deny(user, FOR_GOOD),
-            (UserDeleted | AuthenticatorDeleted | NamespaceDeleted, Revoked::User(user)) => self.deny(user, end),
+            // The log does not say whether a disabled user was enabled again, so each deletion replaces the earlier mark.
+            (UserDeleted | AuthenticatorDeleted | NamespaceDeleted, Revoked::User(user)) => {
+                let owners = self.users.entry(user.user_id.clone()).or_default();
+                owners.insert(user.owner(), end);
+            }
             (UserDeleted, Revoked::Owner(owner)) => {
                 let owners = self.all_users.entry(owner.namespace().to_owned()).or_default();
                 owners.insert(owner.clone(), end);

@@ -3,26 +3,30 @@
 use std::sync::Arc;
 
 use portcullis_model::auth::{
-    ANONYMOUS, AnonymousRights, ClientRules, LiveChains, NAMESPACE_ATTRIBUTE, Reason, RuleSetKey, RuleSetKind,
-    UserRecord, groups_in,
+    ANONYMOUS, AnonymousRights, ClientRules, ConnectionValues, Feature, LiveChains, NAMESPACE_ATTRIBUTE, Reason,
+    RuleSetKind, UserRecord, groups_in,
 };
 
 use super::client::{AllowedLogin, Client, Source, StoreView};
+use super::facts::KeptLogin;
+use super::rule_sets::shared_rules;
 
 /// `user` is the result of [`Client::user`]. The result does not say whether the client is cut off.
-pub(super) fn rules_of(
-    client: &Client,
-    user: Option<UserRecord>,
-    chains: &LiveChains,
-    view: StoreView<'_>,
-) -> ClientRules {
+pub(super) fn rules_of(client: &Client, user: Option<UserRecord>, view: StoreView<'_>) -> ClientRules {
     let mut rules = ClientRules {
         chain: view.store.chain_rules(&client.chain),
         namespace: client.namespace.clone(),
         username: client.rule_name.clone(),
-        sources: chains.source_steps(&client.chain, client.proven_name(view.sent), &view.sent.username),
+        sources: view
+            .chains
+            .source_steps(&client.chain, client.proven_name(view.sent), &view.sent.username),
         ..ClientRules::default()
     };
+    rules.is_confined =
+        !client.namespace.is_empty() && !rules.chain.shares_tenant_topics && view.store.has(Feature::TenantTopics);
+    if !rules.sources.is_empty() {
+        rules.connection = connection_of(client, view);
+    }
     let mut groups = Vec::new();
     if let Some(user) = user {
         rules.is_superuser = user.is_superuser;
@@ -43,9 +47,9 @@ pub(super) fn rules_of(
         groups = groups_in(&rights.attributes);
     }
     if view.store.has_rule_sets() {
-        add_shared(client, &groups, view, &mut rules);
+        rules.shared = shared_rules(client, &groups, &rules.chain, view);
     }
-    if client.is_anonymous() && anonymous_rights(client, chains) != Some(AnonymousRights::AllRules) {
+    if client.is_anonymous() && anonymous_rights(client, view.chains) != Some(AnonymousRights::AllRules) {
         rules.shared.retain(|(key, _)| key.kind == RuleSetKind::Group);
         rules.sources.clear();
         rules.chain = Arc::default();
@@ -54,11 +58,11 @@ pub(super) fn rules_of(
 }
 
 /// The rules of a client that has just logged in.
-pub(crate) fn rules_at_login(login: AllowedLogin<'_>, chains: &LiveChains, view: StoreView<'_>) -> ClientRules {
+pub(crate) fn rules_at_login(login: AllowedLogin<'_>, view: StoreView<'_>) -> ClientRules {
     let client = Client::of_login(login, view.sent);
     let user = client.user(view.store);
     let is_deleted = login.identity.user.is_some() && user.is_none();
-    let mut rules = rules_of(&client, user, chains, view);
+    let mut rules = rules_of(&client, user, view);
     rules.blocked = is_deleted.then_some(Reason::UnknownUser);
     rules
 }
@@ -67,23 +71,12 @@ fn anonymous_rights(client: &Client, chains: &LiveChains) -> Option<AnonymousRig
     chains.named(&client.chain)?.link(&client.authenticator)?.anonymous
 }
 
-fn add_shared(client: &Client, groups: &[String], view: StoreView<'_>, rules: &mut ClientRules) {
-    let username = client.rule_name.as_deref().unwrap_or(&view.sent.username);
-    let names = [
-        (RuleSetKind::ClientId, view.sent.client_id.as_str()),
-        (RuleSetKind::Username, username),
-    ];
-    let groups = groups.iter().map(|group| (RuleSetKind::Group, group.as_str()));
-    let named = names.into_iter().chain(groups).filter(|(_, name)| !name.is_empty());
-    for (kind, name) in named.chain([(RuleSetKind::Namespace, "")]) {
-        if let Some(set) = view.store.rule_set(&client.chain, &client.namespace, kind, name) {
-            let key = RuleSetKey {
-                chain: client.chain.clone(),
-                namespace: client.namespace.clone(),
-                kind,
-                name: name.to_owned(),
-            };
-            rules.shared.push((key, set.acl));
-        }
+/// A value that the question lacks is that of the login. Without a login it is unknown.
+fn connection_of(client: &Client, view: StoreView<'_>) -> ConnectionValues {
+    match &client.kept {
+        KeptLogin::Whole(facts) => facts.connection.updated_by(view.sent),
+        // Older nodes still issue such tickets, and take each missing value for empty.
+        KeptLogin::WithoutFacts if !view.store.has(Feature::ConnectionValues) => ConnectionValues::of_login(view.sent),
+        KeptLogin::WithoutFacts | KeptLogin::Nothing => ConnectionValues::default().updated_by(view.sent),
     }
 }

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use parking_lot::RwLock;
-use portcullis_model::auth::{CacheTag, LoginEntry, LoginEntryKey, LoginPage, Timestamp};
+use portcullis_model::auth::{
+    CacheTag, ListedEntry, LoginEntry, LoginEntryKey, LoginPage, Origin, Page, PageLimits, Relayed, Timestamp,
+};
 use sha2::{Digest as _, Sha256};
 
 /// The memory of all entries together. Beyond it, the entries that were written or extended first are forgotten.
@@ -13,9 +15,8 @@ const MAX_TABLE_BYTES: usize = 512 << 20;
 const ENTRY_OVERHEAD: usize = 270;
 /// The limit of different clients with the same names at one operator.
 const MAX_NAMESAKES: usize = 16;
-/// A page ends after this many entries or bytes.
-const PAGE_ENTRIES: usize = 8192;
-const PAGE_BYTES: usize = 1 << 20;
+/// The size of an encoded entry without its bytes.
+const ENCODED_OVERHEAD: usize = 60;
 /// Expired entries that a write removes. The limit keeps the lock short.
 const EXPIRED_PER_WRITE: usize = 4;
 
@@ -38,8 +39,7 @@ struct Slot {
     written_at: Timestamp,
     kept_until: Timestamp,
     position: u64,
-    /// The entry comes from another node.
-    is_copy: bool,
+    origin: Origin,
 }
 
 /// The start of the SHA-256 of some values.
@@ -81,37 +81,39 @@ impl LoginTable {
 
     /// Writes an entry of this node.
     pub(crate) fn put(&self, entry: LoginEntry, now: Timestamp) {
-        self.entries.write().put(entry, false, self.max_bytes, now);
+        self.entries.write().put(entry, Origin::OWN, self.max_bytes, now);
     }
 
-    /// Adds the entries of another node. Of two entries with one key, all nodes keep the one that was written later.
-    pub(crate) fn merge(&self, entries: Vec<LoginEntry>, now: Timestamp) {
-        for entry in entries {
-            self.entries.write().put(entry, true, self.max_bytes, now);
+    /// Adds the entries of other nodes. Of two entries with one key, all nodes keep the one that was written later.
+    pub(crate) fn merge(&self, copies: Vec<Relayed<LoginEntry>>, now: Timestamp) {
+        for Relayed { origin, entry } in copies {
+            self.entries.write().put(entry, origin, self.max_bytes, now);
         }
     }
 
-    /// The entries from this position on. Those of other nodes are included only `with_copies`.
-    pub(crate) fn page(&self, from: u64, with_copies: bool) -> LoginPage {
+    /// The entries from this position on.
+    pub(crate) fn read(&self, from: u64, limits: PageLimits<'_>) -> Page<LoginEntry> {
         let entries = self.entries.read();
-        let mut page = LoginPage {
-            entries: Vec::new(),
-            next: entries.next_position,
-            has_more: false,
-        };
-        let mut bytes = 0;
-        for (count, (position, key)) in entries.by_position.range(from..).enumerate() {
-            if count == PAGE_ENTRIES || bytes >= PAGE_BYTES {
-                page.next = *position;
-                page.has_more = true;
-                break;
-            }
-            if let Some(slot) = entries.by_key.get(key).filter(|slot| with_copies || !slot.is_copy) {
-                bytes += slot.bytes.len();
-                page.entries.push(slot.entry(*key));
-            }
+        let listed = entries.by_position.range(from..).filter_map(|(position, key)| {
+            let slot = entries.by_key.get(key)?;
+            Some(ListedEntry {
+                position: *position,
+                origin: slot.origin,
+                bytes: ENCODED_OVERHEAD + slot.bytes.len(),
+                entry: (key, slot),
+            })
+        });
+        limits.page_of(listed, entries.next_position, |(key, slot)| slot.entry(*key))
+    }
+
+    /// Like [`Self::read`], for the disk and for nodes of release 0.3.0.
+    pub(crate) fn page(&self, from: u64, with_copies: bool) -> LoginPage {
+        let page = self.read(from, PageLimits::released(with_copies));
+        LoginPage {
+            next: page.next,
+            has_more: page.has_more,
+            entries: page.into_entries(),
         }
-        page
     }
 
     /// Forgets all entries. Positions go on, so that readers miss no later entry.
@@ -145,7 +147,7 @@ impl Slot {
 }
 
 impl TableEntries {
-    fn put(&mut self, entry: LoginEntry, is_copy: bool, max_bytes: usize, now: Timestamp) {
+    fn put(&mut self, entry: LoginEntry, origin: Origin, max_bytes: usize, now: Timestamp) {
         let key = entry.key;
         let is_newer = |old: &Slot| (entry.written_at, entry.kept_until) > (old.written_at, old.kept_until);
         if entry.kept_until <= now || !self.by_key.get(&key).is_none_or(is_newer) {
@@ -157,7 +159,7 @@ impl TableEntries {
             written_at: entry.written_at,
             kept_until: entry.kept_until,
             position: self.next_position,
-            is_copy,
+            origin,
         };
         self.next_position += 1;
         self.bytes += slot.bytes.len() + ENTRY_OVERHEAD;
@@ -198,6 +200,8 @@ impl TableEntries {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::PAGE_ENTRIES;
+
     use super::*;
 
     const NOW: Timestamp = Timestamp(0);
@@ -256,8 +260,23 @@ mod tests {
         one.put(entry(7, 2, 11), NOW);
         other.put(entry(7, 1, 12), NOW);
         other.put(entry(7, 3, 13), NOW);
-        other.merge(one.page(0, false).entries, NOW);
-        one.merge(other.page(0, true).entries, NOW);
+        other.merge(
+            one.page(0, false)
+                .entries
+                .into_iter()
+                .map(Relayed::of_unknown_origin)
+                .collect(),
+            NOW,
+        );
+        one.merge(
+            other
+                .page(0, true)
+                .entries
+                .into_iter()
+                .map(Relayed::of_unknown_origin)
+                .collect(),
+            NOW,
+        );
         assert_eq!([&one, &other].map(|table| found(table, 7, NOW)), [[12, 11, 13]; 2]);
         assert_eq!(one.page(0, false).entries.len(), 1);
     }

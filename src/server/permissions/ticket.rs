@@ -1,12 +1,15 @@
 //! Tickets: a sealed [`Client`] that its broker keeps with the connection, and sends with each question.
 
+use std::borrow::Cow;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use portcullis_model::auth::encoding::{decode_frame, encode_frame};
+
 use portcullis_model::auth::{CacheTag, ClientNames, Reason, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::client::{Client, LoginTime};
+use super::facts::{KeptLogin, LoginFacts};
 use super::key::{LoginKey, Purpose};
 use super::remembered;
 use super::table::{LoginTable, digest};
@@ -17,15 +20,15 @@ const PREFIX: &str = "t1/";
 const MAX_TICKET_BYTES: usize = 8 << 10;
 
 #[derive(Serialize, Deserialize)]
-struct TicketContent {
+struct TicketContent<'a> {
     /// A digest of each pair of user name and client ID with which the ticket works.
     names: Vec<[u8; 8]>,
-    client: TicketClient,
+    client: TicketClient<'a>,
 }
 
 #[derive(Serialize, Deserialize)]
-enum TicketClient {
-    Whole(Client),
+enum TicketClient<'a> {
+    Whole(Cow<'a, Client>),
     /// The client is too long for a ticket, so the nodes remember it under this digest.
     Remembered {
         digest: CacheTag,
@@ -50,49 +53,61 @@ impl Tickets<'_> {
     pub(super) fn issue(self, client: &Client, names: &[ClientNames<'_>]) -> Option<String> {
         let mut content = TicketContent {
             names: names.iter().map(|names| names_digest(*names)).collect(),
-            client: TicketClient::Whole(client.clone()),
+            client: TicketClient::Whole(Cow::Borrowed(client)),
         };
-        let ticket = self.seal(&content)?;
+        let ticket = self.seal(&content, &client.kept)?;
         if ticket.len() <= MAX_TICKET_BYTES {
             return Some(ticket);
         }
+        // The address stays in the ticket, so that the logins of one client share their entry.
+        let mut remembered = client.clone();
+        let mut address = LoginFacts::of_empty_connection();
+        if let KeptLogin::Whole(facts) = &mut remembered.kept {
+            std::mem::swap(&mut facts.connection.peer_host, &mut address.connection.peer_host);
+        }
         content.client = TicketClient::Remembered {
-            digest: remembered::keep_for_tickets(self.table, client, self.now)?,
+            digest: remembered::keep_for_tickets(self.table, &remembered, self.now)?,
             login: client.login,
         };
-        self.seal(&content)
+        self.seal(&content, &KeptLogin::Whole(Box::new(address)))
     }
 
     /// The client of a ticket, or the reason why it is denied.
     pub(super) fn open(self, ticket: &str, names: ClientNames<'_>) -> Result<Client, Reason> {
-        let content = self.unseal(ticket).ok_or(Reason::TicketInvalid)?;
+        let (content, kept) = self.unseal(ticket).ok_or(Reason::TicketInvalid)?;
         if !content.names.contains(&names_digest(names)) {
             return Err(Reason::TicketInvalid);
         }
         match content.client {
-            TicketClient::Whole(client) => Ok(client),
+            TicketClient::Whole(client) => Ok(Client {
+                kept,
+                ..client.into_owned()
+            }),
             TicketClient::Remembered { digest, login } => {
-                let client = remembered::of_ticket(self.table, digest, self.now).ok_or(Reason::LoginForgotten)?;
+                let mut client = remembered::of_ticket(self.table, digest, self.now).ok_or(Reason::LoginForgotten)?;
+                if let (KeptLogin::Whole(facts), KeptLogin::Whole(address)) = (&mut client.kept, kept) {
+                    facts.connection.peer_host = address.connection.peer_host;
+                }
                 Ok(Client { login, ..client })
             }
         }
     }
 
-    fn seal(self, content: &TicketContent) -> Option<String> {
-        let sealed = self.key.seal(Purpose::Ticket, encode_frame(content).ok()?)?;
-        let mut ticket = PREFIX.to_owned();
+    fn seal(self, content: &TicketContent<'_>, kept: &KeptLogin) -> Option<String> {
+        let sealed = self.key.seal(Purpose::Ticket, kept.encode_behind(content)?)?;
+        let mut ticket = String::with_capacity(PREFIX.len() + sealed.len().div_ceil(3) * 4);
+        ticket.push_str(PREFIX);
         URL_SAFE_NO_PAD.encode_string(sealed, &mut ticket);
         Some(ticket)
     }
 
-    fn unseal(self, ticket: &str) -> Option<TicketContent> {
+    fn unseal(self, ticket: &str) -> Option<(TicketContent<'static>, KeptLogin)> {
         if ticket.len() > MAX_TICKET_BYTES {
             return None;
         }
         let text = ticket.strip_prefix(PREFIX)?;
         let mut sealed = URL_SAFE_NO_PAD.decode(text).ok()?;
-        let (content, _) = decode_frame(self.key.open(Purpose::Ticket, &mut sealed)?).ok()?;
-        Some(content)
+        KeptLogin::decode_behind(self.key.open(Purpose::Ticket, &mut sealed)?)
     }
 }
 

@@ -286,8 +286,8 @@ mod tests {
     }
 
     fn exchange(one: &Grants, other: &Grants, now: Timestamp) {
-        other.0.merge(one.0.page(0, false), now);
-        one.0.merge(other.0.page(0, false), now);
+        other.0.merge(one.0.page(0, false).into_entries(), now);
+        one.0.merge(other.0.page(0, false).into_entries(), now);
     }
 
     #[test]

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use portcullis_model::auth::{NAMESPACE_ATTRIBUTE, Reason, UserName};
-use portcullis_store::TICKETS_VERSION;
+use portcullis_model::auth::{Feature, NAMESPACE_ATTRIBUTE, Reason, UserName};
 
 use super::grants::{GrantOrigin, GrantedClient, GrantedRights};
 use crate::permissions::client::{BackendRights, Client, Source, StoreView};
@@ -17,8 +16,7 @@ const GUESS_AFTER_UPGRADE: Duration = Duration::from_secs(7 * 24 * 3600);
 
 pub(in crate::permissions) fn is_guess_in_force(view: StoreView<'_>) -> bool {
     let upgrade = view.store.upgraded_to_tickets();
-    view.store.cluster_version() < TICKETS_VERSION
-        || upgrade.is_some_and(|upgrade| view.now < upgrade.at.plus(GUESS_AFTER_UPGRADE))
+    !view.store.has(Feature::Tickets) || upgrade.is_some_and(|upgrade| view.now < upgrade.at.plus(GUESS_AFTER_UPGRADE))
 }
 
 pub(in crate::permissions) fn guess(memory: &LoginMemory, question: Question<'_>) -> Candidate {

@@ -1,7 +1,7 @@
 //! Writes the grant of a login, if the guess from its names would be wrong.
 
 use portcullis_model::auth::{
-    AclRule, AuthenticatorKey, ClientNames, Credentials, GROUPS_ATTRIBUTE, Link, NAMESPACE_ATTRIBUTE,
+    AclRule, AuthenticatorKey, ClientNames, Credentials, Feature, GROUPS_ATTRIBUTE, Link, NAMESPACE_ATTRIBUTE,
     RequestedNamespace, UserName,
 };
 
@@ -92,7 +92,7 @@ fn granted_client(login: NewLogin<'_>, view: StoreView<'_>) -> GrantedClient {
         expires_at: identity.rules_end(),
         ..GrantedRights::default()
     };
-    if view.store.cluster_version() >= 2 {
+    if view.store.has(Feature::Fleets) {
         if has_needed_attributes(login, view) {
             rights.attributes.clone_from(&identity.client_attrs);
         }

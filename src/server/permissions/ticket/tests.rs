@@ -29,6 +29,7 @@ fn user() -> Client {
     };
     Client {
         login: LoginTime::Revision(70_000),
+        kept: KeptLogin::WithoutFacts,
         ..Client::of_user(
             "global",
             "password_based:built_in_database",
@@ -47,6 +48,7 @@ fn with_rules(count: usize) -> Client {
     Client {
         authenticator: "jwt".to_owned(),
         login: LoginTime::Revision(9),
+        kept: KeptLogin::WithoutFacts,
         subject: "ada".to_owned(),
         rule_name: Some("ada".to_owned()),
         source: Source::Backend(BackendRights {
@@ -65,7 +67,11 @@ fn with_rules(count: usize) -> Client {
 fn tickets_of_format_1_keep_their_bytes() {
     let key = key("one");
     let table = LoginTable::default();
-    let clients = [user(), with_rules(1), Client::without_login("global", "")];
+    let without_login = Client {
+        kept: KeptLogin::WithoutFacts,
+        ..Client::without_login("global", "")
+    };
+    let clients = [user(), with_rules(1), without_login];
     let issued = clients
         .each_ref()
         .map(|client| tickets(&key, &table).issue(client, &[NAMES]).unwrap());
@@ -79,6 +85,29 @@ fn tickets_of_format_1_keep_their_bytes() {
         pinned.map(|ticket| tickets(&key, &table).open(ticket, NAMES).unwrap()),
         clients
     );
+}
+
+#[test]
+fn a_ticket_keeps_the_facts_of_its_login_also_if_its_rules_are_too_long() {
+    let key = key("one");
+    let table = LoginTable::default();
+    let mut facts = LoginFacts {
+        client_ids: vec!["sent".to_owned(), "final".to_owned()],
+        ends_at: Some(Timestamp(5)),
+        denying_groups: vec!["quarantine".to_owned()],
+        stored_usernames: vec!["Ada".to_owned()],
+        ..LoginFacts::of_empty_connection()
+    };
+    facts.connection.peer_host = Some("192.0.2.1".to_owned());
+    facts.connection.cert_pem = None;
+    for rules in [1, 500] {
+        let client = Client {
+            kept: KeptLogin::Whole(Box::new(facts.clone())),
+            ..with_rules(rules)
+        };
+        let ticket = tickets(&key, &table).issue(&client, &[NAMES]).unwrap();
+        assert_eq!(tickets(&key, &table).open(&ticket, NAMES), Ok(client));
+    }
 }
 
 #[test]
