@@ -7,13 +7,15 @@ use std::time::Duration;
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use portcullis_hash::HashError;
-use portcullis_model::auth::{CacheTag, Clock, ClusterKey, KeyRing, SharedCache, SharedKeys};
+use portcullis_model::auth::{CacheEntry, CacheTag, Clock, ClusterKey, KeyRing, SharedCache, SharedKeys};
 use sha2::Sha256;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, timeout_at};
 
 /// How long a wrong password is remembered.
 const RECENT_TTL: Duration = Duration::from_secs(60);
+/// The lifetime of an entry is at most this much longer than the setting says.
+const MAX_SPREAD: f64 = 1.1;
 const MAX_RECENT: usize = 100_000;
 
 /// The user for whom a password is checked.
@@ -50,6 +52,8 @@ pub struct CredentialCache {
     pub verified: SharedCache<()>,
     /// Whether this node exchanges `verified` with the others.
     pub is_shared: bool,
+    /// Those of `verified` that built-in users have sent to this node. `None` unless the operator wants them saved.
+    pub saved: Option<SharedCache<()>>,
     /// Checks of this node that have just ended, or are in progress and hold their lock.
     recent: SharedCache<Arc<Mutex<Option<bool>>>>,
     ttl: Duration,
@@ -62,6 +66,8 @@ impl CredentialCache {
         Self {
             verified: SharedCache::new(settings.cache_entries, |()| 0),
             is_shared: settings.cache_shared && settings.cache_ttl_s > 0,
+            saved: (settings.cache_saved && settings.cache_ttl_s > 0)
+                .then(|| SharedCache::new(settings.cache_entries, |()| 0)),
             recent: SharedCache::new(settings.cache_entries.min(MAX_RECENT), |_| 0),
             ttl: Duration::from_secs(settings.cache_ttl_s),
             keys,
@@ -82,6 +88,32 @@ impl CredentialCache {
         let keys = self.keys_if_enabled();
         let tag = keys.and_then(|keys| tag(&keys.cache, &[stored.as_bytes(), password]));
         tag.is_some_and(|tag| self.verified.get(&tag, self.clock.now()).is_some())
+    }
+
+    /// Marks the verified password of a built-in user for saving. It keeps its expiry, also if another node has verified it.
+    pub(super) fn save(&self, stored: &str, password: &[u8]) {
+        let Some(saved) = &self.saved else { return };
+        let keys = self.keys_if_enabled();
+        let Some(tag) = keys.and_then(|keys| tag(&keys.cache, &[stored.as_bytes(), password])) else {
+            return;
+        };
+        let now = self.clock.now();
+        if saved.get(&tag, now).is_none()
+            && let Some(end) = self.verified.end_of(&tag, now)
+        {
+            saved.insert(tag, (), end, now);
+        }
+    }
+
+    /// Adds an entry from the file. The operator can have shortened the lifetime since.
+    pub fn restore(&self, entry: &CacheEntry<()>) {
+        let Some(saved) = &self.saved else { return };
+        let now = self.clock.now();
+        let end = entry.expires_at().min(now.plus(self.ttl.mul_f64(MAX_SPREAD)));
+        if now < end {
+            saved.get_or_insert(entry.tag(), (), end, now);
+            self.verified.get_or_insert(entry.tag(), (), end, now);
+        }
     }
 
     /// Returns whether the password matches the stored hash. Runs `hash` only if that is not known.
@@ -209,6 +241,29 @@ mod tests {
                 cache.check("right", password).await;
                 assert_eq!(cache.hashes.get(), hashes, "{ttl} {password} {seconds}");
             }
+        }
+    }
+
+    #[tokio::test]
+    async fn only_a_marked_password_is_saved_and_it_returns_with_its_expiry_or_a_shorter_one() {
+        let saving = |ttl| {
+            let mut counting = CountingCache::new(ttl);
+            Arc::get_mut(&mut counting.cache).unwrap().saved = Some(SharedCache::new(9, |()| 0));
+            counting
+        };
+        let before = saving(1000);
+        before.check("built-in", "built-in").await;
+        before.check("of a backend", "of a backend").await;
+        before.cache.save("built-in", b"built-in");
+        before.cache.save("unverified", b"unverified");
+        let saved = before.cache.saved.as_ref().unwrap().page(0, true).into_entries();
+        assert_eq!(saved.len(), 1);
+
+        for (ttl, seconds, is_known) in [(1000, 899, true), (5000, 1101, false), (100, 111, false)] {
+            let after = saving(ttl);
+            after.cache.restore(&saved[0].entry);
+            after.clock.advance(Duration::from_secs(seconds));
+            assert_eq!(after.cache.is_verified("built-in", b"built-in"), is_known, "{ttl}");
         }
     }
 

@@ -295,6 +295,12 @@ impl Hasher {
         hashes.saturating_mul(self.pool.queue.running().max(1))
     }
 
+    /// Estimates how many logins with a slow hash all threads can check in a minute.
+    pub fn per_minute(&self) -> u64 {
+        let of_thread = nanos(Duration::from_secs(60)) / self.pool.average_nanos.load(Ordering::Relaxed).max(1);
+        of_thread.saturating_mul(self.pool.queue.limits.threads as u64)
+    }
+
     pub fn stats(&self) -> HashStats {
         let mut waits: Vec<_> = self.pool.waits.lock().iter().copied().collect();
         waits.sort_unstable();

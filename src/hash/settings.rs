@@ -31,6 +31,8 @@ pub struct Settings {
     pub cache_entries: usize,
     /// Whether the nodes exchange their remembered passwords.
     pub cache_shared: bool,
+    /// Whether the remembered passwords of built-in users are saved, so that they outlast a restart of all nodes.
+    pub cache_saved: bool,
 }
 
 impl Default for Settings {
@@ -44,6 +46,7 @@ impl Default for Settings {
             cache_ttl_s: 86_400,
             cache_entries: 1_000_000,
             cache_shared: true,
+            cache_saved: false,
         }
     }
 }

@@ -6,11 +6,12 @@ use cluster_tests::calls::{
     set_algorithm, status,
 };
 use cluster_tests::token_fixtures::{hs256_authenticator, hs256_token};
-use cluster_tests::{Cluster, node_binary, wait_for};
+use cluster_tests::{Cluster, Options, node_binary, wait_for};
 use futures_util::future::try_join_all;
 use serde_json::json;
 
 use super::cli::succeed;
+use super::shell::Shell;
 
 /// Logs in eight times at once. Returns the decision, and how many hashes the node has computed.
 async fn log_in(cluster: &Cluster, node: u64, name: &str, password: &str) -> Result<(bool, u64)> {
@@ -75,6 +76,56 @@ async fn a_password_is_hashed_once_for_all_nodes_and_changes_apply_at_once() -> 
         assert_eq!(log_in(&cluster, 1, "ada", password).await?.0, expected, "{change}");
     }
     only_a_denial_costs_a_dummy_hash(&cluster).await?;
+    cluster.passed()
+}
+
+async fn restart(cluster: &mut Cluster) -> Result<()> {
+    let node = cluster.node_mut(1)?;
+    node.terminate()?;
+    node.exited(cluster_tests::TIMEOUT).await?;
+    cluster.start_all()?;
+    cluster.ready().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn saved_passwords_of_built_in_users_outlast_a_restart_until_the_operator_turns_that_off() -> Result<()> {
+    let options = Options::new(node_binary!(), 1).set("hash", "cache_saved", true);
+    let mut cluster = options.start().await?;
+    let client = cluster.client(1).await?;
+    create_scram_with_user(&client, "other", "pencil").await?;
+    set_algorithm(&client, json!({"name": "argon2id"})).await?;
+    for name in ["ada", "bob"] {
+        create_user(&client, name, "lovelace").await?;
+        assert_eq!(log_in(&cluster, 1, name, "lovelace").await?, (true, 1));
+    }
+    let shell = Shell::new(&cluster, 1)?;
+    shell.script("user update bob --password-stdin <<< another").await?;
+    let doctor = async || anyhow::Ok(String::from_utf8(shell.run("doctor --output json").await?.stdout)?);
+    assert!(doctor().await?.contains("verified passwords are saved"));
+
+    restart(&mut cluster).await?;
+    assert_eq!(log_in(&cluster, 1, "ada", "lovelace").await?, (true, 0));
+    assert_eq!(log_in(&cluster, 1, "bob", "lovelace").await?, (false, 1));
+    // The file that a start has rewritten is whole too.
+    restart(&mut cluster).await?;
+    assert_eq!(log_in(&cluster, 1, "ada", "lovelace").await?, (true, 0));
+
+    let node = cluster.node(1)?;
+    let file = node.data_dir().join("passwords-1");
+    assert!(file.exists());
+    let config = std::fs::read_to_string(node.config_file())?;
+    std::fs::write(
+        node.config_file(),
+        config.replace("cache_saved = true", "cache_saved = false"),
+    )?;
+    restart(&mut cluster).await?;
+    assert!(!file.exists());
+    assert_eq!(log_in(&cluster, 1, "ada", "lovelace").await?, (true, 1));
+    let advice = doctor().await?;
+    assert!(
+        advice.contains("(about 2) need") && advice.contains("`hash.cache_saved`"),
+        "{advice}"
+    );
     cluster.passed()
 }
 

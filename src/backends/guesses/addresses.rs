@@ -3,6 +3,7 @@
 //! A guess counts after its check, so that many first logins behind one address need not wait for each other. Parallel guesses put the
 //! address into debt. A wrong password that comes again is taken for that of an outdated device, and the address gets its guess back.
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -45,8 +46,35 @@ pub fn limited_network(address: IpAddr) -> IpNet {
     IpNet::new_assert(address, prefix).trunc()
 }
 
+/// An address as its wrong passwords count.
+#[derive(Clone, Copy)]
+pub(super) struct CountedAddress {
+    pub(super) tag: u64,
+    pub(super) network: IpNet,
+    /// The tag depends on a tenant, so other nodes cannot derive it from the network.
+    pub(super) is_of_tenant: bool,
+}
+
+impl CountedAddress {
+    pub(super) const fn limited_event(self, at: Timestamp) -> GuessEvent {
+        let Self {
+            tag,
+            network,
+            is_of_tenant,
+        } = self;
+        if is_of_tenant {
+            return GuessEvent::LimitedForTenant {
+                address: tag,
+                network,
+                at,
+            };
+        }
+        GuessEvent::Limited { network, at }
+    }
+}
+
 struct Listing {
-    network: IpNet,
+    address: CountedAddress,
     at: Timestamp,
 }
 
@@ -113,8 +141,8 @@ impl Addresses {
     }
 
     /// Notes that the address is over its limit. Returns whether that is news.
-    pub(super) fn list(&mut self, address: u64, network: IpNet, at: Timestamp) -> bool {
-        match self.listed.get(&address) {
+    pub(super) fn list(&mut self, address: CountedAddress, at: Timestamp) -> bool {
+        match self.listed.get(&address.tag) {
             Some(listing) if at < listing.at.plus(LISTED_AGAIN_AFTER) => return false,
             None if self.listed.len() >= MAX_LISTED => {
                 self.listed.retain(|_, listing| at < listing.at.plus(LISTED_FOR));
@@ -124,8 +152,17 @@ impl Addresses {
             }
             _ => {}
         }
-        self.listed.insert(address, Listing { network, at });
+        self.listed.insert(address.tag, Listing { address, at });
         true
+    }
+
+    /// The tags under which this network is limited for tenants.
+    pub(super) fn tags_of_tenants(&self, network: IpNet) -> Vec<u64> {
+        let listed = self.listed.values().map(|listing| listing.address);
+        listed
+            .filter(|one| one.is_of_tenant && one.network == network)
+            .map(|one| one.tag)
+            .collect()
     }
 
     pub(super) fn limited(&self, limit: u32, now: Timestamp) -> Vec<LimitedAddress> {
@@ -134,13 +171,14 @@ impl Addresses {
             let wait = self.wait(address, limit, now);
             if wait.is_some() || now < listing.at.plus(LISTED_FOR) {
                 limited.push(LimitedAddress {
-                    network: listing.network,
+                    network: listing.address.network,
                     last_limited_at: listing.at,
                     until: wait.map(|wait| now.plus(wait)),
                 });
             }
         }
-        limited.sort_by_key(|address| address.network);
+        limited.sort_by_key(|address| (address.network, Reverse(address.until)));
+        limited.dedup_by_key(|address| address.network);
         limited
     }
 
@@ -150,8 +188,8 @@ impl Addresses {
                 events.push(GuessEvent::Address { address, refilled_at });
             }
         }
-        for &Listing { network, at } in self.listed.values() {
-            events.push(GuessEvent::Limited { network, at });
+        for listing in self.listed.values() {
+            events.push(listing.address.limited_event(listing.at));
         }
     }
 }

@@ -44,6 +44,10 @@ impl GuessLimiter {
         }
         let address = parse_address(attempt.address);
         for name in names {
+            // A token in place of the name is as hard to guess as one in place of the password.
+            if name.presence != UserPresence::Stored && is_token(name.name.text.as_bytes()) {
+                continue;
+            }
             reservation
                 .visits
                 .push(self.visit(attempt, &name, address, reservation.started));
@@ -73,7 +77,7 @@ impl GuessLimiter {
         }
 
         if !reservation.is_known && !attempt.is_address_exempt && limits.address > 0 {
-            reservation.address = address;
+            reservation.address = address.map(|address| self.counted_address(address, attempt.tenant));
         }
         reservation.end_before_useless_lookups(attempt);
         reservation.check_address();

@@ -15,6 +15,8 @@ pub struct Attempt<'a> {
     pub client_id: &'a str,
     /// The IP address of the client. Any other text means that the address is unknown.
     pub address: &'a str,
+    /// The namespace of the caller's key, or empty. Each tenant's broker can have its own network with the same addresses.
+    pub tenant: &'a str,
     /// The address has no limit, because it is that of a gateway or an operator has exempted it.
     pub is_address_exempt: bool,
     /// The client has a certificate, and an authenticator of the chain checks certificates.

@@ -13,6 +13,10 @@ pub(super) const WITHOUT_WAIT: usize = 5;
 const STRANGER_WAITS: [u64; 7] = [1, 2, 4, 8, 16, 32, 60];
 /// The waits of one SCRAM client. Without them, an outdated device would use up its day in seconds, and stay out after its update.
 const PROVER_WAITS: [u64; 5] = [4, 30, 240, 1800, 14_400];
+/// The waits of a known client that its backend passes on. They allow about 50 passwords a day.
+const RETURNING_WAITS: [u64; 20] = [
+    0, 0, 0, 0, 0, 0, 0, 0, 1, 2, 4, 8, 16, 32, 60, 120, 300, 600, 1800, 3600,
+];
 /// One unknown SCRAM client gets this many of the strangers' guesses.
 const PROOFS_OF_NEW_CLIENT: u32 = 10;
 /// These bits mark the tag of a proof as that of a client which has failed before.
@@ -72,7 +76,8 @@ impl Allowance<'_> {
             Holder::Strangers => self.limits.unknown,
             Holder::Client | Holder::Network | Holder::Prover => self.limits.known,
             Holder::NewProver => self.limits.unknown.min(PROOFS_OF_NEW_CLIENT),
-            Holder::Origin => return None,
+            Holder::Returning if self.limits.known > 0 => u32::MAX,
+            Holder::Origin | Holder::Returning => return None,
         };
         // The setting 0 turns the limit off.
         (limit > 0).then_some(limit as usize)
@@ -82,6 +87,7 @@ impl Allowance<'_> {
         match self.holder {
             Holder::Strangers => &STRANGER_WAITS,
             Holder::Prover | Holder::NewProver => &PROVER_WAITS,
+            Holder::Returning => &RETURNING_WAITS,
             Holder::Client | Holder::Network | Holder::Origin => &[],
         }
     }

@@ -37,6 +37,9 @@ pub(super) enum Holder {
     Origin,
     /// One SCRAM client that has not logged in with the name. It also draws on the budget of strangers.
     NewProver,
+    /// One client that has logged in with the name at a backend, which now passes it on. The backend may have a fault, so the client
+    /// only waits.
+    Returning,
 }
 
 /// Identifies a budget.
@@ -83,6 +86,7 @@ impl BudgetKey {
             3 => Holder::Prover,
             4 => Holder::Origin,
             5 => Holder::NewProver,
+            6 => Holder::Returning,
             _ => Holder::Client,
         }
     }

@@ -91,7 +91,7 @@ impl Budget {
                 let has_retries = guesses.iter().any(|guess| is_retry(guess.secret));
                 lock.known_clients = u32::from(has_retries && retry.locked_until(now).is_some());
             }
-            Holder::Client | Holder::Prover | Holder::NewProver => {
+            Holder::Client | Holder::Prover | Holder::NewProver | Holder::Returning => {
                 lock.known_clients = u32::from(first_attempt.locked_until(now).is_some())
             }
             // The clients of these budgets go on as strangers.

@@ -20,6 +20,8 @@ pub(super) struct Claim {
     pub(super) key: BudgetKey,
     pub(super) secret: u64,
     pub(super) state: ClaimState,
+    /// Another claim counts the logins that the backend passes on.
+    is_only_for_denials: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,6 +38,7 @@ impl Claim {
     pub(super) fn counts(&self, answer: LinkAnswer) -> bool {
         match (self.key.target(), self.key.holder()) {
             (GuessTarget::BackendMiss, _) => answer == LinkAnswer::NotFound,
+            _ if self.is_only_for_denials => answer == LinkAnswer::Wrong,
             (GuessTarget::BackendUser, Holder::Strangers) => answer == LinkAnswer::Wrong,
             _ => matches!(answer, LinkAnswer::Wrong | LinkAnswer::NotFound),
         }
@@ -85,7 +88,11 @@ impl ClaimPlan<'_> {
 
     fn claim_for_password(&mut self, visit: &Visit) {
         if let Some(client) = known_tag(visit.client) {
-            return self.claim(visit, key_of(visit, Holder::Client, client), visit.secret);
+            self.claim(visit, key_of(visit, Holder::Client, client), visit.secret);
+            if visit.presence == UserPresence::Remote {
+                self.claim_misses_apart(visit, client);
+            }
+            return;
         }
         if let Some(network) = self.network_key(visit) {
             return self.claim(visit, network, visit.secret);
@@ -99,6 +106,20 @@ impl ClaimPlan<'_> {
             let misses = BudgetKey::new(visit.name, GuessTarget::BackendMiss, Holder::Strangers, visit.scope);
             self.claim(visit, misses, visit.secret);
         }
+    }
+
+    /// A backend with a fault answers as for an unknown user, and must not lock its devices out for a day.
+    fn claim_misses_apart(&mut self, visit: &Visit, client: u64) {
+        if let Some(denials) = self.claims.last_mut() {
+            denials.is_only_for_denials = true;
+        }
+        let misses = BudgetKey::new(
+            visit.name,
+            GuessTarget::BackendMiss,
+            Holder::Returning,
+            client ^ visit.scope,
+        );
+        self.claim(visit, misses, visit.secret);
     }
 
     /// A node cannot see that two proofs come from the same password. So it recognises an outdated device by its ID, or, if that
@@ -165,6 +186,7 @@ impl ClaimPlan<'_> {
             key,
             secret,
             state: ClaimState::Unreserved,
+            is_only_for_denials: false,
         });
     }
 }

@@ -9,7 +9,7 @@ use parking_lot::{Mutex, MutexGuard};
 use portcullis_model::auth::{Clock, GuessEvent, GuessLimit, KeyRing, LookupName, Timestamp, UserPresence};
 use tokio::sync::Notify;
 
-use super::addresses::{Addresses, LimitedAddress, limited_network};
+use super::addresses::{Addresses, CountedAddress, LimitedAddress, limited_network};
 use super::budget_key::{BudgetKey, GuessTarget};
 use super::budgets::{Budgets, NameLock};
 use super::claims::repeat_tag;
@@ -100,6 +100,26 @@ impl GuessLimiter {
         self.tags().address(address)
     }
 
+    /// All tags under which an address can be limited.
+    pub fn tags_of_address(&self, address: IpAddr) -> Vec<u64> {
+        let mut tags = self.addresses.lock().tags_of_tenants(limited_network(address));
+        tags.push(self.address_tag(address));
+        tags
+    }
+
+    pub(super) fn counted_address(&self, address: IpAddr, tenant: &str) -> CountedAddress {
+        let is_of_tenant = !tenant.is_empty();
+        CountedAddress {
+            tag: if is_of_tenant {
+                self.tags().address_of_tenant(address, tenant)
+            } else {
+                self.address_tag(address)
+            },
+            network: limited_network(address),
+            is_of_tenant,
+        }
+    }
+
     /// Forgets the wrong passwords of the name or the address with this tag. The other nodes copy that.
     pub fn unlock(&self, tag: u64) {
         let at = self.clock.now();
@@ -145,12 +165,10 @@ impl GuessLimiter {
     }
 
     /// If the address is over its limit, lists it for operators and returns how long it must wait.
-    pub(super) fn check_address(&self, address: IpAddr, limits: GuessLimit) -> Option<Duration> {
+    pub(super) fn check_address(&self, address: CountedAddress, limits: GuessLimit) -> Option<Duration> {
         let at = self.clock.now();
-        let tag = self.address_tag(address);
-        let wait = self.addresses.lock().wait(tag, limits.address, at)?;
-        let network = limited_network(address);
-        self.record(GuessEvent::Limited { network, at });
+        let wait = self.addresses.lock().wait(address.tag, limits.address, at)?;
+        self.record(address.limited_event(at));
         Some(wait)
     }
 
@@ -158,7 +176,7 @@ impl GuessLimiter {
     pub(super) fn record(&self, event: GuessEvent) -> bool {
         let is_new = self.apply(event, self.clock.now());
         if is_new {
-            self.log.lock().push(event);
+            self.log.lock().push_own(event);
         }
         is_new
     }
@@ -194,8 +212,20 @@ impl GuessLimiter {
                 return self.addresses.lock().refund(address, guess, at.min(now));
             }
             GuessEvent::Limited { network, at } => {
-                let address = self.address_tag(network.addr());
-                return self.addresses.lock().list(address, network, at.min(now));
+                let address = self.counted_address(network.addr(), "");
+                return self.addresses.lock().list(address, at.min(now));
+            }
+            GuessEvent::LimitedForTenant {
+                address: tag,
+                network,
+                at,
+            } => {
+                let address = CountedAddress {
+                    tag,
+                    network,
+                    is_of_tenant: true,
+                };
+                return self.addresses.lock().list(address, at.min(now));
             }
         }
         true

@@ -6,7 +6,7 @@
 //! 2. `admission` reserves a guess in each of them, or says where the login must end.
 //! 3. `reservation` counts the guess where an authenticator has compared the password, and releases the other reservations.
 //!
-//! The memory is at most 100 MiB: 68 for known clients, 24 for names, 4 for addresses and 3 for the events that other nodes copy.
+//! The memory is at most 100 MiB: 68 for known clients, 24 for names, 4 for addresses and 4 for the events that other nodes copy.
 
 mod addresses;
 mod admission;
@@ -28,5 +28,6 @@ mod visit;
 pub use self::addresses::{LimitedAddress, limited_network};
 pub use self::attempt::{Attempt, AttemptResult, LinkAnswer, LinkName};
 pub use self::budgets::NameLock;
+pub use self::copies::GuessCopies;
 pub use self::limiter::{GuessCounts, GuessLimiter};
 pub use self::reservation::GuessReservation;

@@ -1,10 +1,10 @@
 //! An attempt in progress, which counts its result when it ends.
 
-use std::net::IpAddr;
 use std::sync::atomic::Ordering;
 
 use portcullis_model::auth::{GuessEvent, GuessLimit, GuessRefusal, Timestamp};
 
+use super::addresses::CountedAddress;
 use super::attempt::{AttemptResult, LinkAnswer};
 use super::claims::{Claim, ClaimState, repeat_tag};
 use super::known::needs_renewal;
@@ -24,7 +24,7 @@ pub struct GuessReservation<'a> {
     pub(super) claims: Vec<Claim>,
     pub(super) is_known: bool,
     /// The address that a wrong password counts for.
-    pub(super) address: Option<IpAddr>,
+    pub(super) address: Option<CountedAddress>,
     pub(super) started: Timestamp,
     pub(super) result: AttemptResult,
 }
@@ -152,8 +152,8 @@ impl<'a> GuessReservation<'a> {
         is_new
     }
 
-    fn count_for_name_and_address(&self, address: IpAddr) {
-        let tag = self.limiter.address_tag(address);
+    fn count_for_name_and_address(&self, address: CountedAddress) {
+        let tag = address.tag;
         if self.count_guess(Some(tag)) {
             // This shows the address to operators before it has kept a client out.
             self.limiter.check_address(address, self.limits);

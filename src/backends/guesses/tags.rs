@@ -89,6 +89,10 @@ impl Tags {
         self.of(b'i', &[&prefix(address, IPV4_ADDRESS_BYTES)])
     }
 
+    pub(super) fn address_of_tenant(self, address: IpAddr, tenant: &str) -> u64 {
+        self.of(b't', &[&prefix(address, IPV4_ADDRESS_BYTES), tenant.as_bytes()])
+    }
+
     /// Each kind of tag has its own `purpose`. The result is never 0, which means "none" between nodes.
     fn of(self, purpose: u8, parts: &[&[u8]]) -> u64 {
         let mut hasher = self.0;

@@ -59,6 +59,7 @@ fn attempt<'a>(secret: &'a str, (client_id, address): Client<'a>) -> Attempt<'a>
         client_id,
         address,
         is_proof: false,
+        tenant: "",
         is_address_exempt: false,
         can_use_certificate: false,
         has_secret_id: false,

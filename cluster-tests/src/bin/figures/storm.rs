@@ -1,4 +1,4 @@
-//! A fleet returns to two nodes after the third was killed, while attackers guess passwords.
+//! A fleet returns to two nodes after the third was killed, while attackers guess passwords. Then it returns after all have restarted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -126,7 +126,8 @@ impl Attack {
 
 pub(crate) async fn measure(table: &mut Table, users: u64) -> Result<()> {
     let fleet = Fleet::of_at_most(users.min(MAX_DEVICES));
-    let mut cluster = Options::as_shipped(node_program::path()?, 3).start().await?;
+    let options = Options::as_shipped(node_program::path()?, 3).set("hash", "cache_saved", true);
+    let mut cluster = options.start().await?;
     let lost = cluster.follower().await?;
     let others = cluster.others(lost);
     prepare(&cluster, fleet, lost).await?;
@@ -160,7 +161,39 @@ pub(crate) async fn measure(table: &mut Table, users: u64) -> Result<()> {
     table.state("  guesses that were checked for one name", "count", checked, "≤ 100");
     table.state("  memory of the larger node", "MiB", memory, "");
     flood(table, &cluster, &attackers, fleet, memory).await?;
+    restart_all(table, &mut cluster, fleet).await?;
     cluster.passed()
+}
+
+/// Kills all nodes, and times the return of the fleet from their start on. Its passwords come from the saved files.
+async fn restart_all(table: &mut Table, cluster: &mut Cluster, fleet: Fleet) -> Result<()> {
+    for id in cluster.running() {
+        cluster.node_mut(id)?.kill().await?;
+    }
+    let started = Instant::now();
+    cluster.start_all()?;
+    cluster.ready().await?;
+    let ready = started.elapsed();
+    let broker = Broker::connect(cluster, &cluster.ids()).await?;
+    broker.admit(fleet, DEVICES_IN_FLIGHT).await?;
+    let what = format!(
+        "restart of all nodes with `cache_saved`: until {} devices are back",
+        fleet.size()
+    );
+    table.state(&what, "s", started.elapsed().as_secs_f64(), "≤ 10");
+    table.state("  of which until the nodes are ready", "s", ready.as_secs_f64(), "");
+
+    let mut hashes = 0;
+    for id in cluster.ids() {
+        hashes += status(&cluster.client(id).await?)
+            .await?
+            .hashing
+            .unwrap_or_default()
+            .done;
+    }
+    // Devices share their stored hash here, so only this number shows that the time also holds for 20,000 different ones.
+    table.state("  slow hashes", "count", hashes as f64, "0");
+    Ok(())
 }
 
 /// Logs all devices in at one node, and waits until the others know them.
