@@ -3,6 +3,9 @@
 //! `reference.rs` follows the manual, and knows who each client really is. With a ticket, the answers must be equal. Without one, the code
 //! must never allow more, and must allow the same while it has forgotten nothing and the client has no namesake.
 //!
+//! The clients log in at three nodes (`members.rs`), whose links are cut, and which pause, crash and are removed. After two quiet
+//! rounds, all running nodes must give one answer.
+//!
 //! `guesses.rs` adds outdated devices and attackers, and compares who gets in.
 //!
 //! `PORTCULLIS_MODEL_RUNS` and `PORTCULLIS_MODEL_SEED` choose more runs, or others.
@@ -10,8 +13,10 @@
 mod commands;
 mod comparison;
 mod guesses;
+mod members;
 mod reference;
 mod steps;
+mod topics;
 
 use self::comparison::{Comparison, Counts};
 use self::steps::Dice;

@@ -7,13 +7,12 @@ use futures_util::FutureExt as _;
 use portcullis_backends::{Context, CredentialCache, GuessLimiter, Reconciler};
 use portcullis_hash::{Hasher, ScramClient, ScramHash};
 use portcullis_model::auth::{
-    Access, Action, AuthenticatorKey, ClientNames, Clock as _, ClusterKey, Credentials, LoginOutcome, Permission,
-    ProviderStatus, Reason, RequestedNamespace, Secret, TestClock,
+    Access, Action, AuthenticatorKey, ClientNames, Clock as _, ClusterKey, Credentials, Feature, LoginOutcome,
+    Permission, ProviderStatus, Reason, RequestedNamespace, Secret, TestClock,
 };
 use portcullis_store::disk::Disk;
 use portcullis_store::{
-    ClusterKeys, Command, CommittedEntry, Envelope, Payload, Reply, Store, TICKETS_VERSION, WrappedKeys, WriteOptions,
-    command,
+    ClusterKeys, Command, CommittedEntry, Envelope, Payload, Reply, Store, WrappedKeys, WriteOptions, command,
 };
 use serde_json::Value;
 use tempfile::TempDir;
@@ -23,7 +22,7 @@ use super::credentials::{PASSWORD, certificate, token};
 use crate::admin::rehash_queue;
 use crate::login::decider::{Decider, LoginEnd, LoginStart};
 use crate::login::{LoginCaches, LoginRequest, SavedLogins};
-use crate::permissions::{Asker, ClientPermissions, LaterQuestions, Lease, PastLogin};
+use crate::permissions::{Asker, ClientPermissions, ExpiryCheck, LaterQuestions, Lease, PastLogin};
 
 /// The time at which each test begins, in seconds.
 pub(super) const BEGIN: u64 = 1_800_000_000;
@@ -32,7 +31,7 @@ pub(super) struct TestNode {
     pub(super) store: Store,
     pub(super) clock: Arc<TestClock>,
     authenticators: Reconciler,
-    pub(super) caches: LoginCaches,
+    pub(super) caches: Arc<LoginCaches>,
     pub(super) folder: TempDir,
     /// A restore gives the cluster a new id.
     restores: u32,
@@ -116,7 +115,7 @@ impl TestNode {
         };
         let mut node = Self {
             authenticators: Reconciler::new(shared, context),
-            caches: empty_caches(&store, &clock, &folder),
+            caches: Arc::new(empty_caches(&store, &clock, &folder)),
             store,
             clock,
             folder,
@@ -184,16 +183,22 @@ impl TestNode {
     /// Does what `authenticator purge-cache` does.
     pub(super) fn purge_cache(&self, authenticator: &AuthenticatorKey) {
         self.caches.revoke(authenticator);
-        if self.store.cluster_version() >= TICKETS_VERSION {
+        if self.store.has(Feature::Tickets) {
             self.write(command::EndLogins(authenticator.clone()));
         }
     }
 
     /// Loses all that the node has in memory of its logins, and loads what it has saved.
     pub(super) fn start_again(&mut self) {
-        self.caches = empty_caches(&self.store, &self.clock, &self.folder);
-        self.caches.memory.join_cluster(&format!("cluster {}", self.restores));
-        assert!(self.caches.load(&self.store));
+        self.caches = Arc::new(self.start_caches(&self.folder));
+    }
+
+    /// The caches of a process that starts with this folder.
+    pub(super) fn start_caches(&self, folder: &TempDir) -> LoginCaches {
+        let caches = empty_caches(&self.store, &self.clock, folder);
+        caches.memory.join_cluster(&format!("cluster {}", self.restores));
+        assert!(caches.load(&self.store));
+        caches
     }
 
     pub(super) fn save_logins(&self) {
@@ -294,7 +299,7 @@ impl TestNode {
             ..names.request()
         };
         let chain = self.decider().choose_chain(&mut request).unwrap();
-        let mut permissions = self.decider().permissions(&request, &chain, false);
+        let mut permissions = self.decider().permissions(&request, &chain, ExpiryCheck::Exact);
         // The sources of these tests are lists, which answer at once.
         permissions
             .list_sources(self.decider().source_call(&request))

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use portcullis_model::auth::{AuthenticatorKey, NewUser, Reason, Timestamp, UserOwner};
-use portcullis_store::{TICKETS_VERSION, command};
+use portcullis_model::auth::{AuthenticatorKey, Feature, NewUser, Reason, Timestamp, UserOwner};
+use portcullis_store::command;
 
 use super::credentials::Mechanism;
 use super::node::{Names, Proof, TestNode, publish};
@@ -61,7 +61,7 @@ fn saved_file(node: &TestNode) -> PathBuf {
 
 /// Saves the logins `first` and `second`, each in a part of its own.
 async fn node_with_two_saved_logins() -> TestNode {
-    let node = node_with_superuser(TICKETS_VERSION).await;
+    let node = node_with_superuser(Feature::Tickets.version()).await;
     for client_id in ["first", "second"] {
         node.log_in(&root(client_id), &Proof::Password).await.unwrap();
         node.save_logins();
@@ -70,10 +70,31 @@ async fn node_with_two_saved_logins() -> TestNode {
 }
 
 #[tokio::test]
+async fn a_client_that_has_changed_its_listener_stays_known_when_that_gets_a_chain() {
+    let node = node_with_superuser(Feature::Tickets.version()).await;
+    let at = |listener: &str| Names {
+        listener: listener.to_owned(),
+        ..root("c")
+    };
+    for listener in ["tcp", "plant"] {
+        node.log_in(&at(listener), &Proof::Password).await.unwrap();
+    }
+    let key = AuthenticatorKey {
+        chain: "plant".to_owned(),
+        id: "passwords".to_owned(),
+    };
+    node.write(command::CreateAuthenticator(Box::new(
+        Mechanism::Password.authenticator(key),
+    )));
+    let permissions = node.permissions(Asker::Broker, &at("plant"), &PastLogin::default());
+    assert!(permissions.is_superuser());
+}
+
+#[tokio::test]
 async fn a_client_from_before_the_upgrade_keeps_its_rights_for_seven_days() {
     let node = node_with_superuser(2).await;
     node.log_in(&root("old"), &Proof::Password).await.unwrap();
-    node.write(command::SetClusterVersion(TICKETS_VERSION));
+    node.write(command::SetClusterVersion(Feature::Tickets.version()));
     node.log_in(&root("new"), &Proof::Password).await.unwrap();
     node.clock.advance(DAY * 7 - Duration::from_secs(1));
     assert!(is_superuser(&node, "old"));
@@ -85,7 +106,7 @@ async fn a_client_from_before_the_upgrade_keeps_its_rights_for_seven_days() {
 #[tokio::test]
 async fn denying_forgotten_clients_ends_the_guess_at_once() {
     let node = node_with_superuser(2).await;
-    node.write(command::SetClusterVersion(TICKETS_VERSION));
+    node.write(command::SetClusterVersion(Feature::Tickets.version()));
     node.write(command::UpdateChainRules {
         chain: "global".to_owned(),
         denies_forgotten: Some(true),
@@ -96,13 +117,13 @@ async fn denying_forgotten_clients_ends_the_guess_at_once() {
 
 #[tokio::test]
 async fn a_new_cluster_never_guesses() {
-    let node = node_with_superuser(TICKETS_VERSION).await;
+    let node = node_with_superuser(Feature::Tickets.version()).await;
     assert!(!is_superuser(&node, "stranger"));
 }
 
 #[tokio::test]
 async fn a_connection_that_is_older_than_its_user_stays_until_that_is_revoked() {
-    let node = node_with_superuser(TICKETS_VERSION).await;
+    let node = node_with_superuser(Feature::Tickets.version()).await;
     let before_the_move = PastLogin {
         at: Some(Timestamp(1000)),
         ..PastLogin::default()
@@ -127,7 +148,7 @@ async fn a_connection_that_is_older_than_its_user_stays_until_that_is_revoked() 
 
 #[tokio::test]
 async fn a_certificate_that_its_broker_has_admitted_gets_nothing_in_another_namespace() {
-    let node = node_with_superuser(TICKETS_VERSION).await;
+    let node = node_with_superuser(Feature::Tickets.version()).await;
     let key = UserOwner::from_stored("global", "certificates").authenticator();
     node.write(command::CreateAuthenticator(Box::new(
         Mechanism::Certificate.authenticator(key),
@@ -152,7 +173,7 @@ async fn a_certificate_that_its_broker_has_admitted_gets_nothing_in_another_name
 
 #[tokio::test]
 async fn a_certificate_that_has_logged_in_without_a_user_is_cut_off_when_it_gets_one() {
-    let node = node_with_superuser(TICKETS_VERSION).await;
+    let node = node_with_superuser(Feature::Tickets.version()).await;
     let owner = UserOwner::from_stored("global", "certificates");
     node.write(command::CreateAuthenticator(Box::new(
         Mechanism::Certificate.authenticator(owner.authenticator()),

@@ -228,6 +228,7 @@ impl Event {
             Self::Ban => node.write(command::AddBans {
                 namespace: String::new(),
                 bans: vec![command::NewBan {
+                    spares_tenants: false,
                     subject: ClientSelector::Username(key.user_id.clone()),
                     until: None,
                     reason: String::new(),

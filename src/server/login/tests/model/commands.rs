@@ -148,6 +148,11 @@ pub(super) async fn make_change(node: &TestNode, change: &Change, now: Duration)
             acl: Some(acl(rules)),
             ..Default::default()
         }),
+        Change::ShareTenantTopics(chain, shares) => Command::from(command::UpdateChainRules {
+            chain: (*chain).to_owned(),
+            shares_tenant_topics: Some(*shares),
+            ..Default::default()
+        }),
         Change::SetRules(owner, rules) => Command::from(command::SetRuleSets {
             chain: owner.chain.to_owned(),
             namespace: owner.namespace.to_owned(),
@@ -168,6 +173,7 @@ fn ban(namespace: &str, username: &str, is_banned: bool) -> Command {
         Command::from(command::AddBans {
             namespace: namespace.to_owned(),
             bans: vec![command::NewBan {
+                spares_tenants: false,
                 subject,
                 until: None,
                 reason: String::new(),

@@ -2,20 +2,21 @@
 //!
 //! Each place where a caller without a ticket may get another answer is a rule that `docs/tickets.md` states.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
-use portcullis_model::auth::Clock as _;
+use portcullis_model::auth::{Access, Action, ClientNames, Clock as _};
 use portcullis_store::NEWEST_VERSION;
 
 use super::commands::{make_change, proof};
+use super::members::{Condition, Members, PLACES};
 use super::reference::{Stored, TrueClient, Who};
-use super::steps::{Credential, Step, TOPICS};
-use crate::login::tests::node::{Names, TestNode, publish};
-use crate::permissions::{Asker, LoginTable, PastLogin};
+use super::steps::{Credential, Fault, Step, TOPICS};
+use crate::login::tests::node::{Names, TestNode};
+use crate::permissions::{Asker, PastLogin};
 
 const MAX_CONNECTIONS: usize = 14;
-/// About five entries.
-const SMALL_TABLE_BYTES: usize = 1750;
 /// The manual says that the name of a deleted user is denied for a day.
 const ALMOST_A_DAY: Duration = Duration::from_secs(23 * 3600);
 
@@ -30,18 +31,24 @@ pub(super) struct Counts {
     equal_by_names: u64,
     with_namesake: u64,
     forgotten: u64,
+    allowed_subscriptions: u64,
+    /// A node has the login, although it does not reach the node that has allowed it.
+    relayed: u64,
 }
 
 struct Connected {
     client: TrueClient,
     session: PastLogin,
-    /// Whether the node has saved its login.
-    is_saved: bool,
-    can_be_forgotten: bool,
+    /// The node that has allowed it.
+    place: usize,
+    /// The nodes that must have its login, and those that have saved it.
+    holders: BTreeSet<usize>,
+    savers: BTreeSet<usize>,
     /// Its login is from before a restore or a new key.
     is_of_old_cluster: bool,
     /// The node cannot tell it from a later client that has taken the place of its remembered login.
     is_replaced: bool,
+    logged_in_at: Duration,
     ended_at: Option<Duration>,
 }
 
@@ -52,7 +59,7 @@ pub(super) struct Comparison<'a> {
     connections: Vec<Connected>,
     /// Also those that have disconnected.
     all_clients: Vec<TrueClient>,
-    has_small_table: bool,
+    members: Members,
     counts: &'a mut Counts,
 }
 
@@ -65,26 +72,29 @@ impl Counts {
             self.equal_by_names,
             self.with_namesake,
             self.forgotten,
+            self.allowed_subscriptions,
         ];
-        logins.into_iter().chain(answers).all(|count| count > self.steps / 20)
+        self.relayed > self.steps / 200 && logins.into_iter().chain(answers).all(|count| count > self.steps / 20)
     }
 }
 
 impl<'a> Comparison<'a> {
     pub(super) fn new(has_small_table: bool, counts: &'a mut Counts) -> Self {
-        let mut comparison = Self {
-            node: TestNode::new(NEWEST_VERSION),
+        let node = TestNode::new(NEWEST_VERSION);
+        Self {
+            members: Members::new(&node, has_small_table),
+            node,
             stored: Stored::default(),
             backup: Stored::default(),
             connections: Vec::new(),
             all_clients: Vec::new(),
-            has_small_table,
             counts,
-        };
-        if has_small_table {
-            comparison.node.caches.memory.table = LoginTable::with_limit(SMALL_TABLE_BYTES);
         }
-        comparison
+    }
+
+    /// Sends the next logins and questions to this node.
+    fn turn_to(&mut self, place: usize) {
+        self.node.caches = Arc::clone(&self.members.all[place].caches);
     }
 
     fn now(&self) -> Duration {
@@ -100,7 +110,10 @@ impl<'a> Comparison<'a> {
             .advance(Duration::from_millis(1000 - self.node.clock.now().0 % 1000));
         let now = self.now();
         match step {
-            Step::LogIn(names, credential) => self.log_in(names, credential).await?,
+            Step::LogIn(number, names, credential) => {
+                let running = self.members.running();
+                self.log_in(running[number % running.len()], names, credential).await?;
+            }
             Step::Change(change) => {
                 make_change(&self.node, change, now).await;
                 self.stored.change(
@@ -110,25 +123,22 @@ impl<'a> Comparison<'a> {
                 );
             }
             Step::Wait(time) => self.node.clock.advance(*time),
-            Step::Restart => {
-                self.node.save_logins();
-                self.node.start_again();
-                self.connections
-                    .iter_mut()
-                    .for_each(|connected| connected.is_saved = true);
+            Step::Fault(fault) => self.cause(*fault),
+            Step::Copy { place, pages } if self.members.running().contains(place) => {
+                self.members.copy(*place, *pages).await
             }
-            Step::Crash => {
-                self.node.start_again();
-                self.connections
-                    .iter_mut()
-                    .for_each(|connected| connected.can_be_forgotten |= !connected.is_saved);
-            }
+            Step::Copy { .. } => {}
+            Step::QuietRounds => self.run_quiet_rounds().await?,
+            Step::Restart => self.restart_all(),
             Step::BackUp => {
                 self.node.back_up();
                 self.backup = self.stored.clone();
             }
             Step::Restore => {
                 self.node.restore();
+                PLACES
+                    .into_iter()
+                    .for_each(|place| self.members.start(place, &self.node));
                 self.stored = self.backup.clone();
                 self.end_all_logins();
             }
@@ -145,18 +155,111 @@ impl<'a> Comparison<'a> {
             connected.ended_at.get_or_insert(now);
         }
         self.node.wait_until_open().await;
-        (0..self.connections.len()).try_for_each(|number| self.compare(number))
+        // One node is asked after each step, and all after quiet rounds.
+        let running = self.members.running();
+        self.compare_at(running[self.counts.steps as usize % running.len()])
+    }
+
+    fn compare_at(&mut self, place: usize) -> Result<(), String> {
+        self.turn_to(place);
+        let result = (0..self.connections.len()).try_for_each(|number| self.compare(number, place));
+        result.map_err(|difference| format!("at node {place}, {difference}"))
+    }
+
+    fn cause(&mut self, fault: Fault) {
+        let (place, condition) = match fault {
+            Fault::CutLink { from, to } => {
+                self.members.cut_links.insert((from, to));
+                return;
+            }
+            Fault::HealLinks => return self.members.cut_links.clear(),
+            Fault::Recover(place) => return self.recover(place),
+            Fault::Pause(place) => (place, Condition::Paused),
+            Fault::Crash(place) => (place, Condition::Crashed),
+            Fault::Remove(place) => (place, Condition::Removed),
+        };
+        let running = self.members.running();
+        if running.len() > 1 && running.contains(&place) {
+            self.members.all[place].condition = condition;
+        }
+    }
+
+    fn recover(&mut self, place: usize) {
+        match self.members.all[place].condition {
+            Condition::Running | Condition::Paused => self.members.all[place].condition = Condition::Running,
+            Condition::Crashed | Condition::Removed => self.start(place),
+        }
+    }
+
+    fn start(&mut self, place: usize) {
+        let is_new = self.members.all[place].condition == Condition::Removed;
+        self.members.start(place, &self.node);
+        for connected in &mut self.connections {
+            if is_new {
+                connected.savers.remove(&place);
+            }
+            if !connected.savers.contains(&place) {
+                connected.holders.remove(&place);
+            }
+        }
+    }
+
+    fn restart_all(&mut self) {
+        for place in self.members.running() {
+            self.turn_to(place);
+            self.node.save_logins();
+            for connected in self.connections.iter_mut().filter(|one| one.holders.contains(&place)) {
+                connected.savers.insert(place);
+            }
+        }
+        PLACES.into_iter().for_each(|place| self.start(place));
+    }
+
+    /// Afterwards each running node has what any of them had, and gives the same answers.
+    async fn run_quiet_rounds(&mut self) -> Result<(), String> {
+        let running = self.members.running();
+        for place in running.repeat(2) {
+            self.members.copy(place, usize::MAX).await;
+        }
+        if !self.members.are_connected() || self.members.has_small_tables {
+            return Ok(());
+        }
+
+        for number in 0..self.connections.len() {
+            let mut answers = Vec::new();
+            for &place in &running {
+                self.turn_to(place);
+                answers.push(self.real_topics(Asker::Broker, &self.connections[number].client, &PastLogin::default()));
+            }
+            let connected = &mut self.connections[number];
+            if answers.iter().any(|answer| *answer != answers[0]) {
+                return Err(format!(
+                    "the nodes {running:?} allow {:?} {answers:?}",
+                    connected.client
+                ));
+            }
+            if running.iter().any(|place| connected.holders.contains(place)) {
+                let lacking = running.iter().filter(|place| connected.holders.insert(**place)).count();
+                let is_cut = running
+                    .iter()
+                    .any(|place| !self.members.reaches(*place, connected.place));
+                self.counts.relayed += u64::from(lacking > 0 && is_cut);
+            }
+        }
+        running.into_iter().try_for_each(|place| self.compare_at(place))
     }
 
     fn end_all_logins(&mut self) {
         for connected in &mut self.connections {
             connected.client.is_ended = true;
-            connected.can_be_forgotten = true;
+            connected.holders.clear();
+            connected.savers.clear();
             connected.is_of_old_cluster = true;
         }
     }
 
-    async fn log_in(&mut self, names: &Names, credential: &Credential) -> Result<(), String> {
+    async fn log_in(&mut self, place: usize, names: &Names, credential: &Credential) -> Result<(), String> {
+        self.turn_to(place);
         let now = self.now();
         let expected = self.stored.log_in(names, credential, now);
         let (client, connection) = match (expected, self.node.log_in(names, &proof(credential, now)).await) {
@@ -169,7 +272,6 @@ impl<'a> Comparison<'a> {
         };
         self.counts.allowed_logins += 1;
         for earlier in &mut self.connections {
-            earlier.can_be_forgotten |= self.has_small_table;
             let is_cut_off = self.stored.is_cut_off(&earlier.client, now);
             earlier.is_replaced |=
                 takes_names_of(&client, &earlier.client) && (is_cut_off || is_same_client(&client, &earlier.client));
@@ -178,10 +280,12 @@ impl<'a> Comparison<'a> {
         self.connections.push(Connected {
             client,
             session: connection.session,
-            is_saved: false,
-            can_be_forgotten: false,
+            place,
+            holders: [place].into(),
+            savers: BTreeSet::new(),
             is_of_old_cluster: false,
             is_replaced: false,
+            logged_in_at: now,
             ended_at: None,
         });
         if self.connections.len() > MAX_CONNECTIONS {
@@ -193,10 +297,22 @@ impl<'a> Comparison<'a> {
     /// The topics that the product allows.
     fn real_topics(&self, asker: Asker, client: &TrueClient, past: &PastLogin) -> Vec<&'static str> {
         let permissions = self.node.permissions(asker, &client.names, past);
-        TOPICS
-            .into_iter()
-            .filter(|topic| publish(&permissions, &client.names, topic).denial.is_none())
-            .collect()
+        let names = ClientNames {
+            username: &client.names.username,
+            client_id: &client.names.client_id,
+        };
+        let is_allowed = |topic: &&str| {
+            let action = if is_filter(topic) {
+                Action::Subscribe
+            } else {
+                Action::Publish
+            };
+            permissions
+                .decide(&Access::new(action, *topic), names, false)
+                .denial
+                .is_none()
+        };
+        TOPICS.into_iter().filter(is_allowed).collect()
     }
 
     fn true_topics(&self, client: &TrueClient) -> Vec<&'static str> {
@@ -206,8 +322,11 @@ impl<'a> Comparison<'a> {
             .collect()
     }
 
-    fn compare(&mut self, number: usize) -> Result<(), String> {
+    fn compare(&mut self, number: usize, place: usize) -> Result<(), String> {
         let connected = &self.connections[number];
+        // A full table also drops a login for those that it copies.
+        let is_displaced = self.members.has_small_tables && connected.logged_in_at != self.now();
+        let can_be_forgotten = is_displaced || !connected.holders.contains(&place);
         let client = &connected.client;
         let expected = self.true_topics(client);
         let is_cut_off = self.stored.is_cut_off(client, self.now());
@@ -227,6 +346,7 @@ impl<'a> Comparison<'a> {
             return Err(format!("a check of {client:?} says {check:?}"));
         }
         self.counts.allowed_by_ticket += u64::from(!expected.is_empty());
+        self.counts.allowed_subscriptions += u64::from(expected.iter().any(|topic| is_filter(topic)));
         self.counts.cut_off_by_ticket += u64::from(is_cut_off);
 
         let by_names = self.real_topics(Asker::Broker, client, &PastLogin::default());
@@ -237,10 +357,10 @@ impl<'a> Comparison<'a> {
             .filter(|other| takes_names_of(other, client))
             .count()
             > 1;
-        if connected.is_replaced || connected.can_be_forgotten && has_namesake {
+        if connected.is_replaced || can_be_forgotten && has_namesake {
             return Ok(());
         }
-        if connected.can_be_forgotten {
+        if can_be_forgotten {
             self.counts.forgotten += 1;
             let limit = [expected, self.limit_if_forgotten(connected)].concat();
             return if is_within(&limit) {
@@ -282,6 +402,10 @@ impl<'a> Comparison<'a> {
         limit.retain(|topic| *topic != "admin");
         limit
     }
+}
+
+fn is_filter(topic: &str) -> bool {
+    topic.contains(['+', '#'])
 }
 
 /// Whether a question about `other` without a ticket can find the login of `client`.

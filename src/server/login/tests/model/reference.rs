@@ -1,4 +1,5 @@
-//! The reference model. It follows `docs/permissions.md`, `revocation.md` and `tenants.md`, and shares no code with the product.
+//! The reference model. It follows `docs/permissions.md`, `rules.md`, `revocation.md`, `tickets.md` and `tenants.md`, and shares no code
+//! with the product.
 //!
 //! It has no revisions, tickets or caches: an event that ends a login marks the client.
 
@@ -8,6 +9,7 @@ use std::time::Duration;
 use portcullis_model::auth::RuleSetKind;
 
 use super::steps::{Authenticator, Change, Credential, Name, Rights, Rule, RuleOwner, UserPlace};
+use super::topics::decides;
 use crate::login::tests::credentials::Mechanism;
 use crate::login::tests::node::Names;
 
@@ -23,6 +25,7 @@ pub(super) struct Stored {
     chain_rules: BTreeMap<Name, Vec<Rule>>,
     shared_rules: BTreeMap<RuleOwner, Vec<Rule>>,
     deleted_namespaces: BTreeSet<String>,
+    sharing_chains: BTreeSet<Name>,
 }
 
 #[derive(Clone)]
@@ -49,7 +52,7 @@ pub(super) enum Who {
     Token {
         authenticator: Authenticator,
         subject: Name,
-        names_namespace: bool,
+
         rights: Rights,
         end: Option<Duration>,
     },
@@ -137,6 +140,9 @@ impl Stored {
             }
             Change::SetChainRules(chain, ref rules) if self.has_chain(chain) => {
                 drop(self.chain_rules.insert(chain, rules.clone()))
+            }
+            Change::ShareTenantTopics(chain, shares) if self.has_chain(chain) => {
+                set(&mut self.sharing_chains, chain, shares)
             }
             Change::SetRules(owner, ref rules) if rules.is_empty() => drop(self.shared_rules.remove(&owner)),
             Change::SetRules(owner, ref rules) if self.has_chain(owner.chain) => {
@@ -234,7 +240,9 @@ impl Stored {
                 user.map_or_else(|| self.certificate_without_user(authenticator, names), as_user)
             }
             (Mechanism::Token, Credential::Token { namespace, .. })
-                if names.is_limited() && *namespace != names.namespace =>
+                if !names.namespace.is_empty()
+                    && *namespace != names.namespace
+                    && (names.is_limited() || !namespace.is_empty()) =>
             {
                 Answer::Denied
             }
@@ -254,9 +262,9 @@ impl Stored {
                 who: Who::Token {
                     authenticator,
                     subject,
-                    names_namespace: !namespace.is_empty(),
+
                     rights: Rights {
-                        is_superuser: rights.is_superuser && !names.is_limited(),
+                        is_superuser: rights.is_superuser && (names.namespace.is_empty() || namespace.is_empty()),
                         ..rights.clone()
                     },
                     end: rights.lifetime.map(|lifetime| now + lifetime),
@@ -297,10 +305,9 @@ impl Stored {
             _ => (names.namespace.as_str(), names.username.as_str()),
         };
         let mut places = self.users.keys().filter(|place| place.authenticator == authenticator);
-        // For SCRAM, a namespace that the broker names falls back only while no SCRAM user has a namespace.
-        let any_namespace_counts = authenticator.mechanism == Mechanism::Scram && !names.namespace.is_empty();
-        let has_users =
-            places.any(|place| place.namespace == namespace || any_namespace_counts && !place.namespace.is_empty());
+        // "For SCRAM, this fallback ends as soon as any SCRAM user has a namespace."
+        let is_scram = authenticator.mechanism == Mechanism::Scram;
+        let has_users = places.any(|place| place.namespace == namespace || is_scram && !place.namespace.is_empty());
         if has_users || names.is_limited() {
             (namespace, id)
         } else {
@@ -319,10 +326,28 @@ impl Stored {
             .any(|(scope, name)| *name == username && (scope.is_empty() || *scope == namespace))
     }
 
+    /// The ways in which an operator can write a name of this client: as it is, and for a tenant with or without its namespace.
+    fn spellings(&self, client: &TrueClient, name: &str) -> Vec<String> {
+        let has_separator = self
+            .authenticators
+            .iter()
+            .any(|one| one.chain == client.chain && one.has_users());
+        if client.namespace.is_empty() || !has_separator {
+            return vec![name.to_owned()];
+        }
+        let prefix = format!("{}:", client.namespace);
+        let short = name.strip_prefix(&prefix).unwrap_or(name);
+        vec![format!("{prefix}{short}"), short.to_owned()]
+    }
+
     pub(super) fn is_cut_off(&self, client: &TrueClient, now: Duration) -> bool {
         let names = &client.names;
         let has_ended = |end: Option<Duration>| end.is_some_and(|end| end <= now);
-        let is_banned = |name: &str| self.is_banned(&client.namespace, name);
+        let is_banned = |name: &str| {
+            self.spellings(client, name)
+                .iter()
+                .any(|name| self.is_banned(&client.namespace, name))
+        };
         let is_in_deleted_namespace =
             self.deleted_namespaces.contains(&client.namespace) || self.deleted_namespaces.contains(&names.namespace);
         let is_out = match &client.who {
@@ -331,31 +356,35 @@ impl Stored {
                     .users
                     .get(place)
                     .is_none_or(|user| user.is_disabled || has_ended(user.end));
-                let whole_name = format!("{}:{}", place.namespace, place.id);
-                is_blocked || !self.is_enabled(place.authenticator) || is_banned(place.id) || is_banned(&whole_name)
+                is_blocked || !self.is_enabled(place.authenticator) || is_banned(place.id)
             }
+            // "An expired token loses its topics."
             Who::Token {
                 authenticator,
                 subject,
-                names_namespace,
-                rights,
                 end,
-            } => {
-                let has_own_rights = !rights.rules.is_empty() || rights.group.is_some() || *names_namespace;
-                !self.is_enabled(*authenticator)
-                    || is_banned(subject)
-                    || is_in_deleted_namespace
-                    || has_own_rights && has_ended(*end)
-            }
+                ..
+            } => !self.is_enabled(*authenticator) || is_banned(subject) || is_in_deleted_namespace || has_ended(*end),
+            // "A certificate that has logged in without a user is cut off while that user exists."
             Who::Certificate { authenticator, name } => {
-                let has_got_user = self.find_user(*authenticator, &client.namespace, name).is_some()
-                    || self.find_user(*authenticator, "", &names.username).is_some();
-                !self.is_enabled(*authenticator) || is_banned(name) || is_in_deleted_namespace || has_got_user
+                let answer = self.ask(*authenticator, names, &Credential::Certificate, now);
+                let is_without_user = matches!(answer, Answer::Allowed { who, .. } if who == client.who);
+                !self.is_enabled(*authenticator) || is_banned(name) || is_in_deleted_namespace || !is_without_user
             }
             Who::Anonymous(authenticator) => !self.is_enabled(*authenticator) || is_in_deleted_namespace,
-            Who::Anybody | Who::Forgotten => is_in_deleted_namespace,
+            // "Closing an open chain cuts off the clients that it has admitted."
+            Who::Anybody => is_in_deleted_namespace || !self.is_open(client.chain) || !self.is_open(&names.listener),
+            Who::Forgotten => is_in_deleted_namespace,
         };
         is_out || client.is_ended || is_banned(&names.username) || self.is_banned(&names.namespace, &names.username)
+    }
+
+    fn is_open(&self, chain: &str) -> bool {
+        let decides = |one: &Authenticator| one.chain == chain && one.mechanism != Mechanism::Source;
+        !self
+            .authenticators
+            .iter()
+            .any(|one| decides(one) && self.is_enabled(*one))
     }
 
     pub(super) fn allows(&self, client: &TrueClient, topic: &str, now: Duration) -> bool {
@@ -369,20 +398,20 @@ impl Stored {
                 rights = self.users[place].rights.clone();
                 username = place.id;
             }
-            Who::Token { rights: own, end, .. } => {
-                rights = own.clone();
-                rights.is_superuser &= end.is_none_or(|end| now < end);
-            }
+            Who::Token { rights: own, .. } => rights = own.clone(),
             Who::Certificate { name, .. } => username = name,
             Who::Anonymous(_) => {
                 let mut own = self.shared_rules_of(client, RuleSetKind::Group, "anonymous").iter();
-                return own.find(|rule| rule.topic == topic).is_some_and(|rule| rule.allows);
+                return own
+                    .find(|rule| decides(rule.allows, rule.topic, topic))
+                    .is_some_and(|rule| rule.allows);
             }
             Who::Anybody | Who::Forgotten => {}
         }
+        let short_name = self.spellings(client, username).pop().unwrap();
         let owners = [
             (RuleSetKind::ClientId, client.names.client_id.as_str()),
-            (RuleSetKind::Username, username),
+            (RuleSetKind::Username, &short_name),
             (RuleSetKind::Group, rights.group.unwrap_or("none")),
             (RuleSetKind::Namespace, ""),
         ];
@@ -390,17 +419,18 @@ impl Stored {
             .into_iter()
             .flat_map(|(kind, name)| self.shared_rules_of(client, kind, name));
         let of_source = self.source_rules_of(client, username);
-        let mut rules = rights
-            .rules
-            .iter()
-            .chain(shared)
-            .chain(&of_source)
-            .chain(self.chain_rules.get(client.chain).into_iter().flatten());
+        // A rule of the chain allows a tenant nothing by the name that it has chosen.
+        let is_confined = !client.namespace.is_empty() && !self.sharing_chains.contains(client.chain);
+        let of_chain = self.chain_rules.get(client.chain).into_iter().flatten();
+        let of_chain = of_chain.filter(|rule| !is_confined || !rule.topic.contains("${username}"));
+        let mut rules = rights.rules.iter().chain(shared).chain(&of_source).chain(of_chain);
         let matches = |rule: &&Rule| {
-            rule.topic
+            let filled = rule
+                .topic
                 .replace("${namespace}", &client.namespace)
-                .replace("${username}", username)
-                == topic
+                .replace("${username}", username);
+            // "A value allows nothing if it is empty."
+            !filled.split('/').any(str::is_empty) && decides(rule.allows, &filled, topic)
         };
         rights.is_superuser || rules.find(matches).is_some_and(|rule| rule.allows)
     }

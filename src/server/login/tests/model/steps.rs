@@ -6,13 +6,14 @@ use portcullis_model::auth::RuleSetKind;
 use proptest::prelude::Rng as _;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 
+use super::members::PLACES;
 use crate::login::tests::credentials::Mechanism;
 use crate::login::tests::node::Names;
 
 pub(super) type Name = &'static str;
 
-/// No rule allows `admin`.
-pub(super) const TOPICS: [Name; 9] = [
+/// No rule allows `admin`. A client subscribes to those with a wildcard, and publishes to the others.
+pub(super) const TOPICS: [Name; 13] = [
     "a",
     "b",
     "c",
@@ -22,7 +23,12 @@ pub(super) const TOPICS: [Name; 9] = [
     "u/bob",
     "u/acme:ada",
     "admin",
+    "acme/+",
+    "acme/#",
+    "+/x",
+    "u/+",
 ];
+const RULE_TOPICS: [Name; 8] = ["a", "b", "c", "acme/x", "zeta/x", "acme/#", "+/x", "u/+"];
 const NAMESPACES: [Name; 4] = ["", "", "acme", "zeta"];
 const USERS: [Name; 3] = ["ada", "ada", "bob"];
 const SENT_NAMES: [Name; 5] = ["ada", "ada", "bob", "acme:ada", "zeta:ada"];
@@ -93,15 +99,39 @@ pub(super) struct RuleOwner {
 
 #[derive(Clone, Debug)]
 pub(super) enum Step {
-    LogIn(Names, Credential),
+    /// The number chooses one of the running nodes.
+    LogIn(usize, Names, Credential),
     Change(Change),
     Wait(Duration),
+    Fault(Fault),
+    /// One node copies, and its links fail after this many pages.
+    Copy {
+        place: usize,
+        pages: usize,
+    },
+    /// Each running node copies twice, and nothing else happens.
+    QuietRounds,
+    /// All nodes that run save their logins, and all start again.
     Restart,
-    /// The logins since the last restart are lost.
-    Crash,
     BackUp,
     Restore,
     ReplaceKeyAfterCompromise,
+}
+
+/// What happens to a node or a link. The last running node stays.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Fault {
+    CutLink {
+        from: usize,
+        to: usize,
+    },
+    HealLinks,
+    Pause(usize),
+    /// The logins since the last restart are lost.
+    Crash(usize),
+    Remove(usize),
+    /// The node continues, starts again, or is replaced.
+    Recover(usize),
 }
 
 /// What an operator does. The store can refuse it.
@@ -126,12 +156,20 @@ pub(super) enum Change {
     PurgeCache(Authenticator),
     DeleteNamespace(Name),
     SetChainRules(Name, Vec<Rule>),
+    ShareTenantTopics(Name, bool),
     SetRules(RuleOwner, Vec<Rule>),
 }
 
 impl Authenticator {
     const fn new(chain: Name, id: Name, mechanism: Mechanism) -> Self {
         Self { chain, id, mechanism }
+    }
+
+    pub(super) const fn has_users(self) -> bool {
+        matches!(
+            self.mechanism,
+            Mechanism::Password | Mechanism::Scram | Mechanism::Certificate
+        )
     }
 }
 
@@ -164,22 +202,43 @@ impl Dice {
     }
 
     pub(super) fn step(&mut self) -> Step {
-        match self.below(200) {
+        match self.below(270) {
             0..8 => Step::LogIn(
+                self.pick(&PLACES),
                 Names {
                     username: String::new(),
                     ..self.names()
                 },
                 Credential::Nothing,
             ),
-            8..80 => Step::LogIn(self.names(), self.credential()),
-            80..186 => Step::Change(self.change()),
-            186..190 => Step::Wait(Duration::from_secs(self.pick(&[2400, 2400, 9 * 3600]))),
-            190..194 => Step::Restart,
-            194..196 => Step::Crash,
+            8..80 => Step::LogIn(self.pick(&PLACES), self.names(), self.credential()),
+            80..188 => Step::Change(self.change()),
+            188..192 => Step::Wait(Duration::from_secs(self.pick(&[2400, 2400, 9 * 3600]))),
+            192..196 => Step::Restart,
             196..198 => Step::BackUp,
             198 => Step::Restore,
-            _ => Step::ReplaceKeyAfterCompromise,
+            199 => Step::ReplaceKeyAfterCompromise,
+            200..225 => Step::Fault(self.fault()),
+            225..245 => Step::Copy {
+                place: self.pick(&PLACES),
+                pages: self.pick(&[1, 3, usize::MAX, usize::MAX]),
+            },
+            _ => Step::QuietRounds,
+        }
+    }
+
+    fn fault(&mut self) -> Fault {
+        let place = self.pick(&PLACES);
+        match self.below(16) {
+            0..3 => Fault::CutLink {
+                from: place,
+                to: (place + 1 + self.below(2)) % PLACES.len(),
+            },
+            3..5 => Fault::HealLinks,
+            5..7 => Fault::Pause(place),
+            7..9 => Fault::Crash(place),
+            9 => Fault::Remove(place),
+            _ => Fault::Recover(place),
         }
     }
 
@@ -203,6 +262,7 @@ impl Dice {
             87..89 => Change::PurgeCache(self.pick(&AUTHENTICATORS)),
             89..92 => Change::DeleteNamespace(self.pick(&["acme", "zeta"])),
             92..94 => Change::SetChainRules(self.pick(&["global", "plant"]), self.chain_rules()),
+            94 => Change::ShareTenantTopics(self.pick(&["global", "plant"]), self.one_in(2)),
             _ => Change::SetRules(self.rule_owner(), self.rules()),
         }
     }
@@ -239,7 +299,7 @@ impl Dice {
         let count = self.below(3);
         let rule = |_| Rule {
             allows: self.one_in(2),
-            topic: self.pick(&TOPICS[..5]),
+            topic: self.pick(&RULE_TOPICS),
         };
         (0..count).map(rule).collect()
     }
