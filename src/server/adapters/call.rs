@@ -6,12 +6,16 @@ use std::time::Duration;
 use axum::body::Bytes;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
-use portcullis_model::auth::{Access, ClientIdentity, Credentials, LoginOutcome, Reason};
+use portcullis_model::auth::{Access, Action, Adapter, ClientIdentity, Credentials, LoginOutcome, Reason};
 use portcullis_model::fields::Violation;
 use tonic::Status;
 
 use crate::login::{Authorization, BrokerChecks, CallSpan, LoginError, LoginRequest, LoginResponse, LoginService};
 use crate::permissions::{Asker, LaterQuestions, PastLogin};
+use crate::telemetry::{UndecidedAt, UndecidedKind};
+
+/// EMQX and VerneMQ start a timer for the expiry of a login. Erlang crashes the connection if that is about 290 years away.
+pub(super) const FARTHEST_EXPIRY: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// Why a request is not allowed.
 #[derive(Debug)]
@@ -109,7 +113,7 @@ pub(super) struct AdapterCall<'a> {
     /// What the broker has kept of the login of the client.
     pub(super) past_login: PastLogin,
     pub(super) later: LaterQuestions,
-    /// Whether the program gives a client the ID that its login returns.
+    /// Whether the program is known to give a client the ID that its login returns.
     pub(super) replaces_client_ids: bool,
     pub(super) checks: BrokerChecks,
     pub(super) timeout: Duration,
@@ -121,6 +125,19 @@ pub(super) struct AdapterCall<'a> {
 impl AdapterCall<'_> {
     /// Decides a login, or one step of an exchange.
     pub(super) async fn exchange(&self, credentials: Credentials) -> CallResult<LoginResponse> {
+        let result = self.attempt(credentials).await;
+        self.note_if_undecided(&result);
+        result
+    }
+
+    pub(super) fn note_if_undecided(&self, login: &CallResult<LoginResponse>) {
+        if matches!(login, Err(CallError::Undecided(_))) {
+            self.note_undecided(UndecidedKind::Login);
+        }
+    }
+
+    /// Like [`Self::exchange`], for a caller that repeats an undecided login by itself.
+    pub(super) async fn attempt(&self, credentials: Credentials) -> CallResult<LoginResponse> {
         let mut request = self.request(credentials);
         // Boxed, because otherwise the large future would be part of every request.
         let response = Box::pin(self.login.authenticate(&mut request)).await?;
@@ -143,11 +160,41 @@ impl AdapterCall<'_> {
     }
 
     pub(super) async fn ask(&self, client: Credentials, accesses: Vec<Access>) -> CallResult<Authorization> {
+        let kind = match accesses.first().map(|access| access.action) {
+            Some(Action::Publish) => UndecidedKind::Publication,
+            Some(Action::Subscribe) => UndecidedKind::Subscription,
+            Some(Action::Receive) => UndecidedKind::Delivery,
+            None => UndecidedKind::Login,
+        };
         let request = LoginRequest {
             accesses,
             ..self.request(client)
         };
-        Ok(self.login.authorize(request, self.checks).await?)
+        let answer = self.login.authorize(request, self.checks).await;
+        let is_undecided = match &answer {
+            Ok(answer) => answer.failure().is_some(),
+            Err(error) => matches!(error, LoginError::Undecided { .. }),
+        };
+        if is_undecided {
+            self.note_undecided(kind);
+        }
+        Ok(answer?)
+    }
+
+    /// The plugin for Mosquitto can ask another node or use an old list, so it reports by itself what has stayed undecided.
+    pub(super) fn note_undecided(&self, kind: UndecidedKind) {
+        if self.name != Adapter::Mosquitto.name() {
+            self.count_undecided(kind, 1);
+        }
+    }
+
+    pub(super) fn count_undecided(&self, kind: UndecidedKind, count: u64) {
+        let at = UndecidedAt {
+            adapter: self.name,
+            broker: &self.broker,
+        };
+        let counts = &self.login.log.undecided;
+        counts.add(at, kind, count, self.login.clock.instant());
     }
 
     /// Returns for each access whether it is allowed.

@@ -1,22 +1,18 @@
 //! EMQX: its HTTP authenticator and its HTTP authorizer.
 
-use std::time::Duration;
-
 use axum::extract::Request;
 use portcullis_model::auth::{Action, Credentials, LoginOutcome};
 use serde_json::{Map, Value, json};
 
-use super::call::{AdapterCall, CallError, CallResult, HttpResult};
+use super::call::{AdapterCall, CallError, CallResult, FARTHEST_EXPIRY, HttpResult};
 use super::emqx_placeholders::{EmqxRequest, remove_unfilled};
 use super::messages::{RequestFields, json_response};
-use crate::permissions::LaterQuestions;
+use crate::permissions::{ExpiryCheck, LaterQuestions};
 
 /// The client attribute in which EMQX keeps the ticket of a connection.
 const TICKET_ATTRIBUTE: &str = "portcullis";
 /// Some versions of EMQX write this text for a placeholder without a value.
 const NO_VALUE: &str = "undefined";
-/// EMQX starts a timer for the expiry, and its connection process crashes if that is more than about 290 years away.
-const FARTHEST_EXPIRY: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 pub(super) async fn serve(mut call: AdapterCall<'_>, endpoint: &str, request: Request) -> HttpResult {
     let result = match endpoint {
@@ -35,6 +31,8 @@ async fn authenticate(call: &mut AdapterCall<'_>, request: Request) -> CallResul
     if requires_ticket(&sent)? {
         call.later = LaterQuestions::ByTicket;
     }
+    // EMQX before 6.0 ignores a new client ID, and its request does not show its version.
+    call.replaces_client_ids = sent.parsed("applies_override")?.unwrap_or_default();
     let response = call.exchange(client(&sent)?).await?;
     let LoginOutcome::Allow(mut identity) = response.decision.outcome else {
         return Err(CallError::Denied);
@@ -80,6 +78,7 @@ async fn authorize(call: &mut AdapterCall<'_>, request: Request) -> CallResult<V
         ticket.clone_into(&mut call.past_login.ticket);
     }
     call.past_login.requires_ticket = requires_ticket(&fields)?;
+    call.checks.expiry = ExpiryCheck::SparesWill;
     call.authorize(client(&fields)?, vec![fields.access(action)?]).await?;
     Ok(json!({"result": "allow"}))
 }

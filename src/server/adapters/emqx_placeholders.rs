@@ -143,11 +143,7 @@ fn chain_reads(call: &AdapterCall<'_>, listener: &str, variable: &str, request: 
         None => [listener, call.name].into_iter().find(exists).unwrap_or(GLOBAL_CHAIN),
     };
     records.iter().any(|record| {
-        let texts = AuthenticatorTexts {
-            mechanism: &record.mechanism,
-            precondition: &record.precondition,
-            settings: &record.settings,
-        };
+        let texts = AuthenticatorTexts::of(record);
         let is_asked = record.is_rule_source() == (request == EmqxRequest::Topic);
         is_asked && record.enabled && record.key.chain == chain && texts.reads(variable)
     })

@@ -25,6 +25,7 @@ use super::messages::password;
 use super::settings::{NatsSettings, Settings};
 use crate::login::{BrokerChecks, LoginResponse, LoginService};
 use crate::permissions::{LaterQuestions, PastLogin};
+use crate::telemetry::UndecidedKind;
 
 const LISTENER: &str = "nats";
 const SUBJECT: &str = "$SYS.REQ.USER.AUTH";
@@ -171,6 +172,7 @@ impl NatsCallout {
             .rules_for_connection(&client, &decision.authenticator, &identity)
             .await;
         if let Some(error) = rules.source_failure() {
+            call.note_undecided(UndecidedKind::Login);
             return Err(CallError::Undecided(error.reason));
         }
         // NATS keeps the permissions of a connection, so only a new login brings the changes of a rule source.
@@ -202,9 +204,10 @@ impl NatsCallout {
     ) -> CallResult<LoginResponse> {
         let deadline = Instant::now() + limit.saturating_sub(RESPONSE_MARGIN);
         loop {
-            let result = call.exchange(credentials.clone()).await;
+            let result = call.attempt(credentials.clone()).await;
             let left = deadline.saturating_duration_since(Instant::now());
             if !matches!(result, Err(CallError::Undecided(Reason::Overloaded))) || left < MIN_BACKOFF {
+                call.note_if_undecided(&result);
                 return result;
             }
             let backoff = self.login.hasher.expected_wait().min(left) / 4;

@@ -5,7 +5,7 @@
 
 use axum::extract::Request;
 use axum::response::IntoResponse as _;
-use portcullis_model::auth::{Access, Action, AmqpRight, RABBITMQ_TAGS_ATTRIBUTE};
+use portcullis_model::auth::{Access, Action, AmqpRight, LoginOutcome, RABBITMQ_TAGS_ATTRIBUTE};
 
 use super::call::{AdapterCall, CallError, CallResult, HttpResult};
 use super::messages::RequestFields;
@@ -26,14 +26,14 @@ const TAGS: [&str; 5] = [
     "policymaker",
 ];
 
-pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Request) -> HttpResult {
-    let result = match endpoint {
-        "user" => log_in(call, request).await,
-        "vhost" => authorize(call, request, vhost).await,
-        "resource" => authorize_resource(call, request).await,
-        "topic" => authorize(call, request, topic).await,
-        _ => return Ok(call.refuse_path()),
-    };
+/// The tag of a client that has sent another user name than its token has. RabbitMQ sends the tags with each question.
+const ALIAS_TAG: &str = "portcullis_alias";
+
+pub(super) async fn serve(mut call: AdapterCall<'_>, endpoint: &str, request: Request) -> HttpResult {
+    if !matches!(endpoint, "user" | "vhost" | "resource" | "topic") {
+        return Ok(call.refuse_path());
+    }
+    let result = decide(&mut call, endpoint, request).await;
     // Most versions take any text after `deny` for an error.
     Ok(call
         .outcome(result)?
@@ -41,39 +41,49 @@ pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Reque
         .into_response())
 }
 
-/// The virtual host does not select the chain: clients choose it, and AMQP logins do not have it yet.
-async fn log_in(call: &AdapterCall<'_>, request: Request) -> CallResult<String> {
+async fn decide(call: &mut AdapterCall<'_>, endpoint: &str, request: Request) -> CallResult<String> {
     let fields = RequestFields::read(call, request).await?;
+    call.past_login.is_tagged = Some(fields.text(&["tags"])?.split(' ').any(|tag| tag == ALIAS_TAG));
+    // Each virtual host has its own client IDs.
+    let virtual_host = fields.text(&["vhost"])?;
+    if !virtual_host.is_empty() && !fields.client()?.client_id.is_empty() {
+        call.past_login.session_scope = Some(virtual_host.to_owned());
+    }
+
+    let accesses = match endpoint {
+        "user" => return log_in(call, &fields).await,
+        "vhost" => vhost(&fields)?,
+        "resource" => resource_with_owner(call, &fields).await?,
+        _ => topic(&fields)?,
+    };
+    call.authorize(fields.client()?, accesses).await?;
+    Ok("allow".to_owned())
+}
+
+/// The virtual host does not select the chain: clients choose it, and AMQP logins do not have it yet.
+async fn log_in(call: &AdapterCall<'_>, fields: &RequestFields) -> CallResult<String> {
     let mut client = fields.client()?;
     // RabbitMQ leaves the field out only if it has checked the name itself. Any client can send an empty password, or `none`.
     client.is_named_by_rabbitmq = client.password.is_none() && !fields.0.contains_key("password");
-    let identity = call.log_in(client).await?;
+    let response = call.exchange(client).await?;
+    let LoginOutcome::Allow(identity) = response.decision.outcome else {
+        return Err(CallError::Denied);
+    };
     let tags = identity
         .client_attrs
         .get(RABBITMQ_TAGS_ATTRIBUTE)
         .map_or("", String::as_str);
     let tags = tags.split([' ', ',']).filter(|tag| TAGS.contains(tag));
+    let tags = tags.chain(response.is_tagged.then_some(ALIAS_TAG));
     Ok(tags.fold("allow".to_owned(), |text, tag| text + " " + tag))
 }
 
-async fn authorize(
-    call: &AdapterCall<'_>,
-    request: Request,
-    needed: fn(&RequestFields) -> CallResult<Vec<Access>>,
-) -> CallResult<String> {
-    let fields = RequestFields::read(call, request).await?;
-    call.authorize(fields.client()?, needed(&fields)?).await?;
-    Ok("allow".to_owned())
-}
-
-async fn authorize_resource(call: &AdapterCall<'_>, request: Request) -> CallResult<String> {
-    let fields = RequestFields::read(call, request).await?;
-    let mut accesses = resource(&fields)?;
-    if is_own_server_named_queue(call, &fields, &accesses).await? {
-        accesses = accesses.into_iter().map(given_by_default).collect();
+async fn resource_with_owner(call: &AdapterCall<'_>, fields: &RequestFields) -> CallResult<Vec<Access>> {
+    let accesses = resource(fields)?;
+    if is_own_server_named_queue(call, fields, &accesses).await? {
+        return Ok(accesses.into_iter().map(given_by_default).collect());
     }
-    call.authorize(fields.client()?, accesses).await?;
-    Ok("allow".to_owned())
+    Ok(accesses)
 }
 
 async fn is_own_server_named_queue(

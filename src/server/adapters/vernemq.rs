@@ -4,20 +4,22 @@ use axum::extract::Request;
 use portcullis_model::auth::{Action, Credentials};
 use serde_json::{Value, json};
 
-use super::call::{AdapterCall, CallError, CallResult, HttpResult};
+use super::call::{AdapterCall, CallError, CallResult, FARTHEST_EXPIRY, HttpResult};
 use super::messages::{RequestFields, header, json_response};
+use crate::permissions::ExpiryCheck;
 
 /// The code in SUBACK for a refused subscription.
 const FAILURE_IN_MQTT_3: u8 = 0x80;
 
-pub(super) async fn serve(call: &AdapterCall<'_>, request: Request) -> HttpResult {
-    let response = call.outcome(decide(call, request).await)?;
+pub(super) async fn serve(mut call: AdapterCall<'_>, request: Request) -> HttpResult {
+    let result = decide(&mut call, request).await;
+    let response = call.outcome(result)?;
     Ok(json_response(
         &response.unwrap_or_else(|| json!({"result": {"error": "not_allowed"}})),
     ))
 }
 
-async fn decide(call: &AdapterCall<'_>, request: Request) -> CallResult<Value> {
+async fn decide(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Value> {
     let hook = header(request.headers(), "vernemq-hook").to_owned();
     let fields = RequestFields::read(call, request).await?;
     let client = Credentials {
@@ -26,10 +28,10 @@ async fn decide(call: &AdapterCall<'_>, request: Request) -> CallResult<Value> {
         cert_pem: fields.certificate("client_cert")?,
         ..fields.client()?
     };
+    call.past_login.session_scope = Some(client.listener.clone());
+    call.checks.expiry = ExpiryCheck::SparesWill;
     match hook.trim_end_matches("_m5") {
-        "auth_on_register" => {
-            call.log_in(client).await?;
-        }
+        "auth_on_register" => return log_in(call, client).await,
         "auth_on_publish" => call.authorize(client, vec![fields.access(Action::Publish)?]).await?,
         "auth_on_subscribe" => return subscribe(call, client, fields, hook.ends_with("_m5")).await,
         _ => {
@@ -40,6 +42,19 @@ async fn decide(call: &AdapterCall<'_>, request: Request) -> CallResult<Value> {
         }
     }
     Ok(json!({"result": "ok"}))
+}
+
+/// VerneMQ does not check deliveries, so it must close the connection when the login expires.
+async fn log_in(call: &AdapterCall<'_>, client: Credentials) -> CallResult<Value> {
+    let identity = call.log_in(client).await?;
+    let now = call.login.clock.now();
+    match identity.expire_at {
+        Some(end) if end <= now.plus(FARTHEST_EXPIRY) => {
+            let seconds = end.0.saturating_sub(now.0).div_ceil(1000).max(1);
+            Ok(json!({"result": "ok", "modifiers": {"max_connection_lifetime": seconds}}))
+        }
+        _ => Ok(json!({"result": "ok"})),
+    }
 }
 
 /// Refuses single topics of MQTT 3 by replacing their QoS.

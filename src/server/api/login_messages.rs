@@ -146,6 +146,7 @@ pub(super) fn authorize_response(
             client,
             freshness,
             is_check,
+            ..
         }) => {
             let chain = client.clients.first().map_or("", |first| &first.chain);
             response.permissions = if is_check {
@@ -156,6 +157,11 @@ pub(super) fn authorize_response(
             } else {
                 permissions.into_iter().map(permission).collect()
             };
+            response.assumed_empty = client
+                .assumed_empty()
+                .iter()
+                .map(|value| value.variable().to_owned())
+                .collect();
             if client.basis != Basis::Ticket {
                 let assumed = client.clients.into_iter().map(|one| assumed_client(one, client.basis));
                 response.assumed = assumed.collect();
@@ -209,6 +215,7 @@ pub(super) fn response(id: u64, node: &str, result: Result<LoginResponse, LoginE
         freshness,
         retry_after,
         ticket,
+        ..
     } = match result {
         Ok(answer) => answer,
         Err(error) => {
@@ -393,6 +400,7 @@ mod tests {
             freshness,
             retry_after: None,
             ticket: String::new(),
+            is_tagged: false,
         })
     }
 

@@ -3,20 +3,18 @@
 use std::sync::atomic::Ordering;
 
 use portcullis_cluster::{Freshness, ReadRequirement};
-use portcullis_model::auth::{Chain, Permission, Reason};
+use portcullis_model::auth::{Action, Chain, Permission, Reason};
 
 use super::request::LoginRequest;
 use super::service::{LoginError, LoginService};
-use crate::permissions::{Asker, Basis, ClientPermissions};
+use crate::permissions::{Asker, Basis, ClientPermissions, ExpiryCheck};
 
 /// What a broker checks by itself, so that an authorization can allow more.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BrokerChecks {
     /// The broker asks about each delivery, so a subscription needs only some permitted topics.
     pub filters_deliveries: bool,
-    /// The client's connection has ended. The broker asks for its will, or for a queue that it checks again after the next login. So the
-    /// rules of an expired token still apply.
-    pub is_offline: bool,
+    pub expiry: ExpiryCheck,
 }
 
 /// The answer to a question about a client that has logged in earlier.
@@ -27,9 +25,27 @@ pub struct Authorization {
     pub freshness: Freshness,
     /// Whether this answers the check of an operator.
     pub is_check: bool,
+    /// The answer is for a queue, and can deny what the client's real login allows.
+    pub(crate) is_guess: bool,
+}
+
+/// Removes what the key of a tenant may not see.
+pub(super) fn hide_shared_rules(permissions: &mut [Permission], request: &LoginRequest) {
+    if request.only_namespace.is_none() {
+        return;
+    }
+    for permission in permissions.iter_mut().filter(|one| one.source.is_shared_by_tenants()) {
+        permission.rule = None;
+        permission.detail.clear();
+    }
 }
 
 impl Authorization {
+    fn shown_to(mut self, request: &LoginRequest) -> Self {
+        hide_shared_rules(&mut self.permissions, request);
+        self
+    }
+
     /// Why an access has no decision, if a rule source has failed.
     pub fn failure(&self) -> Option<Reason> {
         self.permissions.iter().find_map(Permission::failure)
@@ -45,7 +61,7 @@ impl LoginService {
     ) -> Result<Authorization, LoginError> {
         let answer = self.answer(&mut request, checks).await;
         if request.is_check {
-            return answer;
+            return answer.map(|authorization| authorization.shown_to(&request));
         }
         // During an outage, the questions of all connected clients would push every denied login out of the list.
         if let Err(error) = &answer
@@ -68,7 +84,7 @@ impl LoginService {
                 self.authorizations.allowed.fetch_add(1, Ordering::Relaxed);
             }
         }
-        Ok(authorization)
+        Ok(authorization.shown_to(&request))
     }
 
     /// Like [`Self::authorize`], but counts and logs nothing.
@@ -81,7 +97,7 @@ impl LoginService {
         let request = &*request;
         let decide = |freshness| self.decide_accesses(request, &chain, checks, freshness);
         let mut answer = decide(freshness).await;
-        if can_lack_login(&answer, request, &chain) && self.caches.fetch_logins(&self.cluster, &self.store).await {
+        if can_lack_login(&answer, request, &chain) && self.caches.fetch_logins(self.links(), &request.operator).await {
             answer = decide(freshness).await;
         }
         // The client has logged in at a node that is ahead, so this one can lack its user or its authenticator.
@@ -103,8 +119,12 @@ impl LoginService {
         checks: BrokerChecks,
         freshness: Freshness,
     ) -> Authorization {
-        let mut client = self.decider().permissions(request, chain, checks.is_offline);
         let accesses = &request.accesses;
+        let mut expiry = checks.expiry;
+        if expiry == ExpiryCheck::SparesWill && accesses.iter().any(|access| access.action != Action::Publish) {
+            expiry = ExpiryCheck::Exact;
+        }
+        let mut client = self.decider().permissions(request, chain, expiry);
         let permissions = if client.has_sources() {
             let call = self.decider().source_call(request);
             Box::pin(client.ask_and_decide(accesses, checks.filters_deliveries, call)).await
@@ -113,6 +133,7 @@ impl LoginService {
             accesses.iter().map(decide).collect()
         };
         Authorization {
+            is_guess: expiry == ExpiryCheck::Stored && client.is_guess(chain),
             permissions,
             client,
             freshness,

@@ -5,16 +5,15 @@ use std::time::Duration;
 
 use portcullis_backends::{GuessLimiter, LinkAnswer, with_dummy_hash};
 use portcullis_model::auth::{
-    Ban, Chain, Clock, ClusterSettings, Credentials, Deadline, Decision, LoginOutcome, LookupName, LookupSource, Reason,
+    Ban, Chain, Clock, ClusterSettings, Credentials, Deadline, Decision, LiveChains, LoginOutcome, LookupName,
+    LookupSource, Reason, StepVerdict, UserPresence,
 };
 use portcullis_store::{BannedNames, Store};
 use tokio::time::{Instant, sleep_until};
 
 use super::bans;
 use super::guesses::{attempt_result, link_answer};
-use crate::permissions::{
-    AllowedLogin, Client, Separator, StoreView, Tenant, ban_of, is_in_deleted_namespace, sent_names,
-};
+use crate::permissions::{AllowedLogin, Client, StoreView, Tenant, ban_of, is_in_deleted_namespace, sent_names};
 
 /// A chain with all that it needs to decide.
 pub(super) struct LimitedChain<'a> {
@@ -22,10 +21,11 @@ pub(super) struct LimitedChain<'a> {
     pub(super) guesses: &'a GuessLimiter,
     pub(super) settings: &'a ClusterSettings,
     pub(super) store: &'a Store,
+    pub(super) chains: &'a LiveChains,
     pub(super) clock: &'a dyn Clock,
     /// The revision that this node had applied before it chose the chain.
     pub(super) revision: u64,
-    /// The broker ignores a client ID that a token or a backend returns.
+    /// The broker can ignore a client ID that a token or a backend returns.
     pub(super) keeps_client_id: bool,
 }
 
@@ -49,7 +49,7 @@ impl LimitedChain<'_> {
         {
             return bans::denial(&ban, Vec::new()).into();
         }
-        credentials.deadline = Deadline::at(deadline.into_std());
+        credentials.deadline = Deadline::at(deadline.into_std()).giving_up_at(credentials.deadline.given_up_at());
         let mut reservation = self.admit(credentials, deadline).await;
         let standing = &mut credentials.standing;
         standing.is_known = reservation.is_known();
@@ -59,7 +59,7 @@ impl LimitedChain<'_> {
         let credentials = &*credentials;
 
         let mut is_right = false;
-        let decision = {
+        let mut decision = {
             // Most logins end before the timer is first polled, and then it is never created.
             let timer = pin!(async { sleep_until(deadline).await });
             // Pinned here, because each layer that takes the future by value would hold a copy of it.
@@ -77,12 +77,48 @@ impl LimitedChain<'_> {
             with_dummy_hash(credentials, self.clock, decision).await
         };
         reservation.end(attempt_result(credentials, &decision, is_right));
+        if credentials.namespace.is_from_key {
+            self.hide_unknown_user(credentials, &mut decision);
+        }
         self.check_client(credentials, decision)
     }
 
+    /// A backend that all tenants share passes on the right password of another's user. The tenant must not tell that from a wrong one.
+    fn hide_unknown_user(&self, credentials: &Credentials, decision: &mut Decision) {
+        if decision.outcome != LoginOutcome::Deny(Reason::UnknownUser) {
+            return;
+        }
+        for (link, step) in self.chain.links.iter().zip(&mut decision.steps) {
+            let has_checked =
+                step.reason == Some(Reason::UnknownUser) && link.provider.lookup_name(credentials).is_some();
+            if has_checked && !link.provider.looks_up_namespace() {
+                step.verdict = StepVerdict::Denied;
+                step.reason = Some(Reason::BadUsernameOrPassword);
+                decision.outcome = LoginOutcome::Deny(Reason::BadUsernameOrPassword);
+                decision.authenticator.clone_from(&link.id);
+                return;
+            }
+        }
+    }
+
     /// A ban of the sent names, also in the namespaces that they claim. A banned client must not get a password checked.
+    /// A ban that spares tenants usually waits for the login, which shows who the client is.
     fn ban_before_login(&self, credentials: &Credentials) -> Option<Ban> {
         let sent = sent_names(credentials);
+        let ban = self.ban_of_names(sent, credentials)?;
+        if !ban.spares_tenants || self.is_password_of_own_user(credentials) {
+            return Some(ban);
+        }
+        self.ban_of_names(
+            BannedNames {
+                is_tenants: true,
+                ..sent
+            },
+            credentials,
+        )
+    }
+
+    fn ban_of_names(&self, sent: BannedNames<'_>, credentials: &Credentials) -> Option<Ban> {
         let now = self.clock.now();
         let ban_of_claimed = |name: LookupName<'_>| {
             let mut claimed = BannedNames {
@@ -102,6 +138,22 @@ impl LimitedChain<'_> {
         })
     }
 
+    /// Whether the first authenticator that checks the password has a user without a namespace for it.
+    fn is_password_of_own_user(&self, credentials: &Credentials) -> bool {
+        let Some((position, name)) = self.chain.lookup_names(credentials).next() else {
+            return false;
+        };
+        let mut earlier = self.chain.links.iter().take(position);
+        // A token of a tenant can be sent with the name of that user.
+        let takes_tokens = earlier.any(|link| link.enabled && link.users.is_none());
+        let has_user = self
+            .chain
+            .links
+            .get(position)
+            .is_some_and(|link| link.provider.presence(&name) == UserPresence::Stored);
+        has_user && name.namespace.is_empty() && !takes_tokens
+    }
+
     /// Only an allowed login shows the names that a token or a certificate proves, and the client's namespace.
     fn check_client(&self, credentials: &Credentials, decision: Decision) -> ChainAnswer {
         let LoginOutcome::Allow(identity) = &decision.outcome else {
@@ -111,6 +163,7 @@ impl LimitedChain<'_> {
         let client = Client::of_login(login, credentials);
         let view = StoreView {
             store: self.store,
+            chains: self.chains,
             sent: credentials,
             now: self.clock.now(),
         };
@@ -122,13 +175,18 @@ impl LimitedChain<'_> {
                 "the client's namespace was deleted; a user, a rule or an operator of that namespace creates it again";
             return bans::refusal("Namespace", Reason::NamespaceDeleted, why.to_owned(), decision.steps).into();
         }
-        let is_replaced = !self.keeps_client_id && !identity.client_id_override.is_empty();
-        let client_id = if is_replaced {
-            &identity.client_id_override
-        } else {
-            &credentials.client_id
+        let replacement = identity.client_id_override.as_str();
+        let is_replaced = !self.keeps_client_id && !replacement.is_empty();
+        let own_id = if is_replaced { "" } else { &credentials.client_id };
+        let tenant = Tenant {
+            store: self.store,
+            chain: &client.chain,
+            namespace: &client.namespace,
         };
-        if let Some(why) = self.client_id_error(&client, client_id) {
+        if let Some(why) = [own_id, replacement]
+            .into_iter()
+            .find_map(|id| tenant.client_id_error_in(id, self.chain))
+        {
             let why = format!("the client ID {why}");
             return bans::refusal("Namespace", Reason::ClientIdMismatch, why, decision.steps).into();
         }
@@ -136,21 +194,6 @@ impl LimitedChain<'_> {
             decision,
             client: Some(client),
         }
-    }
-
-    fn client_id_error(&self, client: &Client, client_id: &str) -> Option<String> {
-        let separators = self.chain.links.iter().filter_map(|link| {
-            Some(Separator {
-                authenticator: &link.id,
-                sign: link.users?.separator?,
-            })
-        });
-        let tenant = Tenant {
-            store: self.store,
-            chain: &client.chain,
-            namespace: &client.namespace,
-        };
-        tenant.client_id_error(client_id, separators)
     }
 }
 

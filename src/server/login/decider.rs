@@ -5,17 +5,20 @@ use std::time::Duration;
 
 use portcullis_backends::Reconciler;
 use portcullis_model::auth::{
-    Chain, Clock, ClusterSettings, Credentials, Decision, LoginOutcome, Patience, SourceCall,
+    Chain, Clock, ClusterSettings, Credentials, Decision, LoginOutcome, Patience, Reason, SourceCall, Waiter,
 };
 use portcullis_store::Store;
 use tokio::time::Instant;
 
+use super::bans::refusal;
 use super::caches::LoginCaches;
 use super::chain::{ChainAnswer, LimitedChain};
 use super::request::LoginRequest;
 use super::service::LoginError;
-use crate::permissions::{AddedLogin, AllowedLogin, ClientPermissions, NewLogin, Question, StoreView};
+use crate::permissions::{AddedLogin, AllowedLogin, ClientPermissions, ExpiryCheck, NewLogin, Question, StoreView};
 
+const ALIAS_IN_USE: &str = "another client has logged in with this user name, and the broker could not tell the two apart: \
+                            send the name that the token has";
 const MAX_SOURCE_WAIT: Duration = Duration::from_secs(60);
 
 /// The parts of a node that a decision reads.
@@ -74,15 +77,20 @@ impl<'a> Decider<'a> {
             guesses: &self.caches.guesses,
             settings: &start.settings,
             store: self.store,
+            chains: self.authenticators.chains(),
             clock: self.clock,
             revision: start.revision,
             keeps_client_id: request.keeps_client_id,
         };
-        let ChainAnswer { decision, client } = limited.ask(&mut request.credentials, start.deadline).await;
+        let ChainAnswer {
+            mut decision,
+            mut client,
+        } = limited.ask(&mut request.credentials, start.deadline).await;
         let mut added = AddedLogin::default();
-        if let (LoginOutcome::Allow(identity), Some(client)) = (&decision.outcome, &client)
+        if let (LoginOutcome::Allow(identity), Some(client)) = (&decision.outcome, &mut client)
             && !request.credentials.trace.is_recording()
         {
+            client.note_marks(&request.login, &request.credentials);
             let login = NewLogin {
                 client,
                 allowed: AllowedLogin::new(&start.chain, &decision.authenticator, identity, start.revision),
@@ -91,22 +99,32 @@ impl<'a> Decider<'a> {
                 later: request.later,
                 operator: &request.operator,
             };
-            added = self.caches.memory.add_login(login, self.view(&request.credentials));
+            let view = self.view(&request.credentials);
+            if self.caches.memory.is_alias_in_use(login, view) {
+                decision = refusal(
+                    "User name",
+                    Reason::NotAuthorized,
+                    ALIAS_IN_USE.to_owned(),
+                    decision.steps,
+                );
+            } else {
+                added = self.caches.memory.add_login(login, view);
+            }
         }
         LoginEnd { decision, added }
     }
 
     /// Finds out who a client is that has logged in earlier, and what it may do.
-    pub(super) fn permissions(&self, request: &LoginRequest, chain: &Chain, is_offline: bool) -> ClientPermissions {
+    pub(super) fn permissions(&self, request: &LoginRequest, chain: &Chain, expiry: ExpiryCheck) -> ClientPermissions {
         self.caches.memory.permissions(Question {
             view: self.view(&request.credentials),
             chain,
-            chains: self.authenticators.chains(),
             past: &request.login,
             asker: request.asker,
             operator: &request.operator,
             only_chain: request.only_chain.as_deref(),
-            is_offline,
+            expiry,
+            is_check: request.is_check,
         })
     }
 
@@ -116,10 +134,9 @@ impl<'a> Decider<'a> {
         let own_wait = request.timeout.min(MAX_SOURCE_WAIT) * 9 / 10;
         SourceCall {
             sent: &request.credentials,
-            patience: request.patience.unwrap_or_else(|| Patience {
-                deadline: Instant::now().into_std() + own_wait,
-                blocks_broker: false,
-            }),
+            patience: request
+                .patience
+                .unwrap_or_else(|| Patience::of(Waiter::Caller, own_wait)),
             clock: self.clock,
         }
     }
@@ -127,6 +144,7 @@ impl<'a> Decider<'a> {
     pub(super) fn view(&self, sent: &'a Credentials) -> StoreView<'a> {
         StoreView {
             store: self.store,
+            chains: self.authenticators.chains(),
             sent,
             now: self.clock.now(),
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use portcullis_model::auth::{
     Access, Credentials, DeniedTopic, Permission, PermissionSource, Timestamp, TopicDenial, TopicRows, without_token,
+    without_tokens_in,
 };
 use portcullis_model::text::first_chars;
 
@@ -83,11 +84,11 @@ impl LoginLog {
             && denied.client_id == sent.client_id
             && denied.topic == access.topic
             && !access.is_free_form;
-        self.add_identity(&mut denied, clients);
+        self.add_identity(&mut denied, clients, sent);
         denied
     }
 
-    fn add_identity(&self, denied: &mut DeniedTopic, clients: &[Client]) {
+    fn add_identity(&self, denied: &mut DeniedTopic, clients: &[Client], sent: &Credentials) {
         let Some(client) = clients.first() else { return };
         denied.chain.clone_from(&client.chain);
         // A tenant must not see a denial that can be that of another tenant's client.
@@ -101,8 +102,8 @@ impl LoginLog {
         {
             denied.user_id.clone_from(user_id);
         }
-        // The client of a certificate or a token need not send a name.
-        if denied.username.is_empty() {
+        // The client of a certificate or a token need not send a name, or can send another.
+        if denied.username.is_empty() || clients.len() == 1 && client.has_alias(sent) {
             denied.username = self.short_name(&client.subject);
         }
     }
@@ -111,16 +112,18 @@ impl LoginLog {
         first_chars(&self.name(name), MAX_REPORTED_CHARS)
     }
 
-    /// Topics and rules often contain the names of a client, and its user name can be a token.
-    fn short_text(&self, text: &str, sent: &Credentials) -> String {
+    /// A topic or a rule for the log and the list. It often contains the names of a client, and its user name can be a token.
+    pub(super) fn short_text(&self, text: &str, sent: &Credentials) -> String {
         if self.names != LoggedNames::Plain {
             return String::new();
         }
         let shown_name = without_token(&sent.username);
-        if shown_name != sent.username {
-            return first_chars(&text.replace(&sent.username, shown_name), MAX_TOPIC_CHARS);
-        }
-        first_chars(text, MAX_TOPIC_CHARS)
+        let text = if shown_name == sent.username {
+            text.to_owned()
+        } else {
+            text.replace(&sent.username, shown_name)
+        };
+        first_chars(&without_tokens_in(&text), MAX_TOPIC_CHARS)
     }
 }
 

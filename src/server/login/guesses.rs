@@ -1,7 +1,9 @@
 //! Tells the limits on guesses about a login, and reads from its steps which passwords were compared.
 
 use portcullis_backends::{Attempt, AttemptResult, GuessReservation, LinkAnswer, LinkName};
-use portcullis_model::auth::{Chain, Credentials, Decision, LoginOutcome, Reason, Secret, StepVerdict, UserKind};
+use portcullis_model::auth::{
+    Chain, Credentials, Decision, Feature, LoginOutcome, Reason, Secret, StepVerdict, UserKind,
+};
 use tokio::time::Instant;
 
 use super::chain::LimitedChain;
@@ -15,12 +17,14 @@ impl<'a> LimitedChain<'a> {
         } else {
             credentials.password.as_ref().map(Secret::expose)
         };
+        let counts_apart = credentials.namespace.is_from_key && self.store.has(Feature::TenantAddresses);
         let attempt = Attempt {
             chain: &self.chain.name,
             secret: secret.unwrap_or_default(),
             is_proof,
             client_id: &credentials.client_id,
             address: &credentials.peer_host,
+            tenant: if counts_apart { &credentials.namespace.name } else { "" },
             is_address_exempt: credentials.is_behind_gateway || self.settings.exempts(&credentials.peer_host),
             can_use_certificate: !credentials.cert_pem.is_empty() && checks_certificates(self.chain),
             has_secret_id: false,

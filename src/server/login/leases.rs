@@ -1,10 +1,18 @@
 //! Issues the leases with which a broker decides about messages by itself.
 
-use portcullis_model::auth::{ClientIdentity, ClientRules, SourcePurpose};
+use std::time::Duration;
 
+use futures_util::future::join_all;
+use portcullis_cluster::ReadRequirement;
+use portcullis_model::auth::{Access, ClientIdentity, ClientRules, Reason, SourcePurpose, Timestamp};
+
+use super::authorize::BrokerChecks;
 use super::request::LoginRequest;
 use super::service::{LoginError, LoginService};
-use crate::permissions::Lease;
+use crate::permissions::{Basis, ExpiryCheck, Lease, MissingSource};
+
+/// A node that is behind a broker gets this time to catch up. Then the broker asks another one.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A lease, and the state that it comes from.
 pub(crate) struct IssuedLease {
@@ -13,6 +21,15 @@ pub(crate) struct IssuedLease {
     pub(crate) revision: u64,
     /// See [`LoginService::lease_epoch`].
     pub(crate) epoch: String,
+    /// The list is for a queue, and can deny what the client's real login allows.
+    pub(crate) is_guess: bool,
+    /// The topics of those accesses of the request that are denied for certain.
+    pub(crate) lost_topics: Vec<String>,
+}
+
+/// A login that a broker has given up, and that still holds.
+pub(crate) struct ConfirmedLogin {
+    pub(crate) ends_at: Option<Timestamp>,
 }
 
 impl LoginService {
@@ -35,18 +52,51 @@ impl LoginService {
         Some(self.caches.memory.key(&self.store)?.id.clone())
     }
 
-    /// Call this before a series of leases for clients without tickets, which can just have logged in at another node.
-    pub(crate) async fn fetch_new_logins(&self) {
-        self.caches.fetch_logins(&self.cluster, &self.store).await;
+    /// Fails if this node can lack changes that a broker has seen at another one. After a restore it is behind for good, and a quorum
+    /// confirms that.
+    pub(crate) async fn catch_up_with_broker(&self, seen_revision: u64) -> Result<(), Reason> {
+        if seen_revision <= self.cluster.freshness().revision {
+            return Ok(());
+        }
+        let requirement = ReadRequirement {
+            linearizable: true,
+            min_revision: 0,
+        };
+        let fresh = self.wait_until_fresh(requirement, CATCH_UP_TIMEOUT).await;
+        fresh.map(drop).map_err(|_| Reason::Stale)
     }
 
-    /// Issues the lease of a client that is given like an authorization without topics. It counts and logs nothing.
+    /// Checks the ticket of a login against all revocations since. It asks no backend.
+    pub(crate) async fn confirm_login(&self, mut request: LoginRequest) -> Option<ConfirmedLogin> {
+        let answer = self.answer(&mut request, BrokerChecks::default()).await.ok()?;
+        let client = answer.client;
+        let is_known_here = client.login_revision <= answer.freshness.revision;
+        (client.basis == Basis::Ticket && is_known_here && client.cut_off().is_none()).then(|| ConfirmedLogin {
+            ends_at: client.login_ends_at(),
+        })
+    }
+
+    /// Has the sources answer each request, so that its next question is quick. Returns a source that has not. It logs nothing.
+    pub(crate) async fn prepare_answers(&self, requests: Vec<LoginRequest>) -> Option<MissingSource> {
+        let answers = requests.into_iter().map(async |mut request| {
+            let answer = self.answer(&mut request, BrokerChecks::default()).await.ok()?;
+            answer.client.missing_source()
+        });
+        join_all(answers).await.into_iter().flatten().next()
+    }
+
+    /// Call this before a series of leases for clients without tickets, which can just have logged in at another node.
+    pub(crate) async fn fetch_new_logins(&self, operator: &str) {
+        self.caches.fetch_logins(self.links(), operator).await;
+    }
+
+    /// Issues the lease of a client that is given like an authorization. It counts and logs nothing.
     ///
     /// Returns `None` if the broker must ask about the client's next message.
     pub(crate) async fn lease(
         &self,
         mut request: LoginRequest,
-        is_offline: bool,
+        expiry: ExpiryCheck,
     ) -> Result<Option<IssuedLease>, LoginError> {
         let Some(epoch) = self.lease_epoch() else {
             return Ok(None);
@@ -59,7 +109,7 @@ impl LoginService {
             }
         };
         let decider = self.decider();
-        let mut client = decider.permissions(&request, &chain, is_offline);
+        let mut client = decider.permissions(&request, &chain, expiry);
         // The client has logged in at a node that is ahead.
         if client.login_revision > freshness.revision {
             return Ok(None);
@@ -67,7 +117,16 @@ impl LoginService {
         if client.has_sources() {
             Box::pin(client.list_sources(decider.source_call(&request))).await;
         }
+        let is_guess = expiry == ExpiryCheck::Stored && client.is_guess(&chain);
+        let is_certain = !(is_guess || client.must_log_in() && client.cut_off().is_some());
+        let is_lost = |access: &&Access| {
+            let permission = client.decide(access, request.credentials.names(), false);
+            is_certain && permission.denial.is_some() && permission.failure().is_none()
+        };
+        let lost = request.accesses.iter().filter(is_lost);
         Ok(Some(IssuedLease {
+            is_guess,
+            lost_topics: lost.map(|access| access.topic.clone()).collect(),
             lease: client.lease(&chain, decider.view(&request.credentials)),
             revision: freshness.revision,
             epoch,

@@ -10,13 +10,14 @@ use parking_lot::Mutex;
 use portcullis_model::auth::{
     Access, AuthenticatorKey, Chain, Clock, Credentials, Decision, DeniedLogin, FirstLogin, Instant, LoginActivity,
     LoginOutcome, LoginStep, Permission, PermissionSource, Reason, StepVerdict, Timestamp, namespace_error,
-    without_token,
+    without_token, without_tokens_in,
 };
 use portcullis_model::text::{first_chars, non_empty};
 use serde::{Deserialize, Serialize};
 
 use super::denied_topics::TopicLog;
 use crate::permissions::Basis;
+use crate::telemetry::UndecidedCounts;
 
 /// Longer topics are cut off in the log.
 pub(super) const MAX_TOPIC_CHARS: usize = 256;
@@ -53,6 +54,7 @@ pub struct LoginLog {
     is_open: AtomicBool,
     activity: Mutex<Activity>,
     pub(super) topics: TopicLog,
+    pub undecided: Arc<UndecidedCounts>,
 }
 
 #[derive(Default)]
@@ -134,6 +136,7 @@ impl LoginLog {
             is_open: AtomicBool::default(),
             activity: Mutex::default(),
             topics: TopicLog::new(),
+            undecided: Arc::default(),
         }
     }
 
@@ -298,10 +301,7 @@ impl LoginLog {
         now: Instant,
     ) {
         let Some(omitted) = self.admit(now) else { return };
-        // Topics and rules often contain the names of users and clients.
-        let shown = |text: &str| {
-            (self.names == LoggedNames::Plain).then(|| text.chars().take(MAX_TOPIC_CHARS).collect::<String>())
-        };
+        let shown = |text: &str| non_empty(self.short_text(text, client));
         tracing::info!(
             username = self.name(&client.username),
             client_id = self.name(&client.client_id),
@@ -347,7 +347,7 @@ impl LoginLog {
         match self.names {
             LoggedNames::Off => String::new(),
             _ if name.is_empty() => String::new(),
-            LoggedNames::Plain => without_token(name).to_owned(),
+            LoggedNames::Plain => without_tokens_in(without_token(name)),
             LoggedNames::Hashed => {
                 let tag = sign(&self.key, name.as_bytes());
                 hex::encode(tag.as_ref().get(..8).unwrap_or_default())

@@ -34,6 +34,7 @@ pub async fn test_login(
             guesses,
             settings: &settings,
             store,
+            chains: authenticators.chains(),
             clock: &**clock,
             revision,
             keeps_client_id: false,

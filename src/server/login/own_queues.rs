@@ -25,13 +25,13 @@ impl LoginService {
         let accesses = std::mem::take(&mut request.accesses);
         let table = &self.caches.memory.table;
         let mut client = self.answer(&mut request, BrokerChecks::default()).await?.client;
-        let mut claim = QueueClaim::new(queue, &request.credentials, &client.clients);
+        let mut claim = QueueClaim::in_store(queue, self.decider().view(&request.credentials), &client.clients);
         // Another node can have just allowed the declaration, or the login.
         if claim.check(table, self.clock.now()) != QueueOwner::ThisClient
-            && self.caches.fetch_logins(&self.cluster, &self.store).await
+            && self.caches.fetch_logins(self.links(), &request.operator).await
         {
             client = self.answer(&mut request, BrokerChecks::default()).await?.client;
-            claim = QueueClaim::new(queue, &request.credentials, &client.clients);
+            claim = QueueClaim::in_store(queue, self.decider().view(&request.credentials), &client.clients);
         }
         if client.cut_off().is_some() {
             return Ok(false);
@@ -54,7 +54,9 @@ impl LoginService {
         let Some(entry) = claim.record(table, view.now) else {
             return Ok(false);
         };
-        self.caches.send_logins(&self.cluster, &self.store, vec![entry]).await;
+        self.caches
+            .send_logins(self.links(), &request.operator, vec![entry])
+            .await;
         Ok(true)
     }
 }

@@ -1,6 +1,6 @@
 //! Lists requests among the denials that no chain has decided.
 
-use portcullis_model::auth::{Chain, Reason};
+use portcullis_model::auth::{Chain, Feature, Reason};
 
 use super::bans::refusal;
 use super::request::LoginRequest;
@@ -24,7 +24,7 @@ impl LoginService {
     /// Lists a request that is invalid or not permitted. `detail` must not contain values of the request.
     pub fn list_refusal(&self, request: &LoginRequest, detail: String) {
         // A node of an earlier release drops the whole report of another node if it does not know one of its reasons.
-        let reason = if self.store.cluster_version() >= 3 {
+        let reason = if self.store.has(Feature::RefusedRequests) {
             Reason::RequestRefused
         } else {
             Reason::NotAuthorized
@@ -42,8 +42,13 @@ impl LoginService {
         }
     }
 
-    /// The denial stays within the limits of the API key, so that a tenant cannot write into the list of another one.
-    fn list_denial(&self, request: &LoginRequest, reason: Reason, detail: String) {
+    pub(crate) fn list_denial(&self, request: &LoginRequest, reason: Reason, detail: String) {
+        self.list_denial_at(STEP, request, reason, detail);
+    }
+
+    /// `step` is the id of a rule source, or [`STEP`]. The denial stays within the limits of the API key, so that a tenant cannot write
+    /// into the list of another one.
+    pub(crate) fn list_denial_at(&self, step: &str, request: &LoginRequest, reason: Reason, detail: String) {
         let mut scoped = LoginRequest {
             credentials: request.credentials.clone(),
             only_chain: request.only_chain.clone(),
@@ -60,7 +65,7 @@ impl LoginService {
             };
             own.into()
         });
-        let decision = refusal(STEP, reason, detail, Vec::new());
+        let decision = refusal(step, reason, detail, Vec::new());
         self.log
             .add_refusal(&chain, &scoped.credentials, &decision, self.clock.now());
     }

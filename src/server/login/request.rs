@@ -105,7 +105,7 @@ pub struct CallSpan {
 }
 
 /// Returns the fields that are too long.
-pub(super) fn check_limits(credentials: &Credentials) -> Vec<Violation> {
+pub(crate) fn check_limits(credentials: &Credentials) -> Vec<Violation> {
     let attributes = &credentials.client_attrs;
     let attribute_bytes = attributes.iter().map(|(name, value)| name.len() + value.len()).sum();
     let password = credentials

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use portcullis_cluster::{Freshness, ReadRequirement};
-use portcullis_model::auth::{ClientSelector, Timestamp, UserKey, UserOwner};
+use portcullis_model::auth::{ClientSelector, Timestamp, UserKey, UserName, UserOwner};
 use portcullis_store::{Revocation, RevocationCause, Revoked};
 
 use super::service::{LoginError, LoginService};
@@ -118,6 +118,8 @@ impl LoginService {
                 let is_name = !matches!(subject, ClientSelector::Network(_));
                 // The name can stand behind that of any namespace.
                 news.check_everybody |= is_name && namespace.is_empty() && !separators.is_empty();
+                // A broker lists a client under one of its IDs, and the ban can name the other.
+                news.check_everybody |= matches!(subject, ClientSelector::ClientId(_)) && self.can_replace_client_ids();
                 let clients = banned_names(&namespace, subject, &separators);
                 AffectedClients {
                     user: UserOwner::default().user(""),
@@ -150,6 +152,12 @@ impl LoginService {
             }));
     }
 
+    fn can_replace_client_ids(&self) -> bool {
+        let chains = self.authenticators.chains().all();
+        let mut links = chains.iter().flat_map(|chain| &chain.links);
+        links.any(|link| link.users.is_none() && link.anonymous.is_none())
+    }
+
     /// The names that the clients of a user can have sent.
     fn sent_names(&self, user: &UserKey) -> Vec<Option<ClientSelector>> {
         let chain = self.authenticators.chain(&user.chain);
@@ -160,8 +168,11 @@ impl LoginService {
         if let Some(separator) = source.separator
             && !owner.namespace().is_empty()
         {
-            let full_name = format!("{}{separator}{}", owner.namespace(), user.user_id);
-            names.push(Some(source.id_type.select(full_name)));
+            let name = UserName {
+                namespace: owner.namespace(),
+                user_id: &user.user_id,
+            };
+            names.push(Some(source.id_type.select(name.whole(separator))));
         }
         names.push(Some(source.id_type.select(user.user_id.clone())));
         names
@@ -170,10 +181,11 @@ impl LoginService {
 
 /// The names that the clients of a ban can have sent.
 fn banned_names(namespace: &str, subject: ClientSelector, separators: &BTreeSet<char>) -> Vec<Option<ClientSelector>> {
+    let whole = |user_id: &str, separator: &char| UserName { namespace, user_id }.whole(*separator);
     let with_prefix = |separator: &char| match &subject {
         _ if namespace.is_empty() => None,
-        ClientSelector::Username(name) => Some(ClientSelector::Username(format!("{namespace}{separator}{name}"))),
-        ClientSelector::ClientId(id) => Some(ClientSelector::ClientId(format!("{namespace}{separator}{id}"))),
+        ClientSelector::Username(name) => Some(ClientSelector::Username(whole(name, separator))),
+        ClientSelector::ClientId(id) => Some(ClientSelector::ClientId(whole(id, separator))),
         ClientSelector::Network(_) => None,
     };
     let mut names: Vec<_> = separators.iter().filter_map(with_prefix).map(Some).collect();

@@ -8,14 +8,16 @@ use portcullis_cluster::{Cluster, Freshness, ReadRequirement};
 use portcullis_hash::Hasher;
 use portcullis_model::auth;
 use portcullis_model::auth::{
-    Chain, ClientIdentity, ClientRules, Clock, Credentials, Decision, LoginMetrics, LoginOutcome, LoginResult,
+    Chain, ClientIdentity, ClientRules, Clock, Credentials, Decision, Feature, LoginMetrics, LoginOutcome, LoginResult,
     LoginStep, LoginTrace, Permission, Reason,
 };
 use portcullis_store::Store;
 use tokio::time::Instant;
 
+use super::authorize::hide_shared_rules;
 use super::caches::LoginCaches;
 use super::chain::retry_after;
+use super::copies::ClusterLinks;
 use super::decider::{Decider, LoginEnd, LoginStart};
 use super::log::LoginLog;
 use super::request::{CallSpan, LoginRequest, check_accesses, check_limits};
@@ -52,6 +54,8 @@ pub struct LoginResponse {
     pub retry_after: Option<Duration>,
     /// Says who an allowed client is, in later questions. Empty if the caller or the cluster cannot use one.
     pub ticket: String,
+    /// The client has sent another name than it has proved. A broker that passes tags on must tag its connection.
+    pub is_tagged: bool,
 }
 
 /// How a login would be decided, for operators.
@@ -120,6 +124,7 @@ impl LoginService {
                 permissions.push(rules.decide(access, request.credentials.names()));
             }
         }
+        hide_shared_rules(&mut permissions, &request);
         Ok(Explanation {
             response: response.unless_undecided(),
             steps,
@@ -154,6 +159,13 @@ impl LoginService {
         })
     }
 
+    pub(super) const fn links(&self) -> ClusterLinks<'_> {
+        ClusterLinks {
+            cluster: &self.cluster,
+            store: &self.store,
+        }
+    }
+
     pub(super) fn decider(&self) -> Decider<'_> {
         Decider {
             store: &self.store,
@@ -167,7 +179,13 @@ impl LoginService {
     pub fn rules_at_login(&self, sent: &Credentials, authenticator: &str, identity: &ClientIdentity) -> ClientRules {
         let chain = self.authenticators.chain(&sent.listener);
         let login = AllowedLogin::new(&chain, authenticator, identity, self.cluster.freshness().revision);
-        rules_at_login(login, self.authenticators.chains(), self.decider().view(sent))
+        rules_at_login(
+            AllowedLogin {
+                keeps_certificate: true,
+                ..login
+            },
+            self.decider().view(sent),
+        )
     }
 
     async fn decide(&self, request: &mut LoginRequest) -> Result<DecidedLogin, LoginError> {
@@ -185,7 +203,7 @@ impl LoginService {
         let LoginEnd { decision, added } = self.decider().log_in(request, &start).await;
         if !added.urgent_entries.is_empty() {
             self.caches
-                .send_logins(&self.cluster, &self.store, added.urgent_entries)
+                .send_logins(self.links(), &request.operator, added.urgent_entries)
                 .await;
         }
         let credentials = &request.credentials;
@@ -196,7 +214,7 @@ impl LoginService {
                 .add_activity(&start.chain, broker, credentials, &decision, &*self.clock);
             if let LoginOutcome::Allow(identity) = &decision.outcome
                 && let Some(user) = identity.user.as_ref().filter(|user| user.new_login.is_some())
-                && self.store.cluster_version() >= 2
+                && self.store.has(Feature::LastLogins)
             {
                 self.caches
                     .last_logins
@@ -209,6 +227,7 @@ impl LoginService {
                 decision,
                 freshness,
                 ticket: added.ticket,
+                is_tagged: added.is_tagged,
             },
             detailed_reasons: start.settings.detailed_reasons,
             chain_started,
@@ -364,6 +383,7 @@ mod tests {
         LoginResponse {
             retry_after: None,
             ticket: String::new(),
+            is_tagged: false,
             decision: Decision {
                 outcome: LoginOutcome::Deny(reason),
                 authenticator: authenticator.into(),

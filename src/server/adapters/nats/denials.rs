@@ -30,3 +30,36 @@ fn with_mqtt_wildcards(filter: &str) -> String {
     });
     levels.collect::<Vec<_>>().join("/")
 }
+
+/// A denial in the notation of NATS for a queue group: a subject, a space, and the group.
+pub(super) struct DeniedQueue {
+    pub(super) filter: String,
+    pub(super) group: String,
+}
+
+impl DeniedQueue {
+    /// Returns one for each reading of the subject, and none if the rule names no group.
+    pub(super) fn of(rule: &AclRule, values: Placeholders<'_>) -> Vec<Self> {
+        let Some((subject, group)) = rule.topic.trim_end().rsplit_once(char::is_whitespace) else {
+            return Vec::new();
+        };
+        if subject == "eq" {
+            return Vec::new();
+        }
+        let with_topic = |topic: &str| AclRule {
+            topic: topic.trim_end().to_owned(),
+            ..rule.clone()
+        };
+        let mut group = with_topic(group).filter(values).unwrap_or_default().into_owned();
+        if group.is_empty() || group.contains(['+', '#']) || group.contains(char::is_whitespace) {
+            ">".clone_into(&mut group);
+        }
+        let filters = denied_filters(&with_topic(subject), values).into_iter();
+        filters
+            .map(|filter| Self {
+                filter,
+                group: group.clone(),
+            })
+            .collect()
+    }
+}

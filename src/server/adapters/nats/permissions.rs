@@ -1,9 +1,9 @@
 //! Converts the rules of a client to the permissions of NATS.
 
-use portcullis_model::auth::{Access, Action, ClientNames, ClientRules, covers, overlaps};
+use portcullis_model::auth::{Access, Action, ClientNames, ClientRules, RESPONSE_TOPIC, covers, overlaps};
 use serde_json::{Value, json};
 
-use super::denials::denied_filters;
+use super::denials::{DeniedQueue, denied_filters};
 
 /// First levels of the subjects of NATS itself. Unlike in MQTT, its wildcards match them.
 const SYSTEM_LEVELS: [&str; 8] = ["$JS", "$JSC", "$KV", "$MQTT", "$NRG", "$O", "$SRV", "$SYS"];
@@ -11,8 +11,6 @@ const SYSTEM_LEVELS: [&str; 8] = ["$JS", "$JSC", "$KV", "$MQTT", "$NRG", "$O", "
 const MQTT_STORES: [&str; 4] = ["JSA", "qos2", "rmsgs", "sess"];
 /// NATS stores a message with QoS 1 or 2 under this prefix, and checks that subject against the denials when it delivers it.
 const MQTT_MESSAGES: &str = "$MQTT/msgs";
-/// A rule for this topic lets a client answer each request once.
-const RESPONSE_TOPIC: &str = "$response";
 
 /// A response needs a rule, because the sender of a request can name any subject for the response, even one that both clients are denied.
 pub(super) fn may_respond(rules: &ClientRules, names: ClientNames<'_>) -> bool {
@@ -31,9 +29,18 @@ pub(super) fn permissions(
         return json!({});
     }
     let mut lists = FilterLists::default();
+    let mut queues = Vec::new();
+    let mut allows_rest = rules.allows_rest() == Some(true);
     let access = Access::new(action, "");
     for (rule, values) in rules.in_order(names).filter(|(rule, _)| rule.applies_to(&access)) {
+        if rule.is_wide_denial() {
+            allows_rest = false;
+            break;
+        }
         if !rule.allows() {
+            if action == Action::Subscribe {
+                queues.extend(DeniedQueue::of(rule, values));
+            }
             for filter in denied_filters(rule, values) {
                 lists.deny(filter);
             }
@@ -41,7 +48,7 @@ pub(super) fn permissions(
             lists.allow(filter.into_owned());
         }
     }
-    if rules.allows_rest() == Some(true) {
+    if allows_rest {
         lists.allow("#".to_owned());
     }
 
@@ -53,7 +60,8 @@ pub(super) fn permissions(
         denied.extend(denied_mqtt_messages(&allowed, &denied));
     }
     let allow: Vec<_> = allowed.iter().flat_map(|filter| subjects(filter)).collect();
-    let deny: Vec<_> = denied.iter().flat_map(|filter| subjects(filter)).collect();
+    let mut deny: Vec<_> = denied.iter().flat_map(|filter| subjects(filter)).collect();
+    deny.extend(denied_queues(&queues, &allowed, &denied));
     // An empty list would allow everything.
     if allow.is_empty() {
         json!({"deny": [">"]})
@@ -94,6 +102,30 @@ impl FilterLists {
         }
         self.allowed.push(filter);
     }
+}
+
+/// The entries of `deny` that keep a client out of these queue groups. Each is a subject, a space and a group.
+fn denied_queues(queues: &[DeniedQueue], allowed: &[String], denied: &[String]) -> Vec<String> {
+    let in_group = |filter: &str, group: &str| {
+        let entries = subjects(filter).into_iter().map(|subject| format!("{subject} {group}"));
+        entries.collect::<Vec<_>>()
+    };
+    let mut entries = Vec::new();
+    for DeniedQueue { filter, group } in queues {
+        entries.extend(in_group(filter, group));
+        // NATS compares the subject of a subscription as text, so a wildcard in it would get past the entry.
+        for wider in allowed
+            .iter()
+            .filter(|wider| overlaps(wider, filter) && !covers(filter, wider))
+        {
+            entries.extend(in_group(wider, group));
+        }
+    }
+    // Where an entry with a group matches, NATS ignores those without one.
+    if !entries.is_empty() {
+        entries.extend(denied.iter().flat_map(|filter| in_group(filter, ">")));
+    }
+    entries
 }
 
 /// The topics of NATS itself that a wildcard at the start of an allowed filter would open.
@@ -204,6 +236,39 @@ mod tests {
             ("deny all a.b; allow all a/b", json!([">"])),
         ] {
             assert_eq!(converted(rules, "c.1")["deny"], expected, "{rules}");
+        }
+    }
+
+    #[test]
+    fn a_denial_of_a_queue_group_or_of_everything_holds() {
+        let subscriptions = |rules: &str| {
+            let rules = ClientRules {
+                own: rules.split(';').map(|rule| rule.parse().unwrap()).collect(),
+                ..ClientRules::default()
+            };
+            permissions(
+                &rules,
+                Action::Subscribe,
+                ClientNames {
+                    username: "ann",
+                    client_id: "c1",
+                },
+                false,
+            )
+        };
+        for (rules, expected) in [
+            (r#"deny subscribe "jobs prod"; allow all jobs"#, json!(["jobs prod"])),
+            (
+                r#"deny subscribe "a/b prod"; allow all a/+"#,
+                json!(["a.b prod", "a.* prod"]),
+            ),
+            (
+                r#"deny all "a/b prod"; deny all a/c; allow all a/+"#,
+                json!(["a.c", "a.b prod", "a.* prod", "a.c >"]),
+            ),
+            ("deny all $everything; allow all $JS/#", json!([">"])),
+        ] {
+            assert_eq!(subscriptions(rules)["deny"], expected, "{rules}");
         }
     }
 
