@@ -1,6 +1,7 @@
 //! `portcullis authorize`
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::process::ExitCode;
 
 use clap::Args;
@@ -36,6 +37,9 @@ pub(super) struct AuthorizeOptions {
     /// MQTT client ID
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
     client_id: String,
+    /// IP address of the client [default: that of its login]
+    #[arg(long, value_name = "ADDRESS")]
+    peer_host: Option<IpAddr>,
     /// Listener of the client, which selects the chain
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
     listener: String,
@@ -69,6 +73,7 @@ pub(super) async fn run(options: AuthorizeOptions, global: &GlobalOptions) -> an
         ticket: options.ticket,
         accesses: accesses.clone(),
         is_check: true,
+        peer_host: options.peer_host.map(|address| address.to_string()).unwrap_or_default(),
         ..AuthorizeRequest::default()
     };
     let response = client.login().authorize(request.clone()).await?.into_inner();
@@ -87,6 +92,10 @@ pub(super) async fn run(options: AuthorizeOptions, global: &GlobalOptions) -> an
         // One client can have logged in at several brokers.
         let mut notes: Vec<_> = response.assumed.iter().map(assumption).collect();
         notes.dedup();
+        if !response.assumed_empty.is_empty() {
+            let names = response.assumed_empty.join("`, `");
+            notes.push(format!("\nAssumed an empty `{names}`, which a rule source reads."));
+        }
         notes.extend(ban_note);
         let is_ticket_invalid = |permission: &Permission| permission.reason() == Reason::TicketInvalid;
         if response.permissions.iter().any(is_ticket_invalid) {

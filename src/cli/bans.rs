@@ -29,7 +29,7 @@ const COLUMNS: &[Column<Ban>] = &[
         Ok(subject) if screen().stdout.is_some() => subject.visible(),
         _ => ban.value.clone(),
     }),
-    ("NAMESPACE", |ban| ban.namespace.clone()),
+    ("NAMESPACE", reach),
     ("UNTIL", |ban| time(ban.until.as_ref())),
     ("REASON", |ban| ban.reason.clone()),
     ("CREATED", |ban| time(ban.created_at.as_ref())),
@@ -72,6 +72,12 @@ pub(super) struct NewBanOptions {
     reason: String,
     #[command(flatten)]
     namespace: NamespaceOption,
+    /// Leave out the clients of tenants [default for a built-in user]
+    #[arg(long, conflicts_with_all = ["all_namespaces", "namespace"])]
+    no_tenants: bool,
+    /// Also ban the tenants' clients with the name of a built-in user
+    #[arg(long, conflicts_with = "namespace")]
+    all_namespaces: bool,
     #[command(flatten)]
     wait: Wait,
     #[command(flatten)]
@@ -142,6 +148,7 @@ async fn add(client: &Client, options: NewBanOptions, global: &GlobalOptions) ->
     let template = Ban {
         until,
         reason: options.reason,
+        spares_tenants: options.no_tenants.then_some(true),
         ..Ban::default()
     };
     let request = AddBansRequest {
@@ -149,6 +156,7 @@ async fn add(client: &Client, options: NewBanOptions, global: &GlobalOptions) ->
         namespace: options.namespace.name,
         only_new: false,
         request_id: global.request_id(),
+        spare_namesakes: !options.all_namespaces,
     };
     let doubts = doubts(client, &request, options.confirmation).await?;
     options.confirmation.accept(&doubts)?;
@@ -163,6 +171,14 @@ async fn add(client: &Client, options: NewBanOptions, global: &GlobalOptions) ->
             "The built-in database has no user `{}`. Unless it logs in elsewhere, check its spelling.",
             ban.value
         ));
+    }
+    if !options.no_tenants
+        && added
+            .bans
+            .iter()
+            .any(|ban| ban.spares_tenants() && ban.tenants_until.is_none())
+    {
+        note("Tenants can still use this name. To ban it there too, add --all-namespaces.");
     }
     for longer in added.bans.iter().filter(|ban| ban.until != until) {
         note(&format!(
@@ -199,7 +215,11 @@ async fn list_bans(client: &Client, options: BanListOptions, global: &GlobalOpti
     }
 
     let mut columns = brief(COLUMNS, &["CREATED", "CREATED BY"]);
-    if found.bans.iter().all(|ban| ban.namespace.is_empty()) {
+    if found
+        .bans
+        .iter()
+        .all(|ban| ban.namespace.is_empty() && !ban.spares_tenants())
+    {
         columns = without(&columns, &["NAMESPACE"]);
     }
     global.show(&found, |found| list(&columns, &found.bans))?;
@@ -257,11 +277,25 @@ async fn doubts(client: &Client, request: &AddBansRequest, confirmation: Confirm
     Ok(request.bans.iter().filter_map(warning).collect())
 }
 
+fn reach(ban: &Ban) -> String {
+    match &ban.tenants_until {
+        Some(end) => format!("(tenants until {})", time(Some(end))),
+        None if ban.spares_tenants() => "(no tenants)".to_owned(),
+        None => ban.namespace.clone(),
+    }
+}
+
 /// Names the subject of a ban, such as "the user name `ada` in `acme`".
 fn described(ban: &Ban) -> String {
     let Ok(subject) = ban_subject(ban.kind(), &ban.value) else {
         return format!("`{}`", ban.value);
     };
+    if ban.tenants_until.is_some() {
+        return format!("the {} {}", subject.with_kind(), reach(ban));
+    }
+    if ban.spares_tenants() {
+        return format!("the {} outside of tenants", subject.with_kind());
+    }
     if ban.namespace.is_empty() {
         return format!("the {}", subject.with_kind());
     }

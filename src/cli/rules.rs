@@ -59,7 +59,7 @@ impl HistoryTarget for ChainName {
 }
 
 #[derive(Args, Debug)]
-#[group(id = "change", required = true, multiple = true, args = ["rules", "file", "no_rules", "no_match", "forgotten", "client_id_prefix"])]
+#[group(id = "change", required = true, multiple = true, args = ["rules", "file", "no_rules", "no_match", "forgotten", "client_id_prefix", "tenant_topics"])]
 #[command(override_usage = "portcullis rules set [OPTIONS] [RULE]...")]
 #[command(after_help = "\
 A rule is: allow|deny publish|subscribe|all TOPIC [qos=0,1] [retain=true|false]
@@ -88,6 +88,9 @@ pub(super) struct RuleChanges {
     /// How the client IDs of each namespace must begin, such as '${namespace}:'; '' removes it
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["group", "username", "client_id", "namespace"])]
     client_id_prefix: Option<String>,
+    /// Whether tenants get the topics of rules such as status/${username}
+    #[arg(long, value_name = "MODE", value_parser = ["apart", "shared"], conflicts_with_all = ["group", "username", "client_id", "namespace"])]
+    tenant_topics: Option<String>,
     /// `global` or a listener ID
     #[arg(long, default_value = GLOBAL_CHAIN)]
     chain: String,
@@ -156,6 +159,9 @@ fn details(rules: &ChainRules) -> String {
     if rules.deny_forgotten() {
         lines.push(("forgotten", "deny".to_owned()));
     }
+    if rules.share_tenant_topics() {
+        lines.push(("tenant topics", "shared".to_owned()));
+    }
     if let Some(prefix) = &rules.client_id_prefix {
         lines.push(("client ID prefix", prefix.clone()));
     }
@@ -177,6 +183,9 @@ impl RuleChanges {
         if self.forgotten.is_some() {
             paths.push("deny_forgotten".to_owned());
         }
+        if self.tenant_topics.is_some() {
+            paths.push("share_tenant_topics".to_owned());
+        }
         if self.client_id_prefix.is_some() {
             paths.push("client_id_prefix".to_owned());
         }
@@ -188,6 +197,7 @@ impl RuleChanges {
                 no_match: self.no_match.unwrap_or_default().into(),
                 deny_forgotten: self.forgotten.map(|rights| rights == "deny"),
                 client_id_prefix: self.client_id_prefix,
+                share_tenant_topics: self.tenant_topics.map(|mode| mode == "shared"),
                 ..ChainRules::default()
             }),
             update_mask: Some(FieldMask { paths }),

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use portcullis_client::pb::v1 as pb;
-use portcullis_foreign::apply_files::{ApplyFile, AuthenticatorEntry, Forgotten, SETTINGS_FILE, chain_file};
+use portcullis_foreign::apply_files::{
+    ApplyFile, AuthenticatorEntry, Forgotten, SETTINGS_FILE, TenantTopics, chain_file,
+};
 use portcullis_model::auth::{OnFailure, RulePermission, default_id};
 use portcullis_server::admin::DEFAULT_TIMEOUT;
 use portcullis_server::cluster_settings::{SETTINGS, SettingKind};
@@ -68,6 +70,13 @@ fn chain(chain: &pb::DeclaredChain) -> ApplyFile {
         rules: Some(written_rules(&rules.acl)),
         no_match: Some(RulePermission::allow_if(rules.no_match() == pb::Decision::Allow)),
         client_id_prefix: rules.client_id_prefix.clone(),
+        tenant_topics: rules.share_tenant_topics.map(|shares| {
+            if shares {
+                TenantTopics::Shared
+            } else {
+                TenantTopics::Apart
+            }
+        }),
         ..ApplyFile::default()
     };
     if rules.deny_forgotten() {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use portcullis_client::pb::v1 as pb;
-use portcullis_foreign::apply_files::{FileKey, Forgotten};
+use portcullis_foreign::apply_files::{FileKey, Forgotten, TenantTopics};
 use portcullis_model::auth::GLOBAL_CHAIN;
 use serde_json::{Map, Value};
 
@@ -100,7 +100,7 @@ impl Files {
         self.state.chains.insert(at, chain.declared);
 
         // A file with such a key alone would remove the rules.
-        for key in ["no_match", "forgotten", "client_id_prefix"] {
+        for key in ["no_match", "forgotten", "client_id_prefix", "tenant_topics"] {
             if value.get(key).is_some() && value.get("rules").is_none() {
                 self.mistakes.add(
                     &place.key(key),
@@ -170,6 +170,12 @@ impl Files {
                 self.claim(format!("{}.rules.client_id_prefix", chain.path), place)?;
                 let prefix = value.as_str().ok_or("must be text, such as `${namespace}:`")?;
                 chain.rules().client_id_prefix = Some(prefix.to_owned());
+            }
+            FileKey::TenantTopics => {
+                self.claim(format!("{}.rules.share_tenant_topics", chain.path), place)?;
+                let mode =
+                    serde_json::from_value::<TenantTopics>(value.clone()).map_err(|_| "must be `apart` or `shared`")?;
+                chain.rules().share_tenant_topics = Some(mode == TenantTopics::Shared);
             }
             FileKey::Groups => self.groups(chain, "", place, value),
             FileKey::Namespaces => self.namespaces(chain, place, value),

@@ -83,6 +83,13 @@ fn remarks(check: &TopicCheck, applied: &AppliedRules) -> Vec<String> {
     } else if applied.user.is_none() && !check.username.is_empty() {
         remarks.push("No built-in user has this name, so the check has no own rules and no groups.".to_owned());
     }
+    if !applied.assumed_empty.is_empty() {
+        let names: Vec<_> = applied.assumed_empty.iter().map(|value| value.variable()).collect();
+        remarks.push(format!(
+            "A rule source reads {}. The check has assumed an empty value.",
+            names.join(", ")
+        ));
+    }
     if applied.may_bring_rules {
         remarks.push("A client that logs in with a token or at a backend can bring other rules and groups.".to_owned());
     }

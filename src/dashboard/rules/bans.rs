@@ -122,7 +122,12 @@ fn row(session: &Session, ban: &Ban) -> Markup {
     let (_, kind, label) = kind.copied().unwrap_or_default();
     html! {
         tr {
-            th scope="row" { (ban.subject.visible()) @if !ban.namespace.is_empty() { span.muted { " in " (ban.namespace) } } }
+            th scope="row" {
+                (ban.subject.visible())
+                @if !ban.namespace.is_empty() { span.muted { " in " (ban.namespace) } }
+                @if let Some(end) = ban.tenants_until { span.muted { " for tenants until " (format::date_time(end)) } }
+                @else if ban.spares_tenants { span.muted { " outside of tenants" } }
+            }
             td { @if is_network(&ban.subject) { "Network" } @else { (label) } }
             td data-label=[ban.until.map(|_| "Until")] { @match ban.until { Some(end) => (format::date_time(end)), None => "For good" } }
             td data-label="Reason" { (ban.reason) }

@@ -45,6 +45,10 @@ pub(crate) async fn page(session: Session, Query(query): Query<ChainQuery>) -> R
         ("no_match", no_match),
         ("forgotten", if rules.denies_forgotten { "deny" } else { "least" }),
         ("client_id_prefix", &rules.client_id_prefix),
+        (
+            "tenant_topics",
+            if rules.shares_tenant_topics { "shared" } else { "apart" },
+        ),
     ]);
     Ok(rules_page(
         &session,
@@ -65,6 +69,9 @@ fn rules_page(session: &Session, chain: &str, revision: u64, form: &FormData, er
     let prefix = Field::new("client_id_prefix", "Client ID prefix")
         .value(form.text("client_id_prefix"))
         .help("Optional. With `${namespace}:`, the client IDs of the namespace acme must begin with `acme:`.");
+    let tenant_topics = Field::new("tenant_topics", "Topics of tenants")
+        .value(form.text("tenant_topics"))
+        .help("With a shared rule such as `status/${username}`, a tenant gets the topics of any name it gives a user.");
     let body = html! {
         (errors.summary())
         form.form method="post" action=(urls::permissions(chain)) data-guard {
@@ -73,6 +80,7 @@ fn rules_page(session: &Session, chain: &str, revision: u64, form: &FormData, er
             (radio_buttons(no_match.disabled(why_disabled.is_some()), &[("deny", "Deny"), ("allow", "Allow every other topic")]))
             (radio_buttons(forgotten.disabled(why_disabled.is_some()), &[("least", "Allow the least that their names can mean"), ("deny", "Deny")]))
             (text(prefix.disabled(why_disabled.is_some()).errors(errors)))
+            (radio_buttons(tenant_topics.disabled(why_disabled.is_some()), &[("apart", "Keep apart"), ("shared", "Share")]))
             div.foot { (Button::primary("Save permissions").disabled(why_disabled)) (link(&urls::permissions(chain), "Cancel")) }
         }
     };
@@ -105,6 +113,12 @@ pub(crate) async fn save(
     if input.has("forgotten") {
         patch.denies_forgotten = Some(input.text("forgotten") == "deny");
         patch.client_id_prefix = Some(input.text("client_id_prefix").trim().to_owned());
+    }
+
+    // A cluster that is not finalised refuses this setting, so only a change is sent.
+    let shares = input.filled("tenant_topics").map(|mode| mode == "shared");
+    if shares != Some(session.admin().chain_rules(chain)?.shares_tenant_topics) {
+        patch.shares_tenant_topics = shares;
     }
 
     if errors.is_empty() {

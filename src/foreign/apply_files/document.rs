@@ -35,6 +35,8 @@ pub struct ApplyFile {
     pub forgotten: Option<Forgotten>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_id_prefix: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tenant_topics: Option<TenantTopics>,
     /// The rules of each group.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub groups: BTreeMap<String, Vec<String>>,
@@ -67,6 +69,7 @@ pub enum FileKey {
     NoMatch,
     Forgotten,
     ClientIdPrefix,
+    TenantTopics,
     Groups,
     Namespaces,
     NameRules,
@@ -75,7 +78,7 @@ pub enum FileKey {
 }
 
 impl FileKey {
-    pub const NAMES: [&str; 14] = [
+    pub const NAMES: [&str; 15] = [
         "revision",
         "cluster_id",
         "settings",
@@ -85,6 +88,7 @@ impl FileKey {
         "no_match",
         "forgotten",
         "client_id_prefix",
+        "tenant_topics",
         "groups",
         "namespaces",
         "name_rules",
@@ -95,6 +99,14 @@ impl FileKey {
     pub fn parse(name: &str) -> Option<Self> {
         Self::deserialize(Value::from(name)).ok()
     }
+}
+
+/// Whether tenants get the topics of rules such as `status/${username}`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum TenantTopics {
+    Apart,
+    Shared,
 }
 
 /// What a client may do if the nodes have forgotten its login.
@@ -146,6 +158,7 @@ mod tests {
             no_match: Some(RulePermission::Deny),
             forgotten: Some(Forgotten::Deny),
             client_id_prefix: Some("a".into()),
+            tenant_topics: Some(TenantTopics::Shared),
             groups: [("a".into(), Vec::new())].into(),
             namespaces: [("a".into(), NamespaceEntry::default())].into(),
             name_rules: Some("a".into()),

@@ -66,6 +66,7 @@ pub struct Line {
     pub rules: Option<Vec<String>>,
     pub until: Option<String>,
     pub reason: Option<String>,
+    pub spares_tenants: Option<bool>,
 }
 
 impl Line {

@@ -8,7 +8,7 @@ mod names;
 mod users;
 
 pub use self::authenticator::AuthenticatorEntry;
-pub use self::document::{ApplyFile, FileKey, Forgotten, NamespaceEntry, rule_lines};
+pub use self::document::{ApplyFile, FileKey, Forgotten, NamespaceEntry, TenantTopics, rule_lines};
 pub use self::limits::{MAX_FIELD_BYTES, MAX_LINE_BYTES, MAX_NAME_BYTES, MAX_REASON_BYTES, is_storable_name};
 pub(crate) use self::lists::{BanLine, NameRulesLine, name_key};
 pub use self::lists::{Line, ListedName};

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use portcullis_client::pb::v1::RemoveBansResponse;
 pub use portcullis_client::pb::v1::ban::Kind as BanKind;
-use portcullis_model::auth::{Ban, BanDoubt, ClientSelector, Timestamp, parse_network};
+
+use portcullis_model::auth::{
+    AuthenticatorFeed as _, Ban, BanDoubt, ClientSelector, Feature, Timestamp, UserDirectory as _, parse_network,
+};
 use portcullis_model::fields::Violation;
 use portcullis_model::text::non_empty;
 use portcullis_store::command;
@@ -122,6 +125,21 @@ impl Admin {
         Ok(Some(BanDoubt::UnknownNamespace))
     }
 
+    /// Whether a ban names a built-in user without a namespace, in a cluster with tenants. Their namesakes are other devices.
+    pub fn names_own_user(&self, call: &Call<op::ChangeBans>, namespace: &str, subject: &ClientSelector) -> bool {
+        let ClientSelector::Username(name) = subject else {
+            return false;
+        };
+        if !namespace.is_empty() || call.scope.namespace.is_some() || !self.store.has(Feature::SparingBans) {
+            return false;
+        }
+        let records = self.store.authenticators();
+        let has_user = records
+            .iter()
+            .any(|record| self.store.has_user(&record.key.chain, &record.key.id, name));
+        has_user && !self.store.namespaces().is_empty()
+    }
+
     /// Adds or extends bans. `only_new` refuses bans that exist and have not expired.
     pub async fn add_bans(
         &self,
@@ -135,6 +153,9 @@ impl Admin {
         check_count(bans.len())?;
         for ban in &bans {
             check_ban(ban, now)?;
+        }
+        if !namespace.is_empty() && bans.iter().any(|ban| ban.spares_tenants) {
+            return Err(AdminError::invalid("spares_tenants", "excludes a namespace"));
         }
         self.require_finalised("bans need").await?;
         let limit = if call.scope.namespace.is_some() {
@@ -165,6 +186,8 @@ impl Admin {
                 reason: draft.reason,
                 created_at: now,
                 created_by: call.options.by.name().to_owned(),
+                spares_tenants: draft.spares_tenants,
+                tenants_until: None,
             },
         };
         let bans = bans.into_iter().map(as_stored).collect();

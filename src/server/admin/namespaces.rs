@@ -2,8 +2,9 @@
 
 use portcullis_backends::user_source;
 use portcullis_client::pb::v1::DeleteNamespaceResponse;
-use portcullis_model::auth::{AuthenticatorFeed as _, UserKind, UserOwner};
+use portcullis_model::auth::{AuthenticatorFeed as _, Feature, UserKind, UserOwner};
 use portcullis_store::command;
+use tokio::task::spawn_blocking;
 
 use super::access::{Call, Target as _, op};
 use super::error::AdminError;
@@ -25,9 +26,13 @@ impl Admin {
         name: &str,
     ) -> Result<DeleteNamespaceResponse, AdminError> {
         self.require_finalised("namespaces need").await?;
-        let outcome = self
-            .write(&call.options, command::DeleteNamespace(name.to_owned()))
-            .await?;
+        let outcome = if self.is_named_only_by_logins(name).await {
+            self.write(&call.options, command::DeleteNamespaceOfTokens(name.to_owned()))
+                .await?
+        } else {
+            self.write(&call.options, command::DeleteNamespace(name.to_owned()))
+                .await?
+        };
         let counts = outcome
             .reply
             .ok_or_else(|| already_applied(&call.options, outcome.revision))?;
@@ -35,6 +40,20 @@ impl Admin {
             users_deleted: counts.deleted,
             revision: outcome.revision,
         })
+    }
+
+    /// Whether nothing is stored for a namespace, but the nodes remember a login that is valid in it. A mistyped name has neither.
+    async fn is_named_only_by_logins(&self, name: &str) -> bool {
+        let Some(caches) = self.login_caches.upgrade() else {
+            return false;
+        };
+        if !self.store.has(Feature::NamespacesOfTokens) || self.store.namespaces().contains_key(name) {
+            return false;
+        }
+        let store = self.store.clone();
+        let name = name.to_owned();
+        let search = spawn_blocking(move || caches.memory.has_login_in(&name, &store));
+        search.await.unwrap_or_default()
     }
 
     /// The authenticators with built-in users, each in the namespace of the caller.

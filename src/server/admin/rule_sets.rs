@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use portcullis_model::auth::{RuleSet, RuleSetKey, RuleSetKind, group_error};
+use portcullis_model::auth::{KeyScope, RuleSet, RuleSetKey, RuleSetKind, UserDirectory as _, UserName, group_error};
 use portcullis_model::fields::Violation;
 use portcullis_model::rule_limits::check_rules;
 use portcullis_store::command::NewRuleSet;
@@ -94,6 +94,11 @@ impl Admin {
         let meant = self.meant_set(chain, &namespace, kind, name);
         let set = self.store.rule_set(chain, &meant.namespace, kind, &meant.name);
         let set = set.or_else(|| self.store.rule_set(chain, &namespace, kind, name));
+        let set = set.or_else(|| self.stored_split_set(chain, &namespace, kind, name).map(|(_, set)| set));
+        let whole_name = self.stored_whole_name(&call.scope, chain, &namespace, kind, name);
+        let set = whole_name
+            .and_then(|whole| self.store.rule_set(chain, "", kind, &whole))
+            .or(set);
         let shown_name = if kind == RuleSetKind::Namespace {
             &namespace
         } else {
@@ -116,17 +121,18 @@ impl Admin {
             .await?;
         let chain = call.target.name();
         let mut by_namespace = BTreeMap::<String, Vec<NewRuleSet>>::new();
-        for mut set in sets {
+        for set in sets {
             self.require_placeholders(&set.acl).await?;
-            // Earlier releases have stored a name with its namespace as a whole. Its rules can still be removed.
-            let removes_whole_name =
-                set.acl.is_empty() && self.store.rule_set(chain, &namespace, set.kind, &set.name).is_some();
-            if removes_whole_name {
-                by_namespace.entry(namespace.clone()).or_default().push(set);
-            } else {
-                let meant = self.meant_set(chain, &namespace, set.kind, &set.name);
-                set.name = meant.name;
-                by_namespace.entry(meant.namespace).or_default().push(set);
+            let mut places = self.places_of(chain, &namespace, &set);
+            if let Some(whole) = self.stored_whole_name(&call.scope, chain, &namespace, set.kind, &set.name) {
+                places.retain(|place| self.store.has_rule_set(chain, &place.namespace, set.kind, &place.name));
+                places.push(SetName::new("", &whole));
+            }
+            for SetName { namespace, name } in places {
+                by_namespace
+                    .entry(namespace)
+                    .or_default()
+                    .push(NewRuleSet { name, ..set.clone() });
             }
         }
 
@@ -146,27 +152,93 @@ impl Admin {
         Ok(revision)
     }
 
-    /// The namespace and the name under which clients find the rules. A user name can begin with its namespace.
+    /// Where a set is written. A removal reaches each place at which any release can have stored the name.
+    fn places_of(&self, chain: &str, namespace: &str, set: &NewRuleSet) -> Vec<SetName> {
+        let mut stored = Vec::new();
+        if set.acl.is_empty() {
+            if self.store.rule_set(chain, namespace, set.kind, &set.name).is_some() {
+                stored.push(SetName::new(namespace, &set.name));
+            }
+            stored.extend(
+                self.stored_split_set(chain, namespace, set.kind, &set.name)
+                    .map(|(place, _)| place),
+            );
+        }
+        if stored.is_empty() {
+            return vec![self.meant_set(chain, namespace, set.kind, &set.name)];
+        }
+        stored
+    }
+
+    /// A name such as `acme:bob` is stored in the namespace with which it begins if that has such a user. Otherwise it stays whole,
+    /// because it can be any name of a token or a backend. The clients of a tenant find both forms.
     fn meant_set(&self, chain: &str, namespace: &str, kind: RuleSetKind, name: &str) -> SetName {
         if kind == RuleSetKind::Username
             && let Some(user) = self.claimed_user_in(Some(chain), namespace, name)
         {
-            let namespace = user.owner().namespace().to_owned();
-            return SetName {
+            let has_user = self.store.has_user(&user.chain, &user.authenticator, &user.user_id);
+            let is_of_tenant = self.store.has_users(&user.chain, &user.authenticator)
+                && self.stored_split_set(chain, namespace, kind, name).is_some();
+            if !namespace.is_empty() || has_user || is_of_tenant {
+                return SetName::new(user.owner().namespace(), &user.user_id);
+            }
+        }
+        SetName::new(namespace, name)
+    }
+
+    /// The name with its namespace in front, if a set is stored so. A tenant cannot reach it, because it can concern other clients.
+    fn stored_whole_name(
+        &self,
+        scope: &KeyScope,
+        chain: &str,
+        namespace: &str,
+        kind: RuleSetKind,
+        name: &str,
+    ) -> Option<String> {
+        if kind != RuleSetKind::Username || namespace.is_empty() || scope.namespace.is_some() {
+            return None;
+        }
+        let running = self.reconciler.upgrade()?.chains().named(chain)?;
+        let mut names = running.separators().map(|separator| {
+            UserName {
                 namespace,
-                name: user.user_id,
-            };
+                user_id: name,
+            }
+            .whole(separator)
+        });
+        names.find(|whole| self.store.has_rule_set(chain, "", kind, whole))
+    }
+
+    /// The set that is stored under the rest of a name, in the namespace with which the name begins.
+    fn stored_split_set(
+        &self,
+        chain: &str,
+        namespace: &str,
+        kind: RuleSetKind,
+        name: &str,
+    ) -> Option<(SetName, RuleSet)> {
+        if kind != RuleSetKind::Username {
+            return None;
         }
-        SetName {
-            namespace: namespace.to_owned(),
-            name: name.to_owned(),
-        }
+        let user = self.claimed_user_in(Some(chain), namespace, name)?;
+        let place = SetName::new(user.owner().namespace(), &user.user_id);
+        let set = self.store.rule_set(chain, &place.namespace, kind, &place.name)?;
+        Some((place, set))
     }
 }
 
 struct SetName {
     namespace: String,
     name: String,
+}
+
+impl SetName {
+    fn new(namespace: &str, name: &str) -> Self {
+        Self {
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+        }
+    }
 }
 
 pub(super) fn check_sets(call: &Call<op::SetRuleSets>, namespace: &str, sets: &[NewRuleSet]) -> Vec<Violation> {

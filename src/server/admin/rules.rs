@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use portcullis_backends::user_source;
 use portcullis_model::auth::{
-    AclRule, AuthenticatorFeed as _, ChainRules, KeyScope, UserOwner, client_id_prefix_error,
+    ALL_TOPICS, AclRule, AuthenticatorFeed as _, ChainRules, Feature, KeyScope, UserOwner, client_id_prefix_error,
 };
 use portcullis_model::fields::Violation;
 use portcullis_model::rule_limits::check_chain_rules;
-use portcullis_store::{TICKETS_VERSION, command};
+use portcullis_store::command;
 
 use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
@@ -22,6 +22,7 @@ pub struct ChainRulesPatch {
     pub allows_no_match: Option<bool>,
     pub denies_forgotten: Option<bool>,
     pub client_id_prefix: Option<String>,
+    pub shares_tenant_topics: Option<bool>,
 }
 
 impl ChainRulesPatch {
@@ -41,6 +42,7 @@ impl ChainRulesPatch {
             allows_no_match: self.allows_no_match,
             denies_forgotten: self.denies_forgotten,
             client_id_prefix: self.client_id_prefix,
+            shares_tenant_topics: self.shares_tenant_topics,
         }
     }
 }
@@ -64,15 +66,8 @@ impl Admin {
         Ok(())
     }
 
-    pub(crate) fn obeys_all_rules(&self) -> bool {
-        self.store.cluster_version() >= TICKETS_VERSION
-    }
-
     pub(crate) fn check_rule_versions(&self, acl: &[AclRule]) -> Option<Violation> {
-        if self.obeys_all_rules() {
-            return None;
-        }
-        check_for_older_nodes(acl)
+        check_for_older_nodes(acl, self.store.cluster_version())
     }
 
     /// Why the clients of a namespace cannot have this client ID.
@@ -116,9 +111,10 @@ impl Admin {
         let options = &call.options;
         let chain = call.target.name();
         let mut command = patch.into_command(chain);
-        if self.store.cluster_version() < TICKETS_VERSION {
+        if !self.store.has(Feature::Tickets) {
             command = command.without_unchanged(&ChainRules::default());
         }
+
         let outcome = self.write(options, command).await?;
         let Some(rules) = outcome.reply else {
             return Err(already_applied(options, outcome.revision));
@@ -149,11 +145,14 @@ pub(crate) fn check_rules_inside(scope: &KeyScope, rules: &[AclRule]) -> Option<
     ))
 }
 
-/// Refuses the rules that a node of release 0.2.0 would not obey.
-pub(crate) fn check_for_older_nodes(acl: &[AclRule]) -> Option<Violation> {
-    let why =
-        "cannot have `$amqp/` or deny `$vhost//` until the upgrade is finalised: run `portcullis cluster finalise`";
-    acl.iter()
-        .any(AclRule::needs_version_3)
-        .then(|| Violation::new("acl", why))
+/// Refuses the rules that the older nodes of a cluster with this version would not obey.
+pub(crate) fn check_for_older_nodes(acl: &[AclRule], cluster_version: u32) -> Option<Violation> {
+    // The `acl` object of an import ends with both denials. Older nodes then deny what they have always denied for it.
+    let denies_all = acl.iter().any(|rule| !rule.allows() && rule.topic == "#");
+    let mut checked = acl.iter().filter(|rule| !denies_all || rule.topic != ALL_TOPICS);
+    let why = checked.find_map(|rule| rule.version_error(cluster_version))?;
+    Some(Violation::new(
+        "acl",
+        format!("{why} until the upgrade is finalised: run `portcullis cluster finalise`"),
+    ))
 }

@@ -289,7 +289,16 @@ fn patch(sent: pb::Authenticator, paths: &[String]) -> AuthenticatorPatch {
 }
 
 fn rules_patch(sent: pb::ChainRules, paths: &[String]) -> Result<ChainRulesPatch, AdminError> {
-    let mut mask = UpdateMask::new(paths, &["acl", "no_match", "deny_forgotten", "client_id_prefix"]);
+    let mut mask = UpdateMask::new(
+        paths,
+        &[
+            "acl",
+            "no_match",
+            "deny_forgotten",
+            "client_id_prefix",
+            "share_tenant_topics",
+        ],
+    );
     let allows = match pb::Decision::try_from(sent.no_match) {
         Ok(pb::Decision::Unspecified) => None,
         Ok(pb::Decision::Allow) => Some(Ok(true)),
@@ -301,6 +310,7 @@ fn rules_patch(sent: pb::ChainRules, paths: &[String]) -> Result<ChainRulesPatch
         acl: mask.changed("acl", sent.acl.into_iter().map(Into::into).collect()),
         denies_forgotten: mask.changed("deny_forgotten", sent.deny_forgotten.unwrap_or_default()),
         client_id_prefix: mask.changed("client_id_prefix", sent.client_id_prefix.unwrap_or_default()),
+        shares_tenant_topics: mask.changed("share_tenant_topics", sent.share_tenant_topics).flatten(),
     };
     AdminError::unless_empty(mask.violations)?;
     Ok(patch)
@@ -371,6 +381,7 @@ pub(super) fn chain_rules(rules: &ChainRules, chain: String) -> pb::ChainRules {
         updated_by_name: String::new(),
         deny_forgotten: rules.denies_forgotten.then_some(true),
         client_id_prefix: non_empty(rules.client_id_prefix.clone()),
+        share_tenant_topics: rules.shares_tenant_topics.then_some(true),
     }
 }
 

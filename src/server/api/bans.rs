@@ -37,8 +37,11 @@ impl Bans for Admin {
             .call(op::ChangeBans, caller, WholeCluster)?
             .request_id(request.request_id);
         let bans = read_each(request.bans, |ban| {
+            let subject = ban_subject(ban.kind(), &ban.value)?;
+            let spares_namesakes = request.spare_namesakes && self.names_own_user(&call, &request.namespace, &subject);
             Ok(NewBan {
-                subject: ban_subject(ban.kind(), &ban.value)?,
+                spares_tenants: ban.spares_tenants() || spares_namesakes,
+                subject,
                 until: optional_timestamp(ban.until, "until")?,
                 reason: ban.reason,
             })
@@ -87,5 +90,7 @@ pub(super) fn without_author(ban: Ban) -> pb::Ban {
         namespace: ban.namespace,
         created_at: Some(timestamp(ban.created_at)),
         created_by: String::new(),
+        spares_tenants: ban.spares_tenants.then_some(true),
+        tenants_until: ban.tenants_until.map(timestamp),
     }
 }

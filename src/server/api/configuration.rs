@@ -55,13 +55,17 @@ fn dumped(chain: DumpedChain) -> pb::DeclaredChain {
         group: key.name,
         acl: set.acl.into_iter().map(Into::into).collect(),
     });
+    let mut rules = authenticators::chain_rules(&chain.rules, chain.name.clone());
+    if chain.names_tenant_topics {
+        rules.share_tenant_topics.get_or_insert(false);
+    }
     pb::DeclaredChain {
         authenticators: chain
             .authenticators
             .into_iter()
             .map(authenticators::authenticator)
             .collect(),
-        rules: Some(authenticators::chain_rules(&chain.rules, chain.name.clone())),
+        rules: Some(rules),
         rule_sets: sets.collect(),
         name: chain.name,
     }
@@ -84,6 +88,7 @@ fn declared(at: usize, sent: pb::DeclaredChain, faults: &mut Vec<Violation>) -> 
             allows_no_match: Some(no_match == Ok(pb::Decision::Allow)),
             denies_forgotten: rules.deny_forgotten,
             client_id_prefix: rules.client_id_prefix,
+            shares_tenant_topics: rules.share_tenant_topics,
         }
     });
     DeclaredChain {

@@ -61,6 +61,7 @@ impl ListFormat for BanFile {
             value: subject.to_string(),
             reason,
             until: until.map(timestamp),
+            spares_tenants: line.spares_tenants,
             ..Default::default()
         }))
     }
@@ -109,6 +110,7 @@ impl ListService for BanFile {
             namespace: batch.namespace,
             only_new: !mode.overwrite,
             request_id: uuid::Uuid::new_v4().to_string(),
+            spare_namesakes: false,
         };
         client.bans().add(request).await?;
         Ok(())

@@ -34,7 +34,7 @@ impl ListFormat for NameRulesFile {
         let name = checked_subject(line)?.to_string();
         let acl = line.parsed_rules()?;
         let has_reason = line.reason.as_ref().is_some_and(|reason| !reason.is_empty());
-        if acl.is_empty() || line.until.is_some() || has_reason {
+        if acl.is_empty() || line.until.is_some() || has_reason || line.spares_tenants.is_some() {
             return Err(HAS_WRONG_KEYS.to_owned());
         }
         check_text("name", &name, MAX_NAME_BYTES)?;

@@ -52,6 +52,7 @@ fn sortable(address: IpAddr) -> String {
 pub(super) fn sentence(
     subject: &ClientSelector,
     namespace: &str,
+    spares_tenants: bool,
     lifetime: Option<Duration>,
     now: Timestamp,
 ) -> Markup {
@@ -73,6 +74,7 @@ pub(super) fn sentence(
         p data-marks=(marked.field) data-first=(marked.first) data-last=(marked.last) data-namespace=(namespace) {
             "This bans " strong { "every client " (clients) }
             @if !namespace.is_empty() { " in the namespace " strong { (namespace) } }
+            @if spares_tenants { " outside of tenants" }
             ", whatever its " (ignored) ", " (how_long(lifetime, now)) ". Superusers too."
         }
     }

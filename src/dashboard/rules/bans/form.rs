@@ -15,7 +15,7 @@ use super::{KINDS, back, described, effect, is_network};
 use crate::form::FormData;
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
-use crate::ui::{Button, Field, FormErrors, Tone, banner, folded, hidden, icon, text};
+use crate::ui::{Button, Field, FormErrors, Tone, banner, checkbox, folded, hidden, icon, text};
 use crate::urls;
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
@@ -88,6 +88,9 @@ struct BanDraft {
     namespace: String,
     lifetime: Option<Duration>,
     doubt: Option<BanDoubt>,
+    /// The name is that of a built-in user without a namespace, so the operator chooses whether tenants are banned too.
+    names_own_user: bool,
+    spares_tenants: bool,
     /// The form sends this back, so that it adds only a ban that the operator has seen.
     description: String,
 }
@@ -98,7 +101,10 @@ impl BanDraft {
         let shown_namespace = if session.namespace().is_some() { "" } else { &namespace };
         let subject = BanInput::read(form).subject()?;
         let lifetime = form.filled("lifetime").map(parse_duration).transpose();
+        let names_own_user = session.admin().names_own_user(call, &namespace, &subject);
         Ok(Self {
+            names_own_user,
+            spares_tenants: names_own_user && !form.has("all_namespaces"),
             lifetime: lifetime.map_err(|_| Violation::new("lifetime", "must be a duration such as `1h`"))?,
             doubt: subject.doubt().or(session.admin().doubt_namespace(call, &namespace)?),
             description: described(&subject, shown_namespace),
@@ -151,6 +157,7 @@ async fn add_or_ask(session: &Session, call: &Call<op::ChangeBans>, input: &Form
     }
     let ban = NewBan {
         subject: draft.subject,
+        spares_tenants: draft.spares_tenants,
         until: draft.lifetime.map(|lifetime| session.now().plus(lifetime)),
         reason: input.text("reason").trim().to_owned(),
     };
@@ -159,7 +166,16 @@ async fn add_or_ask(session: &Session, call: &Call<op::ChangeBans>, input: &Form
         .admin()
         .add_bans(call, &draft.namespace, vec![ban], only_new)
         .await?;
-    let message = format!("The {} is banned.", draft.description);
+    let reach = if added
+        .bans
+        .iter()
+        .any(|ban| ban.spares_tenants && ban.tenants_until.is_none())
+    {
+        " outside of tenants"
+    } else {
+        ""
+    };
+    let message = format!("The {} is banned{reach}.", draft.description);
     let flash = session.flash_with_receipt(message, added.revision, "refuse it").await;
     Ok(flash.redirect(back(input)))
 }
@@ -279,7 +295,10 @@ fn decision(session: &Session, form: &FormData, draft: Option<&BanDraft>) -> Mar
     };
     html! {
         div.sentence tabindex="-1" data-focus[is_answer] {
-            (effect::sentence(&draft.subject, &draft.namespace, draft.lifetime, session.now()))
+            (effect::sentence(&draft.subject, &draft.namespace, draft.spares_tenants, draft.lifetime, session.now()))
+            @if draft.names_own_user {
+                (checkbox(Field::new("all_namespaces", "Also ban this name for tenants"), !draft.spares_tenants))
+            }
             @if draft.has_unknown_name(session) {
                 (banner(Tone::Warn, &html! { (unknown) " Check its spelling." }, None))
             }

@@ -1,13 +1,15 @@
 //! Finds the client that an operator means, and decides about a topic as if that client had just logged in.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use portcullis_backends::{ParsedSettings, Reconciler, user_source};
 use portcullis_model::auth::{
-    Access, BoxFuture, Chain, ClientRules, Credentials, GLOBAL_CHAIN, Link, LoginTrace, NameKind, Patience, Reason,
-    RequestedNamespace, SourceCall, SourcePurpose, SourceStep, UserDirectory as _, UserKey, UserOwner, parse_address,
+    Access, BoxFuture, Chain, ClientRules, ConnectionValue, Credentials, GLOBAL_CHAIN, Link, LiveChains, LoginTrace,
+    NameKind, Patience, Reason, RequestedNamespace, SourceCall, SourcePurpose, SourceStep, UserDirectory as _, UserKey,
+    UserName, UserOwner, Waiter, parse_address,
 };
 use portcullis_store::Role;
 
@@ -52,6 +54,8 @@ pub struct AppliedRules {
     pub has_namesakes: bool,
     /// The client has no built-in user, and the rules are those of its last login.
     pub is_remembered: bool,
+    /// A rule source reads these values. The check has taken them for empty, but a real client can have them.
+    pub assumed_empty: BTreeSet<ConnectionValue>,
     pub rows: Vec<AppliedRule>,
     /// The decision, if a topic was checked.
     pub verdict: Option<Result<(), Reason>>,
@@ -112,19 +116,19 @@ impl Admin {
 
             let mut users = self.users_with_names(&chain, &sent);
             users.retain(|user| authenticator.is_empty() || user.owner().authenticator_id() == authenticator);
-            let view = self.store_view(&sent);
+            let view = self.store_view(&sent, reconciler.chains());
             let mut remembered = None;
             if users.is_empty()
                 && let Some(caches) = self.login_caches.upgrade()
             {
-                remembered = rules_of_remembered_login(&caches.memory, &chain, reconciler.chains(), view);
+                remembered = rules_of_remembered_login(&caches.memory, &chain, view);
             }
             let is_remembered = remembered.is_some();
             let assumed = match users.first() {
                 Some(user) => self.assume_user(user, sent)?,
                 None => AssumedClient {
                     chain: chain.name.clone(),
-                    rules: remembered.unwrap_or_else(|| assumed_rules_without_user(&chain, reconciler.chains(), view)),
+                    rules: remembered.unwrap_or_else(|| assumed_rules_without_user(&chain, view)),
                     sent,
                     user: None,
                     login_name: String::new(),
@@ -133,6 +137,9 @@ impl Admin {
             };
             let mut applied = self.apply_rules(assumed, Some(access), visibility(call, name)).await;
             applied.is_remembered = is_remembered;
+            if is_remembered {
+                applied.assumed_empty.clear();
+            }
             applied.may_bring_rules = !is_remembered && chain.links.iter().any(can_bring_rules);
             applied.has_namesakes = users.len() > 1;
             Ok(applied)
@@ -145,8 +152,9 @@ impl Admin {
             .ok_or_else(|| AdminError::Internal("this node is stopping".to_owned()))
     }
 
-    fn store_view<'a>(&'a self, sent: &'a Credentials) -> StoreView<'a> {
+    fn store_view<'a>(&'a self, sent: &'a Credentials, chains: &'a LiveChains) -> StoreView<'a> {
         StoreView {
+            chains,
             store: &self.store,
             sent,
             now: self.clock.now(),
@@ -188,10 +196,13 @@ impl Admin {
         let record = self.store.user(&user.chain, &user.authenticator, &user.user_id);
         let record = record.ok_or_else(|| AdminError::not_found("user", &user.user_id))?;
 
-        let login_name = match users.separator {
-            Some(sign) if !owner.namespace().is_empty() => format!("{}{sign}{}", owner.namespace(), user.user_id),
-            _ => user.user_id.clone(),
+        let name = UserName {
+            namespace: owner.namespace(),
+            user_id: &user.user_id,
         };
+        let login_name = users
+            .separator
+            .map_or_else(|| user.user_id.clone(), |separator| name.whole(separator));
         let mut required_client_id = record.client_id.clone();
         if required_client_id.is_empty() && ParsedSettings::stored(&authenticator).ties_client_ids() {
             required_client_id.clone_from(&login_name);
@@ -206,7 +217,7 @@ impl Admin {
         let reconciler = self.running_chains()?;
         Ok(AssumedClient {
             chain: user.chain.clone(),
-            rules: assumed_rules_of_user(user, users, reconciler.chains(), self.store_view(&sent)),
+            rules: assumed_rules_of_user(user, users, self.store_view(&sent, reconciler.chains())),
             sent,
             user: Some(user.clone()),
             login_name,
@@ -225,10 +236,7 @@ impl Admin {
         let wait = if access.is_some() { SOURCE_WAIT } else { LIST_WAIT };
         let source_call = || SourceCall {
             sent: &client.sent,
-            patience: Patience {
-                deadline: Instant::now() + wait,
-                blocks_broker: false,
-            },
+            patience: Patience::of(Waiter::Caller, wait),
             clock: &*self.clock,
         };
         if visibility.chain {
@@ -247,6 +255,7 @@ impl Admin {
             verdict = Some(permission.denial.map_or(Ok(()), Err));
         }
         AppliedRules {
+            assumed_empty: rules.empty_values().collect(),
             user: client.user,
             namespace: rules.namespace,
             login_name: client.login_name,
@@ -268,6 +277,8 @@ async fn list_each_source(rules: &ClientRules, call: SourceCall<'_>) -> Vec<Sour
     for step in &rules.sources {
         let mut alone = ClientRules {
             sources: vec![step.clone()],
+            connection: rules.connection.clone(),
+            is_confined: rules.is_confined,
             namespace: rules.namespace.clone(),
             attributes: rules.attributes.clone(),
             ..ClientRules::default()

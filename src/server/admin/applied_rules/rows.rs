@@ -150,6 +150,7 @@ pub(super) fn rows_of(
         return list.rows;
     }
 
+    list.values = rules.shared_placeholders(names);
     for step in &rules.sources {
         list.add_source(step);
     }

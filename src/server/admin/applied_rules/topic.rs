@@ -86,6 +86,7 @@ mod tests {
             },
             namespace: "",
             attributes: &attributes,
+            is_confined: false,
         };
         let parts = filled_parts(&rule.parse().unwrap(), values, shows_attributes);
         parts

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use portcullis_cluster::{NodeStatus, request};
 use portcullis_model::auth::{
-    AuthenticatorKey, BackendUsage, Health, MetricsSnapshot, ProviderStatus, Reason, Timestamp,
+    AuthenticatorKey, BackendUsage, Feature, Health, MetricsSnapshot, ProviderStatus, Reason, Timestamp,
 };
-use portcullis_store::{Role, TICKETS_VERSION, command};
+use portcullis_store::{Role, command};
 
 use crate::admin::access::{Call, op};
 use crate::admin::audit::audit_authenticator;
@@ -99,7 +99,7 @@ impl Admin {
         let request = request::PurgeCache { key: key.clone() };
         let results = self.ask_nodes(None, request, RESET_TIMEOUT).await;
         // The logins end after the purge, because a login could otherwise still come from a cache, and count as new.
-        if self.store.cluster_version() >= TICKETS_VERSION {
+        if self.store.has(Feature::Tickets) {
             self.write(&call.options, command::EndLogins(key)).await?;
         }
         Ok(results)

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_model::auth::{AuthenticatorFeed as _, AuthenticatorRecord, ChainRules, RuleSet, RuleSetKey};
+use portcullis_model::auth::{AuthenticatorFeed as _, AuthenticatorRecord, ChainRules, Feature, RuleSet, RuleSetKey};
 use portcullis_store::Role;
 use serde_json::Value;
 
@@ -12,6 +12,8 @@ pub struct DumpedChain {
     pub name: String,
     pub authenticators: Vec<AuthenticatorView>,
     pub rules: Arc<ChainRules>,
+    /// The dump also names the default of `tenant_topics`, because `apply` keeps that setting unless a file has it.
+    pub names_tenant_topics: bool,
     pub rule_sets: Vec<(RuleSetKey, RuleSet)>,
 }
 
@@ -31,6 +33,7 @@ impl Admin {
         let seen = self.store.applied().index;
         let records = self.store.authenticators();
         let dump = |name: String| DumpedChain {
+            names_tenant_topics: self.store.has(Feature::TenantTopics) && !self.store.namespaces().is_empty(),
             authenticators: records
                 .iter()
                 .filter(|record| record.key.chain == name)

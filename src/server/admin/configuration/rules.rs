@@ -17,6 +17,7 @@ use crate::admin::rules::ChainRulesPatch;
 
 impl Plan<'_> {
     /// The settings for client IDs and forgotten clients stay as they are unless a file names them, or the plan prunes.
+    /// Only a file changes `tenant_topics`, because an upgrade can have set it.
     pub(super) fn chain_rules(&mut self, chain: &str, path: &str, declared: Option<ChainRulesPatch>) {
         let prunes = self.request.prune;
         if declared.is_none() && !prunes {
@@ -162,6 +163,14 @@ fn setting_differences(old: &ChainRules, new: &command::UpdateChainRules) -> Vec
             "forgotten",
             forgotten(old.denies_forgotten),
             forgotten(denies),
+        ));
+    }
+    if let Some(shares) = new.shares_tenant_topics {
+        let word = |shares| if shares { "shared" } else { "apart" };
+        differences.push(difference(
+            "tenant_topics",
+            word(old.shares_tenant_topics),
+            word(shares),
         ));
     }
     if let Some(prefix) = &new.client_id_prefix {

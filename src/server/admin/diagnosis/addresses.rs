@@ -53,7 +53,11 @@ impl Admin {
             .limited_addresses()
             .iter()
             .any(|limited| limited.network == network);
-        let warnings = self.unlock(self.guesses.address_tag(network.addr())).await;
+        let mut warnings = Vec::new();
+        for tag in self.guesses.tags_of_address(network.addr()) {
+            warnings.extend(self.unlock(tag).await);
+        }
+        warnings.dedup();
         Ok(UnlockAddressResponse {
             address,
             was_limited,

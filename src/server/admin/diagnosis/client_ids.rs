@@ -33,29 +33,6 @@ impl Admin {
             .collect()
     }
 
-    /// Finds rules that give the same topics to equal names in different namespaces.
-    pub(super) fn check_shared_topics(&self) -> Vec<Finding> {
-        let all = self.store.authenticators();
-        let with_namespaces = all
-            .iter()
-            .filter(|record| self.store.has_namespaces(&record.key.chain, &record.key.id));
-        let chains: BTreeSet<_> = with_namespaces.map(|record| &record.key.chain).collect();
-        let finding = |chain: &String| {
-            let rules = self.store.chain_rules(chain);
-            let rule = rules.acl.iter().find(|rule| ignores_namespace(rule))?;
-            let advice =
-                "Begin its topic with `${namespace}/`, unless each namespace has a broker or a mountpoint of its own.";
-            Some(Finding::new(
-                Severity::Warning,
-                "rules",
-                chain,
-                format!("`{rule}` gives equal names of different namespaces the same topics"),
-                advice,
-            ))
-        };
-        chains.into_iter().filter_map(finding).collect()
-    }
-
     /// Finds chains in which a tenant can take the client ID of another, and with it the session.
     pub(super) fn check_shared_client_ids(&self) -> Vec<Finding> {
         let mut namespaces_by_chain = BTreeMap::<String, BTreeSet<String>>::new();
@@ -132,12 +109,6 @@ impl Admin {
         }
         Some(rule.clone())
     }
-}
-
-/// Whether a rule allows topics that depend on the client, but not on its namespace.
-fn ignores_namespace(rule: &AclRule) -> bool {
-    let has = |text| rule.topic.contains(text);
-    rule.allows() && has("${") && !has("${namespace}") && !has("${client_attrs.tns}")
 }
 
 fn trusts_client_id(rule: &AclRule) -> bool {

@@ -267,6 +267,7 @@ impl Admin {
             self.recent_topics.lock().add_report(node.id, topics, self.clock.now());
         }
 
+        self.recent_topics.lock().drop_deleted_tenants(&self.store);
         let reported: Vec<_> = nodes.iter().map(|node| (node.id, node.activity().denials)).collect();
         let mut recent = self.recent_denials.lock();
         for (node, denials) in reported {
@@ -274,6 +275,9 @@ impl Admin {
                 recent.add(node, denial);
             }
         }
+        recent
+            .by_id
+            .retain(|_, denial| !self.store.is_of_deleted_tenant(&denial.login.namespace, denial.last_at));
         recent.drop_old(self.clock.now());
     }
 

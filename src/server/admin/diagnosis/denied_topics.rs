@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use portcullis_model::auth::{Action, DeniedTopic, PermissionSource, Timestamp, TopicDenial, TopicRowKey, TopicRows};
 use portcullis_model::fields::Violation;
+use portcullis_store::Store;
 
 use super::denials::{KEPT, behind_namespace};
 use crate::admin::access::{Call, op};
@@ -83,12 +84,8 @@ impl ClusterTopicDenial {
         }
     }
 
-    /// The rules of a chain and its sources serve all tenants, and can name others.
     fn hide_shared_rule(&mut self) {
-        if matches!(
-            self.denied.origin.source,
-            PermissionSource::ChainRule | PermissionSource::RuleSource
-        ) {
+        if self.denied.origin.source.is_shared_by_tenants() {
             Arc::make_mut(&mut self.denied).rule.clear();
         }
     }
@@ -206,6 +203,11 @@ impl RecentTopics {
             self.rows.insert(key, row.last_at, row);
         }
         self.rows.drop_older(KEPT, now);
+    }
+
+    pub(super) fn drop_deleted_tenants(&mut self, store: &Store) {
+        self.rows
+            .retain(|row| !store.is_of_deleted_tenant(&row.denied.namespace, row.last_at));
     }
 
     /// The wanted rows, newest first. `tenant` is the namespace to which the caller is limited.

@@ -4,18 +4,14 @@ use std::time::Duration;
 
 use portcullis_cluster::request;
 use portcullis_model::auth::{LoginTest, LoginTestResult, without_token};
-use portcullis_model::fields::Violation;
 
 use crate::admin::access::{Call, op};
 use crate::admin::authenticators::create::AuthenticatorDraft;
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::handle::{Admin, MAX_LOGIN_TESTS, NodeResult};
+use crate::login::check_limits;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
-const MAX_NAME_BYTES: usize = 1024;
-/// User names and passwords can be tokens.
-const MAX_TOKEN_BYTES: usize = 16 << 10;
-const MAX_CERTIFICATE_BYTES: usize = 64 << 10;
 
 /// The result of a test login on one node.
 pub type NodeLoginTest = NodeResult<LoginTestResult>;
@@ -56,39 +52,11 @@ impl Admin {
     }
 }
 
+/// A test has the limits of a real login. Its form and its flag call the certificate by another name.
 fn check_lengths(login: &LoginTest) -> Result<(), AdminError> {
-    let password = login.password.as_deref().unwrap_or_default();
-    let sizes = [
-        ("username", login.username.len(), MAX_TOKEN_BYTES),
-        ("password", password.len(), MAX_TOKEN_BYTES),
-        ("client_id", login.client_id.len(), MAX_NAME_BYTES),
-        ("listener", login.listener.len(), MAX_NAME_BYTES),
-        ("peer_host", login.peer_host.len(), MAX_NAME_BYTES),
-        ("cert_common_name", login.cert_common_name.len(), MAX_NAME_BYTES),
-        ("certificate", login.cert_pem.len(), MAX_CERTIFICATE_BYTES),
-        ("cert_subject", login.cert_subject.len(), MAX_NAME_BYTES),
-    ];
-    let too_long = sizes.into_iter().filter(|(_, bytes, max)| bytes > max);
-    let violation = |(field, _, max)| Violation::new(field, format!("must have at most {max} bytes"));
-    AdminError::unless_empty(too_long.map(violation).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{AdminError, LoginTest, check_lengths};
-
-    #[test]
-    fn fields_that_are_too_long_are_refused() {
-        let login = LoginTest {
-            username: "a".repeat(20_000),
-            listener: "l".repeat(2000),
-            ..LoginTest::default()
-        };
-        let Err(AdminError::Invalid(violations)) = check_lengths(&login) else {
-            panic!("the login was accepted")
-        };
-        let fields: Vec<_> = violations.iter().map(|violation| violation.field.as_str()).collect();
-        assert_eq!(fields, ["username", "listener"]);
-        assert!(check_lengths(&LoginTest::default()).is_ok());
+    let mut violations = check_limits(&login.credentials());
+    for violation in violations.iter_mut().filter(|violation| violation.field == "cert_pem") {
+        violation.field = "certificate".into();
     }
+    AdminError::unless_empty(violations)
 }

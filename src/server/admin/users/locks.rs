@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use portcullis_backends::{NameLock, user_source};
 use portcullis_cluster::request;
 use portcullis_model::auth::{
-    AuthenticatorFeed as _, AuthenticatorRecord, LookupName, LookupSource, UserKey, UserOwner, UserPresence,
+    AuthenticatorFeed as _, AuthenticatorRecord, LookupName, LookupSource, UserKey, UserName, UserOwner, UserPresence,
 };
 
 use crate::admin::access::{Call, op};
@@ -64,7 +64,7 @@ fn names_at_backends(namespace: &str, user_id: &str, separators: &[char]) -> Vec
     }
     names.push(name_of("", user_id));
     for separator in separators {
-        let whole_name = format!("{namespace}{separator}{user_id}");
+        let whole_name = UserName { namespace, user_id }.whole(*separator);
         names.push(name_of(namespace, &whole_name));
         names.push(name_of("", &whole_name));
     }
@@ -160,13 +160,29 @@ impl Admin {
             .any(|record| is_password_backend(record) && ignores_namespaces(record));
 
         let limits = self.store.settings().guess_limit;
+        let is_locked = |tag, name: &LookupName<'_>| {
+            if name.namespace == namespace {
+                return self.guesses.all_locks_of(tag, limits).is_locked();
+            }
+            self.guesses.lock_of(name, UserPresence::Remote, limits).is_locked()
+        };
         let mut tags = BackendTags::default();
         for name in names_at_backends(namespace, user_id, &separators) {
             let tag = self.guesses.name_tag(&name, UserPresence::Remote);
-            if name.namespace == namespace {
+            // The logins with a tenant's key count in its namespace, also at a backend that has the users of others.
+            if name.namespace == namespace && (namespace.is_empty() || !has_global_backend) {
                 tags.own.push(tag);
-            } else if has_global_backend && self.guesses.lock_of(&name, UserPresence::Remote, limits).is_locked() {
+            } else if has_global_backend && is_locked(tag, &name) {
                 tags.shared.push(tag);
+            }
+        }
+        if namespace.is_empty() && has_global_backend {
+            for key in self.store.operators() {
+                let name = name_of(key.scope.namespace.as_deref().unwrap_or_default(), user_id);
+                let tag = self.guesses.name_tag(&name, UserPresence::Remote);
+                if self.guesses.all_locks_of(tag, limits).wrong_passwords > 0 {
+                    tags.shared.push(tag);
+                }
             }
         }
         tags

@@ -3,7 +3,9 @@
 use std::fmt;
 
 use portcullis_backends::user_source;
-use portcullis_model::auth::{AuthenticatorFeed as _, UserDirectory as _, UserKey, UserOwner, namespace_error};
+use portcullis_model::auth::{
+    AuthenticatorFeed as _, UserDirectory as _, UserKey, UserOwner, is_separator, namespace_error,
+};
 use portcullis_store::{Store, WriteOptions};
 
 use crate::admin::error::AdminError;
@@ -138,7 +140,7 @@ impl Admin {
 }
 
 fn can_have_separator(name: &str) -> bool {
-    name.contains(|sign: char| sign.is_ascii_punctuation() && !"._-".contains(sign))
+    name.contains(is_separator)
 }
 
 /// A request with names of several namespaces needs a write for each, and each write an id of its own.

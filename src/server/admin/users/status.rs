@@ -5,7 +5,7 @@ use std::cell::OnceCell;
 use portcullis_backends::{NameLock, ParsedSettings, user_source};
 pub use portcullis_client::pb::v1::user::Status as UserStatus;
 use portcullis_model::auth::{
-    AuthenticatorRecord, Ban, NameKind, Reason, Timestamp, UserKey, UserOwner, UserRecord, UserSource,
+    AuthenticatorRecord, Ban, NameKind, Reason, Timestamp, UserKey, UserName, UserOwner, UserRecord, UserSource,
 };
 use portcullis_store::BannedNames;
 
@@ -103,7 +103,8 @@ impl<'a> StatusReader<'a> {
         let namespace = owner.namespace();
         let mut names = vec![user.key.user_id.clone()];
         if let Some(separator) = self.separator_of(&user.key) {
-            names.push(format!("{namespace}{separator}{}", user.key.user_id));
+            let user_id = &user.key.user_id;
+            names.push(UserName { namespace, user_id }.whole(separator));
         }
         let is_name_client_id = self.source().id_type == NameKind::ClientId
             || (user.client_id.is_empty() && self.settings().ties_client_ids());
@@ -113,6 +114,7 @@ impl<'a> StatusReader<'a> {
                 username: name,
                 client_id: if is_name_client_id { name } else { &user.client_id },
                 address: "",
+                is_tenants: !namespace.is_empty(),
             };
             store.ban_of(banned, self.now)
         })?;
