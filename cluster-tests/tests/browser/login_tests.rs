@@ -236,7 +236,7 @@ async fn login_tests_support_scram_and_tokens(test: &mut BrowserTest) -> Result<
             "myuser",
             &forged,
             BY_PASSWORD,
-            "✕ Denied Unknown user.",
+            "✕ Denied Wrong signature.",
             [
                 (BUILT_IN_NAME, "Not found", "Unknown user"),
                 ("SCRAM, built-in database", "Skipped", "Other login method"),
@@ -415,7 +415,7 @@ async fn a_login_test_highlights_differing_nodes(test: &mut BrowserTest) -> Resu
         .await?;
     check_result(
         browser,
-        "✕ Denied Unknown user.",
+        "✕ Denied Wrong signature.",
         &[unknown, ("JWT", "Not found", "Wrong signature")],
     )
     .await?;

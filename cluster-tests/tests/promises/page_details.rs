@@ -110,7 +110,7 @@ async fn a_pasted_certificate_is_tried(shell: &Shell, web: &WebClient) -> Result
     for (pasted, why) in [
         (format!("{}{}", valve.certificate, valve.key), "contains a private key"),
         (key_line.to_owned(), "is not PEM"),
-        (valve.certificate.repeat(200), "at most 65536 bytes"),
+        (valve.certificate.repeat(200), "the maximum is 65536"),
     ] {
         let page = web.post("/try", &[("certificate", &pasted)]).await?.body;
         assert!(page.contains(why) && !page.contains(key_line), "{page}");

@@ -437,6 +437,7 @@ async fn a_check_tells_the_users_of_one_name_apart(fleet: &Fleet) -> Result<()> 
         .shell
         .text("authenticator update certificate --set require_user=false --set namespace_separator=: --yes")
         .await?;
+    fleet.shell.text("rules set --tenant-topics shared").await?;
     wait_for("the check of a tenant's certificate without a user", async || {
         let page = fleet
             .editor

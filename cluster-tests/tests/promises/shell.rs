@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::cli;
 
+#[derive(Clone)]
 pub(super) struct Shell {
     endpoint: String,
     key: String,

@@ -239,7 +239,7 @@ async fn a_tenants_user_that_is_found_by_client_id_has_the_rules_of_the_name_tha
     create_built_in(&cluster.client(1).await?, json!({"settings": settings})).await?;
     let shell = Shell::new(&cluster, 1)?;
     shell
-        .script("user create pump-1 --namespace acme --generate\nrules set 'allow all users/${username}'")
+        .script("user create pump-1 --namespace acme --generate\nrules set 'allow all users/${username}' --tenant-topics shared")
         .await?;
     let client = "--namespace acme --username ada --client-id pump-1";
     let permission = async |topic: &str| shell.permission(&format!("{client} publish {topic}")).await;

@@ -334,7 +334,8 @@ async fn a_new_client_id_counts_for_the_prefix_only_at_a_broker_that_applies_it(
     shell.text("rules set --client-id-prefix '${namespace}:'").await?;
     let token = hs256_token(&json!({"client_attrs": {"tns": "zeta"}, "clientid_override": "zeta:1"}));
     let emqx = Emqx::at(&cluster, 1)?;
-    emqx.log_in("pump", "acme:1", &token).await?;
+    let login = json!({"username": "pump", "clientid": "acme:1", "password": token, "applies_override": "true"});
+    assert_eq!(emqx.post("authenticate", &login).await?["result"], "allow");
     let mosquitto = Emqx {
         url: emqx.url.replace("/emqx", "/mosquitto"),
         ..emqx
