@@ -1,0 +1,175 @@
+//! What must hold after a run of the fleet.
+//!
+//! 1. No wrong allow: no message has passed while a restriction of its sender or its receiver was in force.
+//! 2. Nothing lost: each acknowledged message has reached each receiver, unless one of the two was restricted meanwhile.
+//! 3. Everybody is back: after the faults, each device sends and receives a message.
+//!
+//! A message is decided between its creation and its arrival. So the checks need no margin for a slow machine.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::time::Instant;
+
+use cluster_tests::device::MessageEvent;
+
+use super::changes::Restriction;
+use super::members::{Fleet, SentMessage};
+
+pub(super) struct History {
+    pub(super) messages: Vec<SentMessage>,
+    pub(super) restrictions: Vec<Restriction>,
+    /// The messages after the end of all faults and restrictions.
+    pub(super) last_messages: Vec<SentMessage>,
+}
+
+#[derive(Default)]
+pub(super) struct Findings {
+    pub(super) wrong_allows: Vec<String>,
+    pub(super) losses: Vec<String>,
+    pub(super) absences: Vec<String>,
+    /// How many deliveries the second check has demanded.
+    demanded: usize,
+}
+
+/// When each number has first occurred among the events of one member.
+type FirstTimes = HashMap<u64, Instant>;
+
+fn first_times(events: &[MessageEvent]) -> FirstTimes {
+    events.iter().rev().map(|event| (event.number, event.at)).collect()
+}
+
+/// One message on its way to one receiver.
+struct Delivery<'a> {
+    message: &'a SentMessage,
+    receiver: usize,
+    acknowledged_at: Option<Instant>,
+    arrived_at: Option<Instant>,
+}
+
+impl Delivery<'_> {
+    fn describe(&self, fleet: &Fleet) -> String {
+        let [sender, receiver] =
+            [self.message.sender, self.receiver].map(|member| &fleet.members[member].identity.name);
+        let age = self.message.created_at.elapsed();
+        format!(
+            "message {} from {sender} to {receiver}, sent {age:.1?} ago",
+            self.message.number
+        )
+    }
+}
+
+impl History {
+    pub(super) fn send_last_messages(&mut self, fleet: &Fleet) {
+        for device in fleet.devices() {
+            let number = self.messages.len() + self.last_messages.len();
+            self.last_messages.extend(fleet.exchange(device, number as u64));
+        }
+    }
+
+    pub(super) fn check(&self, fleet: &Fleet) -> Findings {
+        let mut findings = Findings::default();
+        // A sender's messages arrive in their order. So a message was delivered or lost when a later one has arrived.
+        let mut next_arrivals = HashMap::new();
+        for delivery in deliveries(&self.messages, fleet).iter().rev() {
+            let pair = (delivery.message.sender, delivery.receiver);
+            if let Some(restriction) = self.forbidding(delivery) {
+                findings.wrong_allows.push(format!(
+                    "{} despite {:?}",
+                    delivery.describe(fleet),
+                    restriction.measure
+                ));
+            }
+            if let Some(at) = delivery.arrived_at {
+                next_arrivals.insert(pair, at);
+            }
+            if self.must_arrive(delivery, next_arrivals.get(&pair).copied()) {
+                findings.demanded += 1;
+                if delivery.arrived_at.is_none() {
+                    findings.losses.push(delivery.describe(fleet));
+                }
+            }
+        }
+        let last = deliveries(&self.last_messages, fleet);
+        let missing = last.iter().filter(|delivery| delivery.arrived_at.is_none());
+        findings.absences = missing.map(|delivery| delivery.describe(fleet)).collect();
+        findings
+    }
+
+    fn forbidding(&self, delivery: &Delivery<'_>) -> Option<&Restriction> {
+        let arrived_at = delivery.arrived_at?;
+        self.restrictions.iter().find(|restriction| {
+            [delivery.message.sender, delivery.receiver].contains(&restriction.member)
+                && restriction.in_force_at < delivery.message.created_at
+                && arrived_at < restriction.lifting_at
+        })
+    }
+
+    /// `delivered_by` is the arrival of this message, or of the next one between the same members.
+    fn must_arrive(&self, delivery: &Delivery<'_>, delivered_by: Option<Instant>) -> bool {
+        let Some(acknowledged_at) = delivery.acknowledged_at else {
+            return false;
+        };
+        let was_restricted = |member: usize, until: Option<Instant>| {
+            self.restrictions.iter().any(|restriction| {
+                restriction.member == member
+                    && until.is_none_or(|until| restriction.begun_at < until)
+                    && delivery.message.created_at < restriction.settled_at()
+            })
+        };
+        !was_restricted(delivery.message.sender, Some(acknowledged_at))
+            && !was_restricted(delivery.receiver, delivered_by)
+    }
+}
+
+fn deliveries<'a>(messages: &'a [SentMessage], fleet: &Fleet) -> Vec<Delivery<'a>> {
+    // A message that is acknowledged between these two readings has no arrival yet, so the acknowledgements come first.
+    let acknowledged: Vec<_> = fleet
+        .members
+        .iter()
+        .map(|one| first_times(&one.device.record().acknowledged))
+        .collect();
+    let received: Vec<_> = fleet
+        .members
+        .iter()
+        .map(|one| first_times(&one.device.record().received))
+        .collect();
+    let mut all = Vec::new();
+    for message in messages {
+        all.extend(message.receivers.iter().map(|&receiver| Delivery {
+            message,
+            receiver,
+            acknowledged_at: acknowledged[message.sender].get(&message.number).copied(),
+            arrived_at: received[receiver].get(&message.number).copied(),
+        }));
+    }
+    all
+}
+
+impl Findings {
+    pub(super) fn is_empty(&self) -> bool {
+        self.wrong_allows.is_empty() && self.losses.is_empty() && self.absences.is_empty() && self.demanded > 0
+    }
+}
+
+impl fmt::Display for Findings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} wrong allows, {} of {} deliveries lost, {} last messages missing",
+            self.wrong_allows.len(),
+            self.losses.len(),
+            self.demanded,
+            self.absences.len()
+        )?;
+        for (kind, list) in [
+            ("wrong allow", &self.wrong_allows),
+            ("lost", &self.losses),
+            ("missing", &self.absences),
+        ] {
+            for finding in list.iter().take(8) {
+                write!(f, "\n  {kind}: {finding}")?;
+            }
+        }
+        Ok(())
+    }
+}
