@@ -53,6 +53,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Logins with {{ $labels.authenticator }} are failing. `portcullis status` shows the last error."
+      - alert: PortcullisBrokerUndecided
+        expr: sum by (job, adapter) (rate(portcullis_undecided_total{kind!="login"}[5m])) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Clients of {{ $labels.adapter }} lose connections or messages without a decision. Run `portcullis doctor`."
       - alert: PortcullisHashingSaturated
         expr: rate(portcullis_hash_jobs_total{result="refused"}[5m]) > 0
         for: 1m

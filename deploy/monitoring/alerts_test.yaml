@@ -100,6 +100,17 @@ tests:
       - { expr: 'count(ALERTS{alertname="PortcullisBackendDown"})', eval_time: 88m, exp_samples: [] }
   - interval: 1m
     input_series:
+      - { series: 'portcullis_undecided_total{job="portcullis",instance="n1",adapter="emqx",kind="delivery"}', values: 0+1x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisBrokerUndecided",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_undecided_total{job="portcullis",instance="n1",adapter="emqx",kind="delivery"}', values: 5x90 }
+      - { series: 'portcullis_undecided_total{job="portcullis",instance="n1",adapter="emqx",kind="login"}', values: 0+1x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisBrokerUndecided"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
       - { series: 'portcullis_hash_jobs_total{job="portcullis",instance="n1",result="refused"}', values: 0+5x90 }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="PortcullisHashingSaturated",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }

@@ -85,7 +85,7 @@ impl Adapters {
             only_namespace: caller.scope.namespace,
             past_login: PastLogin::default(),
             later: later_questions(adapter, is_grpc),
-            replaces_client_ids: adapter == Adapter::Emqx && !is_grpc,
+            replaces_client_ids: false,
             checks: BrokerChecks::default(),
             timeout: self.timeout,
             traceparent: header(request.headers(), "traceparent").into(),
@@ -101,8 +101,8 @@ impl Adapters {
             Adapter::FreeRadius => freeradius::serve(&call, endpoint, request).boxed(),
             Adapter::GoAuth => go_auth::serve(&call, endpoint, request).boxed(),
             Adapter::Mosquitto => mosquitto::serve(call, endpoint, request).boxed(),
-            Adapter::RabbitMq => rabbitmq::serve(&call, endpoint, request).boxed(),
-            Adapter::VerneMq => vernemq::serve(&call, request).boxed(),
+            Adapter::RabbitMq => rabbitmq::serve(call, endpoint, request).boxed(),
+            Adapter::VerneMq => vernemq::serve(call, request).boxed(),
         };
         response.await.into_response()
     }

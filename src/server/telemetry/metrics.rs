@@ -14,13 +14,14 @@ use axum::routing::get;
 use portcullis_backends::{GuessLimiter, Reconciler};
 use portcullis_cluster::net::{Connections, LimitedConnections};
 use portcullis_cluster::{Cluster, NodeReport};
-use portcullis_model::auth::{AuthenticatorReport, Clock, LoginMetrics, ProviderStatus, Reason};
+use portcullis_model::auth::{Adapter, AuthenticatorReport, Clock, LoginMetrics, ProviderStatus, Reason};
 use portcullis_model::tasks;
 use portcullis_store::Store;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::exposition::{Exposition, Labels};
 use super::logging::dropped_lines;
+use super::undecided::{UndecidedCounts, UndecidedKind};
 
 /// Name with labels, type and help text of each metric.
 pub const DESCRIPTIONS: &str = "\
@@ -71,6 +72,7 @@ portcullis_sealed gauge Whether this node lacks the root key.
 portcullis_snapshot_failing gauge Whether the last snapshot failed.
 portcullis_staleness_seconds gauge Maximum age of the data on this node, in seconds.
 portcullis_task_failures_total{task} counter Background tasks that panicked or ended with an error, and were restarted.
+portcullis_undecided_total{adapter,kind} counter Logins, messages and subscribers of brokers that got no decision in time.
 portcullis_uptime_seconds gauge Time since the start of this node, in seconds.
 portcullis_users gauge Users in the built-in databases.
 process_cpu_seconds_total counter User and system CPU time, in seconds.
@@ -117,6 +119,7 @@ pub struct Sources {
     pub logins: Arc<LoginMetrics>,
     pub store: Store,
     pub authorizations: Arc<AuthorizationCounts>,
+    pub undecided: Arc<UndecidedCounts>,
     /// Counts verified passwords, and remembered logins.
     pub remembered: Arc<dyn Fn() -> RememberedCounts + Send + Sync>,
     pub guesses: Arc<GuessLimiter>,
@@ -142,6 +145,7 @@ async fn metrics(State(sources): State<Sources>) -> impl IntoResponse {
 
 /// Whether the node answers logins.
 async fn ready(State(sources): State<Sources>) -> impl IntoResponse {
+    sources.cluster.note_health_check();
     let (status, text) = match sources.cluster.ready() {
         Ok(()) => (StatusCode::OK, "ready\n".to_owned()),
         Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
@@ -159,6 +163,7 @@ impl Sources {
         }
         self.add_logins(&mut exposition);
         self.add_authorizations(&mut exposition);
+        self.add_undecided(&mut exposition);
         self.add_caches_and_guesses(&mut exposition);
         for authenticator in &self.cluster.authenticators() {
             add_authenticator(&mut exposition, authenticator);
@@ -187,6 +192,20 @@ impl Sources {
                 &[("decision", decision)],
                 count.load(Ordering::Relaxed),
             );
+        }
+    }
+
+    /// Each series exists from the start, so that an alert sees its first increase.
+    fn add_undecided(&self, exposition: &mut Exposition) {
+        for adapter in Adapter::ALL.map(Adapter::name).into_iter().chain(["nats"]) {
+            for kind in UndecidedKind::ALL {
+                let labels = [("adapter", adapter), ("kind", kind.name())];
+                exposition.add(
+                    "portcullis_undecided_total",
+                    &labels,
+                    self.undecided.total(adapter, kind),
+                );
+            }
         }
     }
 

@@ -3,21 +3,23 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
-use portcullis_model::auth::{Patience, is_unset};
+use portcullis_model::auth::{Action, Patience, Waiter, is_unset};
 use portcullis_store::ChangedRights;
 use serde::Serialize;
 
-use super::{connected_client, unreadable_names};
+use super::query::PluginQuery;
+use super::{connected_client, take_list, unreadable_names};
 use crate::adapters::call::{AdapterCall, CallResult};
 use crate::adapters::messages::RequestFields;
-use crate::login::{IssuedLease, LoginRequest, LoginService};
+use crate::login::{IssuedLease, LoginService};
+use crate::permissions::ExpiryCheck;
 
 /// A response takes no further lease once its lists together exceed this size. The plugin asks for the others again.
 const MAX_BATCH_LIST_BYTES: usize = 512 << 10;
-/// A response takes no further lease after this time, and each lease waits as long for rule sources. A poll may take a second.
+/// The leases of a poll wait this long for rule sources together. A poll may take a second.
 const BATCH_TIME: Duration = Duration::from_millis(300);
 /// This many leases wait for rule sources at once.
-const CONCURRENT_LEASES: usize = 4;
+const CONCURRENT_LEASES: usize = 16;
 
 /// The times are durations, because the broker's clock can differ.
 #[derive(Serialize)]
@@ -31,6 +33,15 @@ pub(super) struct LeaseFields {
     expires_in_ms: Option<u128>,
     #[serde(skip_serializing_if = "is_unset")]
     needs_lookup: bool,
+    /// Says why the list lacks the rules of a source: `late` or `failed`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    missing_source: Option<&'static str>,
+    #[serde(skip_serializing_if = "is_unset")]
+    is_guess: bool,
+    #[serde(skip_serializing_if = "is_unset")]
+    must_log_in: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    lost_shares: Vec<String>,
 }
 
 /// The leases that a poll does not renew.
@@ -41,9 +52,14 @@ pub(super) struct LeaseChanges {
     buckets: Option<Vec<u16>>,
 }
 
-impl From<IssuedLease> for LeaseFields {
-    fn from(issued: IssuedLease) -> Self {
+impl LeaseFields {
+    pub(super) fn new(issued: IssuedLease, query: PluginQuery) -> Self {
         let lease = issued.lease;
+        let expires_in = if query.bridges_outages {
+            lease.rights_end_in
+        } else {
+            lease.expires_in
+        };
         Self {
             list: lease.list,
             buckets: lease.buckets,
@@ -51,16 +67,14 @@ impl From<IssuedLease> for LeaseFields {
             revision: issued.revision,
             epoch: issued.epoch,
             renewable_ms: lease.renewable_for.as_millis(),
-            expires_in_ms: lease.expires_in.map(|time| time.as_millis()),
+            expires_in_ms: expires_in.map(|time| time.as_millis()),
+            missing_source: lease
+                .missing_source
+                .map(|source| if source.is_late { "late" } else { "failed" }),
+            is_guess: issued.is_guess,
+            must_log_in: lease.must_log_in,
+            lost_shares: issued.lost_topics,
         }
-    }
-}
-
-/// Mosquitto has one thread, so all its clients wait with a question.
-pub(super) fn patience(wait: Duration) -> Patience {
-    Patience {
-        deadline: Instant::now() + wait,
-        blocks_broker: true,
     }
 }
 
@@ -69,47 +83,65 @@ pub(super) fn is_wanted(fields: &RequestFields) -> CallResult<bool> {
     Ok(fields.parsed("wants_lease")?.unwrap_or_default())
 }
 
-/// The lease that goes with a decision. The decision holds without one, so errors are dropped.
-pub(super) async fn beside_decision(call: &AdapterCall<'_>, client: LoginRequest) -> Option<LeaseFields> {
-    let issued = call.login.lease(client, call.checks.is_offline).await;
-    issued.ok().flatten().map(LeaseFields::from)
+pub(super) fn expiry_check(fields: &RequestFields) -> CallResult<ExpiryCheck> {
+    if fields.parsed("is_stored")? == Some(true) {
+        return Ok(ExpiryCheck::Stored);
+    }
+    if fields.parsed("is_offline")? == Some(true) {
+        return Ok(ExpiryCheck::Offline);
+    }
+    Ok(ExpiryCheck::Exact)
 }
 
 /// The leases of the first of these clients, in their order.
 pub(super) async fn of_clients(
     call: &AdapterCall<'_>,
-    clients: &[RequestFields],
+    query: PluginQuery,
+    mut clients: Vec<RequestFields>,
 ) -> CallResult<Vec<Option<LeaseFields>>> {
     LoginService::check_client_count(clients.len())?;
     if !clients.is_empty() {
-        call.login.fetch_new_logins().await;
+        call.login.fetch_new_logins(&call.broker).await;
     }
     let mut leases = Vec::new();
     let mut bytes = 0;
-    let started = Instant::now();
-    for group in clients.chunks(CONCURRENT_LEASES) {
-        for issued in try_join_all(group.iter().map(|sent| of_client(call, sent))).await? {
+    let patience = Patience::of(Waiter::Renewal, BATCH_TIME);
+    for group in clients.chunks_mut(CONCURRENT_LEASES) {
+        for issued in try_join_all(group.iter_mut().map(|sent| of_client(call, sent, patience))).await? {
             bytes += issued.as_ref().map_or(0, |issued| issued.lease.list.len());
-            leases.push(issued.map(LeaseFields::from));
+            leases.push(issued.map(|issued| LeaseFields::new(issued, query)));
             if bytes > MAX_BATCH_LIST_BYTES {
                 return Ok(leases);
             }
         }
-        if started.elapsed() > BATCH_TIME {
+        // A released plugin would replace its lists with ones that lack their sources. The others must learn soon what they lack.
+        let overtime = if query.bridges_outages {
+            BATCH_TIME
+        } else {
+            Duration::ZERO
+        };
+        if Instant::now() > patience.deadline + overtime {
             break;
         }
     }
     Ok(leases)
 }
 
-async fn of_client(call: &AdapterCall<'_>, sent: &RequestFields) -> CallResult<Option<IssuedLease>> {
+async fn of_client(
+    call: &AdapterCall<'_>,
+    sent: &mut RequestFields,
+    patience: Patience,
+) -> CallResult<Option<IssuedLease>> {
     if unreadable_names::has_any(sent) {
         return Ok(None);
     }
-    let is_offline = sent.parsed("is_offline")?.unwrap_or_default();
+
     let mut client = connected_client(call, sent)?;
-    client.patience = Some(patience(BATCH_TIME));
-    Ok(call.login.lease(client, is_offline).await?)
+    client.patience = Some(patience);
+    for share in take_list(sent, "shares")? {
+        client.accesses.push(share.access(Action::Subscribe)?);
+    }
+    Ok(call.login.lease(client, expiry_check(sent)?).await?)
 }
 
 /// The changes after the revision that the plugin has seen. `revision` is the one that it will see next.
