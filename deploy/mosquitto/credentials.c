@@ -59,7 +59,7 @@ int on_password(struct plugin *plugin, struct mosquitto_evt_basic_auth *event) {
         may_delay = false;
     }
     cJSON *response;
-    int result = log_in(plugin, request, may_delay ? event->client : NULL, &response);
+    int result = log_in(plugin, request, event->client, may_delay, &response);
     if (result) {
         return result == ERR_AUTH_DELAYED || has_reason_codes ? result : MOSQ_ERR_UNKNOWN;
     }
@@ -121,7 +121,7 @@ int on_exchange(struct plugin *plugin, struct mosquitto_evt_extended_auth *event
     add_text(request, "auth_data", (const char *)auth_data);
     add_text(request, "exchange", client->exchange);
     cJSON *response;
-    log_in(plugin, request, NULL, &response);
+    log_in(plugin, request, event->client, false, &response);
     set_auth_data(event, text_of(response, "auth_data"));
     free(client->exchange);
     client->exchange = NULL;

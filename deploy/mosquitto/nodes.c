@@ -2,6 +2,10 @@
 
 #include "plugin.h"
 
+#include <inttypes.h>
+
+/* With 2, a node waits for the rule sources of a login, and tells what a list lacks. Earlier nodes ignore the query. */
+#define PROTOCOL 2
 /* A node that has not responded is avoided at most this many times as long as the broker has waited for it. */
 #define BACKOFF_FACTOR 10
 /* After this time without a failed request, the next one begins a new outage. */
@@ -62,7 +66,7 @@ static CURL *new_handle(struct plugin *plugin, struct transfer *transfer) {
     return curl;
 }
 
-/* `body` must last until the transfer ends. Returns false if memory is short. */
+/* `endpoint` can have a query. `body` must last until the transfer ends. Returns false if memory is short. */
 bool prepare_transfer(
     struct plugin *plugin,
     struct transfer *transfer,
@@ -78,7 +82,16 @@ bool prepare_transfer(
         return false;
     }
     char url[2048];
-    snprintf(url, sizeof url, "%s/mosquitto/%s", node->url, endpoint);
+    snprintf(
+        url,
+        sizeof url,
+        "%s/mosquitto/%s%cprotocol=%d&seen=%" PRId64,
+        node->url,
+        endpoint,
+        strchr(endpoint, '?') ? '&' : '?',
+        PROTOCOL,
+        (int64_t)plugin->nodes.seen_revision
+    );
     curl_easy_setopt(transfer->curl, CURLOPT_POSTFIELDS, body);
     curl_easy_setopt(transfer->curl, CURLOPT_TIMEOUT_MS, timeout_ms);
     transfer->node = node;
@@ -160,19 +173,31 @@ cJSON *read_decision(struct plugin *plugin, struct transfer *transfer, CURLcode 
     return response;
 }
 
+/* Turns away from a node that is down, behind or without a quorum, if the polls have found a better one. */
+void prefer_sound_node(struct plugin *plugin) {
+    struct nodes *nodes = &plugin->nodes;
+    for (int attempt = 0; attempt < nodes->count; attempt++) {
+        int index = (nodes->current + attempt) % nodes->count;
+        if (!nodes->all[index].is_doubtful && (attempt == 0 || nodes->all[index].last_poll_response)) {
+            nodes->current = index;
+            return;
+        }
+    }
+}
+
 void sleep_before_retry(void) {
     nanosleep(&(struct timespec){.tv_nsec = RETRY_INTERVAL_MS * 1000000L}, NULL);
 }
 
 /* Asks the first node that has responded since its last failure. */
-static cJSON *ask_once(struct plugin *plugin, const char *body) {
+static cJSON *ask_once(struct plugin *plugin, const char *endpoint, const char *body) {
     struct transfer *transfer = &plugin->nodes.topic_transfer;
     for (int attempt = 0; attempt < plugin->nodes.count; attempt++) {
         struct node *node = &plugin->nodes.all[(plugin->nodes.current + attempt) % plugin->nodes.count];
         if (node->silent_since && node->last_poll_response < node->avoided_until) {
             continue;
         }
-        if (!prepare_transfer(plugin, transfer, node, "authorize", body, plugin->options.timeout_ms)) {
+        if (!prepare_transfer(plugin, transfer, node, endpoint, body, plugin->options.timeout_ms)) {
             return NULL;
         }
         return read_decision(plugin, transfer, run_transfer(transfer));
@@ -184,9 +209,9 @@ static cJSON *ask_once(struct plugin *plugin, const char *body) {
  *
  * At the start of an outage it keeps asking for `pause_ms`. Mosquitto cannot postpone a delivery, so giving up loses a
  * message. */
-cJSON *ask_about_topic(struct plugin *plugin, const char *body, enum patience patience) {
+cJSON *ask_about_topic(struct plugin *plugin, const char *endpoint, const char *body, enum patience patience) {
     if (patience == WITHOUT_PAUSE) {
-        return ask_once(plugin, body);
+        return ask_once(plugin, endpoint, body);
     }
     struct transfer *transfer = &plugin->nodes.topic_transfer;
     int64_t started = now_ms();
@@ -204,7 +229,7 @@ cJSON *ask_about_topic(struct plugin *plugin, const char *body, enum patience pa
             if (now < node->avoided_until && !is_retry) {
                 continue;
             }
-            if (!prepare_transfer(plugin, transfer, node, "authorize", body, plugin->options.timeout_ms)) {
+            if (!prepare_transfer(plugin, transfer, node, endpoint, body, plugin->options.timeout_ms)) {
                 return NULL;
             }
             cJSON *response = read_decision(plugin, transfer, run_transfer(transfer));

@@ -66,6 +66,10 @@ static const char *read_option(struct options *options, const char *name, const 
         if (!read_number(value, 10, 1000, &options->login_ms_per_second)) {
             return "must be between 10 and 1000";
         }
+    } else if (!strcmp(name, "source_ms_per_second")) {
+        if (!read_number(value, 10, 1000, &options->source_ms_per_second)) {
+            return "must be between 10 and 1000";
+        }
     } else if (!strcmp(name, "cache_ms")) {
         if (!read_number(value, 0, 3600000, &options->cache_ms)) {
             return "must be between 0 and 3600000";
@@ -99,6 +103,7 @@ bool read_options(struct options *options, const struct mosquitto_opt *lines, in
     *options = (struct options){
         .timeout_ms = 250,
         .login_ms_per_second = 250,
+        .source_ms_per_second = 250,
         .pause_ms = 1000,
         .cache_ms = 5000,
         .stale_ms = 10000,
