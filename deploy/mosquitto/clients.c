@@ -1,10 +1,11 @@
 /* Records which connections have logged in. */
 
-#include "leases.h"
+#include "sessions.h"
 
 void start_clients(struct plugin *plugin) {
     list_init(&plugin->clients.all);
     list_init(&plugin->clients.expiring);
+    list_init(&plugin->disconnects.due);
     plugin->clients.next_expiry = NEVER;
 }
 
@@ -62,6 +63,10 @@ void forget_client(struct plugin *plugin, struct mosquitto *connection) {
     *recent_slot(plugin, connection) = NULL;
     tdelete(client, &plugin->clients.by_connection, compare_clients);
     list_remove(&client->among_all);
+    list_remove(&client->among_due);
+    if (plugin->queues.checked_client == client) {
+        end_queue_check(plugin);
+    }
     clear_expiry(client);
     release_client_id(client);
     free_lease(plugin, client->lease);
@@ -89,6 +94,7 @@ struct client *new_client(struct plugin *plugin, struct mosquitto *connection, b
         .id = strdup(id ? id : ""),
         .login = ++plugin->clients.login_count,
         .pending_address = is_pending ? strdup(address ? address : "") : NULL,
+        .starts_clean = mosquitto_client_clean_session(connection),
         .last_reload = plugin->reloads.count,
         .expires_at = NEVER,
         .names = new_request(plugin, names_of(connection)),
@@ -102,22 +108,10 @@ struct client *new_client(struct plugin *plugin, struct mosquitto *connection, b
     return NULL;
 }
 
-/* Completes a login with the node's response. The expiry must not be early, or the client could reconnect with the same
- * token. */
-void admit_client(struct plugin *plugin, struct client *client, const cJSON *response) {
+/* The expiry must not be early, or the client could reconnect with the same token. */
+static void read_expiry(struct plugin *plugin, struct client *client, const cJSON *response) {
     const cJSON *time_left = cJSON_GetObjectItem(response, "expires_in_ms");
-    free(client->pending_address);
-    client->pending_address = NULL;
-    client->is_admitted = true;
-    claim_client_id(client);
     clear_expiry(client);
-    if (!*text_of(client->names, "username") && *text_of(response, "username")) {
-        cJSON_DeleteItemFromObject(client->names, "username");
-        add_text(client->names, "username", text_of(response, "username"));
-    }
-    add_text(client->names, "session", text_of(response, "session"));
-    note_login(plugin, client);
-    begin_lease(plugin, client, response);
     if (!cJSON_IsNumber(time_left) || !(time_left->valuedouble >= 0 && time_left->valuedouble < 1e15)) {
         return;
     }
@@ -126,28 +120,64 @@ void admit_client(struct plugin *plugin, struct client *client, const cJSON *res
     list_append(&plugin->clients.expiring, &client->among_expiring, client);
 }
 
-/* The record of a connection that Mosquitto asks about, or NULL if the client is offline.
- *
- * With `use_identity_as_username`, a client is connected without a login, and the plugin first hears of it now. It gets
- * a record too, so that a revocation disconnects it. */
-struct client *find_asking_client(struct plugin *plugin, struct mosquitto *connection) {
+/* Completes a login with the node's response. */
+void admit_client(struct plugin *plugin, struct client *client, const cJSON *response) {
+    bool is_first_login = !client->is_admitted;
+    free(client->pending_address);
+    client->pending_address = NULL;
+    client->is_admitted = true;
+    claim_client_id(client);
+    if (!*text_of(client->names, "username") && *text_of(response, "username")) {
+        cJSON_DeleteItemFromObject(client->names, "username");
+        add_text(client->names, "username", text_of(response, "username"));
+    }
+    add_text(client->names, "session", text_of(response, "session"));
+    note_login(plugin, client);
+    read_expiry(plugin, client, response);
+    if (is_first_login) {
+        begin_session(plugin, client);
+    } else {
+        client->may_have_subscriptions = true;
+    }
+    begin_lease(plugin, client, response);
+    check_shares_soon(plugin, client->lease);
+}
+
+/* The record of a connection that is admitted, or NULL. */
+struct client *find_connected_client(struct plugin *plugin, struct mosquitto *connection) {
     struct client *client = find_client(plugin, connection);
     const char *id = mosquitto_client_id(connection);
     /* A record with another ID is that of an earlier connection in the same memory. */
-    if (client && (!id || !strcmp(id, client->id))) {
+    return client && !client->pending_address && (!id || !strcmp(id, client->id)) ? client : NULL;
+}
+
+/* The record of a connection that Mosquitto asks about, or NULL if the question can be about a client that has left.
+ *
+ * With `use_identity_as_username`, or by another plugin, a client is connected without a login, and the plugin first
+ * hears of it now. It gets a record too, so that a revocation disconnects it. */
+struct client *find_asking_client(struct plugin *plugin, const struct mosquitto_evt_acl_check *event) {
+    struct mosquitto *connection = event->client;
+    struct client *client = find_connected_client(plugin, connection);
+    if (client) {
         return client;
     }
-    if (client) {
-        forget_client(plugin, connection);
+    forget_client(plugin, connection);
+    bool is_ending = is_disconnecting(plugin, connection) || has_just_left(plugin, connection);
+    if (!mosquitto_client_id(connection) || is_ending || !are_readable(names_of(connection))) {
+        return NULL;
     }
-    bool is_ending = plugin->clients.is_disconnecting || has_just_left(plugin, connection);
-    if (!id || is_ending || !has_certificate(connection) || !are_readable(names_of(connection))) {
+    /* Without a certificate, a publication can be a will or a retained message. */
+    bool is_proven = has_certificate(connection);
+    if (!is_proven && (event->access == MOSQ_ACL_WRITE || !mosquitto_client_address(connection))) {
         return NULL;
     }
     client = new_client(plugin, connection, false);
     if (client) {
+        client->is_unproven = !is_proven;
         claim_client_id(client);
         suspect_client(plugin, client);
+        begin_session(plugin, client);
+        follow_queue_check(plugin, event);
     }
     return client;
 }
@@ -193,11 +223,14 @@ static void empty_claimed_id(struct client *client) {
     *client->id = '\0';
 }
 
-void end_connection(struct plugin *plugin, struct mosquitto *connection) {
+void end_connection(struct plugin *plugin, struct mosquitto *connection, int event_kind) {
     note_departure(plugin, connection);
     struct client *client = find_client(plugin, connection);
+    /* A login that has not ended only claims its client ID. */
+    bool only_claims_id = client && client->pending_address && !client->is_revoked;
+    bool keeps_session = !only_claims_id && leave_session(plugin, connection, event_kind);
     if (client && client->lease) {
-        hand_over_lease(plugin, client->lease, !mosquitto_client_clean_session(connection));
+        hand_over_lease(plugin, client->lease, keeps_session);
     }
     /* A delayed login gets this event only with its denial, and then has no will. */
     bool may_have_will = client && client->pending_address && (client->auth_method || client->is_revoked);

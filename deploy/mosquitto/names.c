@@ -72,15 +72,15 @@ static size_t escaped_bytes(const char *text) {
     return bytes;
 }
 
-/* The most bytes that the fields of a client take in a request. */
-size_t json_bytes(const cJSON *client) {
-    size_t bytes = strlen("{},");
-    const cJSON *field;
-    cJSON_ArrayForEach(field, client) {
-        bytes += strlen(field->string) + strlen("\"\":false,");
-        if (cJSON_IsString(field)) {
-            bytes += escaped_bytes(field->valuestring);
-        }
+/* The most bytes that a value takes in a request. Its numbers must be small. */
+size_t json_bytes(const cJSON *value) {
+    size_t bytes = strlen("false,");
+    if (cJSON_IsString(value)) {
+        bytes += escaped_bytes(value->valuestring);
+    }
+    const cJSON *part;
+    cJSON_ArrayForEach(part, value) {
+        bytes += json_bytes(part) + (part->string ? strlen(part->string) + strlen("\"\":") : 0);
     }
     return bytes;
 }

@@ -10,6 +10,7 @@
 
 #include <pthread.h>
 #include <search.h>
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -44,6 +45,8 @@
 #define RECENT_CLIENT_SLOTS (1 << 16)
 #define RETRY_INTERVAL_MS 20
 #define NEVER INT64_MAX
+/* How long the plugin may take to disconnect a client whose login has expired. */
+#define EXPIRY_MARGIN_MS 1000
 
 struct node {
     const char *url;
@@ -52,6 +55,8 @@ struct node {
     int64_t avoided_until;
     int64_t last_response;
     int64_t last_poll_response;
+    /* Its last poll has failed, or has shown that it is behind or has no quorum. */
+    bool is_doubtful;
 };
 
 /* One HTTP request at a time. */
@@ -74,7 +79,21 @@ struct client_names {
     const char *address;
 };
 
-/* A connection that logs in or has logged in, or whose name Mosquitto has taken from its certificate. */
+/* Why the plugin disconnects a client. */
+enum cause {
+    /* A new login would fail too. */
+    REVOKED,
+    /* The client must log in again, for example with its new password. */
+    LOGIN_ENDED,
+    EXPIRED,
+    /* No node can decide about its messages, so its session must queue them. */
+    UNDECIDED,
+    LOST_SHARE,
+    /* Mosquitto has deleted queued messages at its login. */
+    QUEUE_CHECKED
+};
+
+/* A connection that logs in or has logged in, or that Mosquitto has admitted without asking the plugin. */
 struct client {
     /* Only a key: Mosquitto does not report the end of every session. */
     struct mosquitto *connection;
@@ -88,6 +107,12 @@ struct client {
     bool is_revoked;
     /* A newer connection has taken the client ID, and Mosquitto has yet to report the end of this one. */
     bool is_replaced;
+    /* The record has begun with a question, and only that suggests that there is a connection. */
+    bool is_unproven;
+    /* Its CONNECT has Clean Session, or Clean Start. */
+    bool starts_clean;
+    /* False only if the plugin knows that it has none. */
+    bool may_have_subscriptions;
     /* Whether a node has allowed a login of this connection. */
     bool is_admitted;
     /* These two tell a reload from a new login. The number is `reloads.count` at the last password check. */
@@ -105,6 +130,9 @@ struct client {
     int64_t expires_at;
     struct list_node among_expiring;
     struct list_node among_all;
+    /* The next tick disconnects the clients in this list. */
+    struct list_node among_due;
+    enum cause due_for;
     /* The body of a check of this client: its names, and the session with its ticket that the node has returned for its
      * login. */
     cJSON *names;
@@ -132,6 +160,7 @@ struct options {
     char *namespace;
     long timeout_ms;
     long login_ms_per_second;
+    long source_ms_per_second;
     long pause_ms;
     long cache_ms;
     long stale_ms;
@@ -150,6 +179,8 @@ struct nodes {
     int64_t last_failure;
     int64_t next_warning;
     struct transfer topic_transfer;
+    /* The newest revision that the polls have reported. A node that is behind it must not answer. */
+    _Atomic int64_t seen_revision;
 };
 
 struct clients {
@@ -161,7 +192,74 @@ struct clients {
     struct list expiring;
     int64_t next_expiry;
     uint64_t login_count;
-    bool is_disconnecting;
+};
+
+struct disconnects {
+    struct list due;
+    /* The client ID that Mosquitto is disconnecting for the plugin, or NULL. */
+    const char *running_id;
+    enum cause running_cause;
+};
+
+struct queues {
+    /* The client whose queue Mosquitto is checking after its login, or NULL. */
+    struct client *checked_client;
+    /* That client is back from a disconnect after such a check, and gets no second one. */
+    bool is_second_check;
+};
+
+struct sessions {
+    /* Each struct session is in this tree, and in the list. The least recently used one comes first. */
+    void *by_id;
+    struct list by_use;
+    size_t bytes;
+    /* The next tick removes shared subscriptions of these offline sessions. */
+    struct list with_lost_shares;
+};
+
+/* How long the broker may still wait. All times are microseconds. */
+struct budget {
+    int64_t logins_us;
+    /* Whole waits for logins that `logins_us` has not covered. Half of the income repays them. */
+    int64_t debt_us;
+    int64_t next_whole_wait_us;
+    int64_t sources_us;
+    int64_t refilled_at_us;
+};
+
+enum undecided_kind {
+    UNDECIDED_LOGIN,
+    UNDECIDED_PUBLICATION,
+    UNDECIDED_SUBSCRIPTION,
+    UNDECIDED_DELIVERY,
+    /* A subscriber was disconnected before its list ended. */
+    UNDECIDED_SUBSCRIBER,
+    UNDECIDED_KINDS
+};
+
+enum undecided_cause {
+    BROKER_IS_BUSY,
+    NO_NODE,
+    /* A node has responded without a decision, and has listed the client among its denials. */
+    KNOWN_TO_NODE
+};
+
+struct undecided_report {
+    long counts[UNDECIDED_KINDS];
+    /* Some of the clients, or NULL. */
+    cJSON *clients;
+    int client_counts[UNDECIDED_KINDS];
+};
+
+struct undecided {
+    struct undecided_report waiting;
+    /* The report of the poll in flight. */
+    struct undecided_report sent;
+    bool is_sending;
+    int64_t next_report;
+    long totals[UNDECIDED_KINDS];
+    bool has_news;
+    int64_t next_warning;
 };
 
 struct reloads {
@@ -170,6 +268,13 @@ struct reloads {
     bool is_running;
     /* A kick checks the subscriptions of its session again. A reload must neither wait for that nor remove any. */
     bool keeps_subscriptions;
+};
+
+struct topics {
+    /* Whether Mosquitto has asked about the sender of a retained message. By default it does not, despite its manual.
+     */
+    bool checks_retain_source;
+    int64_t next_warning;
 };
 
 /* Each part belongs to the file of its name. */
@@ -182,13 +287,20 @@ struct plugin {
     struct options options;
     struct nodes nodes;
     struct clients clients;
+    struct disconnects disconnects;
+    struct queues queues;
+    struct sessions sessions;
+    struct budget budget;
+    struct undecided undecided;
     struct reloads reloads;
+    struct topics topics;
     /* A tree of struct departure. */
     void *departures;
     struct logins *logins;
+    struct late_answers *late_answers;
     struct revocations *revocations;
     struct leases *leases;
-    struct topics *topics;
+    struct decisions *decisions;
 };
 
 static inline int64_t now_us(void) {
@@ -213,6 +325,10 @@ static inline int64_t greatest(int64_t one, int64_t other) {
 static inline const char *text_of(const cJSON *object, const char *name) {
     const char *text = cJSON_GetStringValue(cJSON_GetObjectItem(object, name));
     return text ? text : "";
+}
+
+static inline bool has_flag(const cJSON *object, const char *name) {
+    return cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(object, name));
 }
 
 static inline void add_text(cJSON *request, const char *name, const char *text) {
@@ -240,6 +356,27 @@ bool is_mosquitto_2_1(void);
 bool is_known_by_id(const struct mosquitto *connection, const char *client_id);
 void complete_delayed_login(const char *client_id, int result);
 
+/* budget.c */
+enum priority {
+    NEW_CLIENT,
+    /* The client has logged in before. */
+    KNOWN_CLIENT,
+    /* The answer to an earlier attempt is ready. */
+    ANSWERED_CLIENT
+};
+
+struct login_wait {
+    int64_t ms;
+    /* The login gets all of `timeout_ms`, although the budget is short. */
+    bool is_on_credit;
+};
+
+void start_budget(struct plugin *plugin);
+struct login_wait allow_login_wait(struct plugin *plugin, enum priority priority, bool may_borrow);
+void charge_login_wait(struct plugin *plugin, struct login_wait wait, int64_t waited_us, bool is_decided);
+bool may_wait_for_source(struct plugin *plugin, bool is_delivery);
+void charge_source_wait(struct plugin *plugin, int64_t waited_us);
+
 /* options.c */
 bool read_options(struct options *options, const struct mosquitto_opt *lines, int count);
 void free_options(struct options *options);
@@ -248,7 +385,7 @@ void free_options(struct options *options);
 struct client_names names_of(struct mosquitto *connection);
 cJSON *new_request(struct plugin *plugin, struct client_names names);
 bool are_readable(struct client_names names);
-size_t json_bytes(const cJSON *client);
+size_t json_bytes(const cJSON *value);
 
 /* nodes.c */
 void start_nodes(struct plugin *plugin);
@@ -267,7 +404,8 @@ cJSON *parse_response(const struct transfer *transfer);
 void record_response(struct plugin *plugin, struct transfer *transfer, CURLcode error);
 cJSON *read_decision(struct plugin *plugin, struct transfer *transfer, CURLcode error);
 void sleep_before_retry(void);
-cJSON *ask_about_topic(struct plugin *plugin, const char *body, enum patience patience);
+void prefer_sound_node(struct plugin *plugin);
+cJSON *ask_about_topic(struct plugin *plugin, const char *endpoint, const char *body, enum patience patience);
 void free_transfer(struct transfer *transfer);
 
 /* clients.c */
@@ -276,16 +414,20 @@ struct client *new_client(struct plugin *plugin, struct mosquitto *connection, b
 struct client *find_client(struct plugin *plugin, struct mosquitto *connection);
 void admit_client(struct plugin *plugin, struct client *client, const cJSON *response);
 bool has_certificate(struct mosquitto *connection);
-struct client *find_asking_client(struct plugin *plugin, struct mosquitto *connection);
+struct client *find_connected_client(struct plugin *plugin, struct mosquitto *connection);
+struct client *find_asking_client(struct plugin *plugin, const struct mosquitto_evt_acl_check *event);
 void make_stranger(struct plugin *plugin, struct mosquitto *connection);
 bool is_stranger(struct plugin *plugin, struct mosquitto *connection);
 void forget_client(struct plugin *plugin, struct mosquitto *connection);
-void end_connection(struct plugin *plugin, struct mosquitto *connection);
+void end_connection(struct plugin *plugin, struct mosquitto *connection, int event_kind);
 void free_clients(struct plugin *plugin);
 
 /* credentials.c */
 int on_password(struct plugin *plugin, struct mosquitto_evt_basic_auth *event);
 int on_exchange(struct plugin *plugin, struct mosquitto_evt_extended_auth *event, bool is_start);
+
+/* decisions.c */
+bool start_decisions(struct plugin *plugin);
 
 /* departures.c */
 void note_departure(struct plugin *plugin, struct mosquitto *connection);
@@ -296,19 +438,42 @@ void forget_departures(struct plugin *plugin);
 /* disconnects.c */
 void claim_client_id(struct client *client);
 void release_client_id(struct client *client);
-void disconnect_revoked_client(struct plugin *plugin, struct client *client);
-void disconnect_expired_clients(struct plugin *plugin);
+void disconnect_client(struct plugin *plugin, struct client *client, enum cause cause);
+void disconnect_soon(struct plugin *plugin, struct client *client, enum cause cause);
+void disconnect_due_clients(struct plugin *plugin);
+bool is_disconnecting(const struct plugin *plugin, struct mosquitto *connection);
+bool drops_will(enum cause cause);
+bool keeps_subscription(struct plugin *plugin, const char *filter);
+
+/* late_answers.c */
+struct login_key {
+    /* A keyed hash of the whole request. */
+    unsigned char request[SHA256_DIGEST_LENGTH];
+    /* A hash of the credentials alone, which also a client with a new ID repeats. */
+    uint64_t tag;
+};
+
+bool start_late_answers(struct plugin *plugin);
+bool make_login_key(const struct plugin *plugin, const cJSON *request, const char *body, struct login_key *key);
+const cJSON *find_late_answer(const struct plugin *plugin, const struct login_key *key);
+void keep_late_answer(struct plugin *plugin, const struct login_key *key, cJSON *response, int64_t seen_revision);
+void forget_late_answer(struct plugin *plugin, const struct login_key *key);
+bool has_answered_tag(const struct plugin *plugin, uint64_t tag);
+void use_answered_tag(struct plugin *plugin, uint64_t tag);
+void free_late_answers(struct plugin *plugin);
 
 /* log.c */
 void log_line(int level, const char *format, ...);
 bool is_logging(void);
 
-/* logins.c */
+/* login_requests.c */
 bool start_logins(struct plugin *plugin);
 long request_timeout_ms(const struct plugin *plugin);
-int log_in(struct plugin *plugin, cJSON *request, struct mosquitto *delayable, cJSON **response);
-bool continue_logins(struct plugin *plugin);
 void free_logins(struct plugin *plugin);
+
+/* logins.c */
+int log_in(struct plugin *plugin, cJSON *request, struct mosquitto *connection, bool may_delay, cJSON **response);
+bool continue_logins(struct plugin *plugin);
 
 /* reloads.c */
 int begin_reload(struct plugin *plugin);
@@ -325,8 +490,16 @@ bool follow_revocations(struct plugin *plugin);
 void free_revocations(struct plugin *plugin);
 
 /* topics.c */
-bool start_topics(struct plugin *plugin);
 int on_topic(struct plugin *plugin, const struct mosquitto_evt_acl_check *event);
+
+/* undecided.c */
+void count_undecided(
+    struct plugin *plugin, enum undecided_kind kind, enum undecided_cause cause, struct client_names names
+);
+bool begin_undecided_report(struct plugin *plugin, cJSON *poll);
+void end_undecided_report(struct plugin *plugin, bool has_arrived);
+void warn_of_undecided(struct plugin *plugin);
+void free_undecided(struct plugin *plugin);
 
 /* visitors.c */
 int on_visitor(struct plugin *plugin, int kind, void *event);

@@ -4,7 +4,7 @@
  * Mosquitto serves all MQTT clients on one thread. So the broker waits only briefly for a node, slow logins continue in
  * the background, and the plugin decides about messages by itself. This file has the events, the start and the stop. */
 
-#include "leases.h"
+#include "sessions.h"
 
 /* The time until the next tick while logins are in the background. Builds with WebSockets ignore it, and tick every 100
  * ms. */
@@ -16,9 +16,13 @@
 
 static int on_tick(struct plugin *plugin, struct mosquitto_evt_tick *event) {
     end_reload(plugin);
-    disconnect_expired_clients(plugin);
+    end_queue_check(plugin);
     bool is_busy = follow_revocations(plugin);
     is_busy |= continue_logins(plugin);
+    end_queue_check(plugin);
+    watch_list_ends(plugin);
+    disconnect_due_clients(plugin);
+    warn_of_undecided(plugin);
     forget_departures(plugin);
     int next_tick_ms = is_busy ? TICK_MS : IDLE_TICK_MS;
     /* Mosquitto 2.1 adds the time to this field. If a packet woke it before that, it would skip the tick and sleep for
@@ -65,7 +69,7 @@ static int on_event(int kind, void *event, void *userdata) {
         case MOSQ_EVT_DISCONNECT:
         case EVT_CLIENT_OFFLINE:
             /* Both events begin with the same fields. */
-            end_connection(plugin, ((struct mosquitto_evt_disconnect *)event)->client);
+            end_connection(plugin, ((struct mosquitto_evt_disconnect *)event)->client, kind);
             return MOSQ_ERR_SUCCESS;
         default:
             return MOSQ_ERR_UNKNOWN;
@@ -92,14 +96,19 @@ int mosquitto_plugin_init(mosquitto_plugin_id_t *id, void **userdata, struct mos
     plugin->id = id;
     plugin->broker_thread = pthread_self();
     start_clients(plugin);
+    start_sessions(plugin);
     if (!read_options(&plugin->options, options, count)) {
         return MOSQ_ERR_INVAL;
     }
     start_nodes(plugin);
+    start_budget(plugin);
     if (!inspect_broker() || curl_global_init(CURL_GLOBAL_DEFAULT)) {
         return MOSQ_ERR_NOMEM;
     }
-    if (!start_logins(plugin) || !start_revocations(plugin) || !start_leases(plugin) || !start_topics(plugin)) {
+    if (!start_logins(plugin) || !start_revocations(plugin) || !start_leases(plugin) || !start_decisions(plugin)) {
+        return MOSQ_ERR_NOMEM;
+    }
+    if (!start_late_answers(plugin)) {
         return MOSQ_ERR_NOMEM;
     }
     for (size_t i = 0; i < sizeof EVENTS / sizeof *EVENTS; i++) {
@@ -125,9 +134,12 @@ int mosquitto_plugin_cleanup(void *userdata, struct mosquitto_opt *options, int 
     free_revocations(plugin);
     free_leases(plugin);
     free_clients(plugin);
+    free_sessions(plugin);
+    free_late_answers(plugin);
+    free_undecided(plugin);
     forget_departures(plugin);
     free_transfer(&plugin->nodes.topic_transfer);
-    free(plugin->topics);
+    free(plugin->decisions);
     free_options(&plugin->options);
     free(plugin);
     return MOSQ_ERR_SUCCESS;
