@@ -1,10 +1,10 @@
-/* Disconnects clients that are revoked, or whose login has expired.
+/* Disconnects clients, and decides which subscriptions their sessions keep.
  *
  * Mosquitto disconnects whatever has a client ID. If that is an offline session and its will is to be dropped, 2.0 puts
  * it into its list of expiring sessions a second time, and crashes later. So the plugin names an ID only while its own
  * record is the live connection with that ID. */
 
-#include "plugin.h"
+#include "sessions.h"
 
 /* How often the plugin looks for expired clients at most. */
 #define EXPIRY_INTERVAL_MS 100
@@ -47,64 +47,141 @@ static bool holds_client_id(const struct client *client) {
     return is_mosquitto_2_1() ? is_known_by_id(client->connection, client->id) : !client->is_replaced;
 }
 
-enum cause {
-    REVOKED,
-    EXPIRED
-};
+/* The holder of a stolen device has chosen its will. */
+bool drops_will(enum cause cause) {
+    return cause == REVOKED || cause == LOGIN_ENDED;
+}
 
-/* Frees the record. Mosquitto checks the client's subscriptions again, and removes those that are denied. */
-static void disconnect(struct plugin *plugin, struct client *client, enum cause cause) {
+/* Whether the plugin is disconnecting this client now. */
+bool is_disconnecting(const struct plugin *plugin, struct mosquitto *connection) {
+    const char *id = plugin->disconnects.running_id;
+    return id && !strcmp(id, names_of(connection).id);
+}
+
+/* Mosquitto checks each subscription of a client that is disconnected, and removes it after any answer but a yes. A
+ * client that finds its session present does not subscribe again, and each delivery is checked anyway. So only a share
+ * is removed, because it would take messages from the other members. */
+bool keeps_subscription(struct plugin *plugin, const char *filter) {
+    if (!is_share(filter)) {
+        return true;
+    }
+    const struct disconnects *state = &plugin->disconnects;
+    return state->running_cause != REVOKED && !has_lost_share(plugin, state->running_id, filter);
+}
+
+static void log_disconnect(const char *id, enum cause cause) {
+    switch (cause) {
+        case REVOKED:
+        case LOGIN_ENDED:
+            log_line(MOSQ_LOG_NOTICE, "client %s is revoked", id);
+            break;
+        case EXPIRED:
+            log_line(MOSQ_LOG_NOTICE, "the login of client %s has expired", id);
+            break;
+        case UNDECIDED:
+            log_line(MOSQ_LOG_NOTICE, "client %s must reconnect, because its messages cannot be decided now", id);
+            break;
+        case LOST_SHARE:
+            log_line(MOSQ_LOG_NOTICE, "client %s has lost the right to a shared subscription", id);
+            break;
+        case QUEUE_CHECKED:
+            log_line(MOSQ_LOG_NOTICE, "client %s must reconnect, because some of its queued messages were denied", id);
+            break;
+    }
+}
+
+static void kick(struct plugin *plugin, const char *id, enum cause cause, bool sends_will) {
+    plugin->disconnects.running_id = id;
+    plugin->disconnects.running_cause = cause;
+    mosquitto_kick_client_by_clientid(id, sends_will);
+    plugin->disconnects.running_id = NULL;
+    log_disconnect(id, cause);
+
+    struct session *session = find_session(plugin, id);
+    if (!session) {
+        return;
+    }
+    session->was_checked |= cause == QUEUE_CHECKED;
+    if (cause == REVOKED) {
+        forget_shares(plugin, session);
+    } else {
+        forget_lost_shares(plugin, session);
+    }
+}
+
+/* Frees the record. Call it from a tick only. */
+void disconnect_client(struct plugin *plugin, struct client *client, enum cause cause) {
     char *id = holds_client_id(client) ? strdup(client->id) : NULL;
     /* A client that has its name from a certificate can have replaced a WebSocket and left, all without an event. */
-    bool may_be_offline = websocket_client_with_id_of(client) == client;
+    bool is_websocket = websocket_client_with_id_of(client) == client;
+    /* Where Mosquitto cannot safely drop a will, the plugin denies it. */
+    bool sends_will = !drops_will(cause) || is_websocket || client->is_unproven;
     struct mosquitto *connection = client->connection;
+    if (id) {
+        note_disconnect(plugin, client);
+    }
+    /* The list decides about the will and the queue. After a revocation, the session gets a new one. */
+    if (id && client->lease && cause != REVOKED) {
+        client->lease->must_log_in |= cause == LOGIN_ENDED;
+        hand_over_lease(plugin, client->lease, client->may_have_subscriptions);
+    }
     forget_client(plugin, connection);
     if (!id) {
         return;
     }
-    if (cause == REVOKED) {
-        log_line(MOSQ_LOG_NOTICE, "client %s is revoked", id);
-    } else {
-        log_line(MOSQ_LOG_NOTICE, "the login of client %s has expired", id);
-    }
-    /* The holder of a stolen device has chosen its will. Where Mosquitto cannot safely drop it, the plugin denies it.
-     */
-    bool sends_will = cause == EXPIRED || may_be_offline;
-    if (cause == REVOKED && may_be_offline) {
+    if (drops_will(cause) && is_websocket) {
         make_stranger(plugin, connection);
     }
-    plugin->clients.is_disconnecting = true;
-    mosquitto_kick_client_by_clientid(id, sends_will);
-    plugin->clients.is_disconnecting = false;
+    kick(plugin, id, cause, sends_will);
     free(id);
 }
 
-void disconnect_revoked_client(struct plugin *plugin, struct client *client) {
-    disconnect(plugin, client, REVOKED);
+/* Mosquitto must not disconnect a client while it asks about a message, so the next tick does. */
+void disconnect_soon(struct plugin *plugin, struct client *client, enum cause cause) {
+    if (!is_listed(&client->among_due)) {
+        list_append(&plugin->disconnects.due, &client->among_due, client);
+        client->due_for = cause;
+    } else if (drops_will(cause)) {
+        client->due_for = cause;
+    }
+}
+
+/* A kick with the will does nothing to an offline session but check its subscriptions. */
+static void remove_lost_shares(struct plugin *plugin, struct session *session) {
+    list_remove(&session->among_losers);
+    char *id = session->offline ? strdup(session->id) : NULL;
+    if (id) {
+        kick(plugin, id, LOST_SHARE, true);
+    }
+    free(id);
 }
 
 /* The clients send their will, and their session queues messages. */
-void disconnect_expired_clients(struct plugin *plugin) {
+static void find_expired_clients(struct plugin *plugin) {
     int64_t now = now_ms();
     if (now < plugin->clients.next_expiry) {
         return;
     }
     int64_t next_expiry = NEVER;
-    struct list expired;
-    list_init(&expired);
-    struct client *next;
-    for (struct client *client = list_first(&plugin->clients.expiring); client; client = next) {
-        next = list_next(&client->among_expiring);
+    for (struct client *client = list_first(&plugin->clients.expiring); client;
+         client = list_next(&client->among_expiring)) {
         if (now < client->expires_at) {
             next_expiry = least(next_expiry, client->expires_at);
-            continue;
+        } else {
+            disconnect_soon(plugin, client, EXPIRED);
         }
-        list_remove(&client->among_expiring);
-        list_append(&expired, &client->among_expiring, client);
     }
     plugin->clients.next_expiry = greatest(next_expiry, now + EXPIRY_INTERVAL_MS);
-    /* Only after the walk, because Mosquitto calls the plugin while it disconnects a client. */
-    while (list_first(&expired)) {
-        disconnect(plugin, list_first(&expired), EXPIRED);
+}
+
+/* Call it from a tick only. Mosquitto calls the plugin during each disconnect, which can change both lists. */
+void disconnect_due_clients(struct plugin *plugin) {
+    find_expired_clients(plugin);
+    while (list_first(&plugin->disconnects.due)) {
+        struct client *client = list_first(&plugin->disconnects.due);
+        disconnect_client(plugin, client, client->due_for);
+    }
+    while (list_first(&plugin->sessions.with_lost_shares)) {
+        remove_lost_shares(plugin, list_first(&plugin->sessions.with_lost_shares));
     }
 }

@@ -155,22 +155,20 @@ struct lease *offline_lease(struct plugin *plugin, struct client_names names) {
     return lease;
 }
 
-/* Fetches a lease in the background, because Mosquitto can later ask about thousands of such clients at once. */
-void prepare_offline_lease(struct plugin *plugin, struct client_names names) {
-    if (!plugin->has_ticks) {
-        return;
-    }
-    struct lease *lease = offline_lease(plugin, names);
+/* Fetches a lease in the background, because Mosquitto can ask about thousands of such clients at once. Returns NULL if
+ * there can be none. */
+struct lease *prepare_offline_lease(struct plugin *plugin, struct client_names names) {
+    struct lease *lease = plugin->has_ticks ? offline_lease(plugin, names) : NULL;
     if (!lease) {
-        return;
+        return NULL;
     }
     lease->used_at = now_ms();
     lease->is_kept = true;
-    if (lease->list || lease->refresh_at != NEVER) {
-        return;
+    if (!lease->list && lease->refresh_at == NEVER) {
+        lease->refresh_at = 0;
+        want_lease(plugin->leases, lease);
     }
-    lease->refresh_at = 0;
-    want_lease(plugin->leases, lease);
+    return lease;
 }
 
 /* The list of a connection that ends decides about its will and its session, until a node has sent the list for its
@@ -190,6 +188,11 @@ void hand_over_lease(struct plugin *plugin, const struct lease *of_connection, b
     lease->revision = of_connection->revision;
     lease->confirmed_at = last_confirmation(leases, of_connection);
     lease->expires_at = of_connection->expires_at;
+    lease->used_at = now_ms();
+    lease->sources = SOURCES_ANSWER;
+    lease->is_complete = of_connection->is_complete;
+    lease->is_guess = of_connection->is_guess;
+    lease->must_log_in = of_connection->must_log_in;
     lease->is_renewed = false;
     lease->is_kept = keeps_session;
     lease->refresh_at = 0;
@@ -231,6 +234,32 @@ bool is_older_lease(const struct lease *lease, const cJSON *fields) {
     return revision->valuedouble < lease->revision && !strcmp(text_of(fields, "epoch"), lease->epoch);
 }
 
+static enum source_state read_source_state(const cJSON *fields) {
+    const char *state = text_of(fields, "missing_source");
+    if (!*state) {
+        return SOURCES_ANSWER;
+    }
+    return strcmp(state, "late") ? SOURCE_HAS_FAILED : SOURCE_IS_LATE;
+}
+
+/* A list that denies everything would lose the messages for a session whose client only has to log in again. So the
+ * present list stays until the next tick has disconnected the client. */
+static void end_login(struct plugin *plugin, struct lease *lease) {
+    /* An expiry does that by itself, and sends the will. */
+    if (now_ms() >= lease->client->expires_at - EXPIRY_MARGIN_MS) {
+        return;
+    }
+    lease->must_log_in = true;
+    disconnect_soon(plugin, lease->client, LOGIN_ENDED);
+}
+
+/* The list of a login that expires also decides about the deliveries until the disconnect. */
+static int64_t read_end(const struct lease *lease, const cJSON *fields, int64_t asked_at) {
+    int64_t end = asked_at + millis_in(fields, "expires_in_ms", (int64_t)MAX_MILLIS);
+    int64_t login_end = lease->client ? lease->client->expires_at : NEVER;
+    return end >= login_end - EXPIRY_MARGIN_MS ? login_end + EXPIRY_MARGIN_MS : end;
+}
+
 /* Takes the lease from a node's response, if that has one. */
 void read_lease(struct plugin *plugin, struct lease *lease, const cJSON *fields, int64_t asked_at) {
     struct leases *leases = plugin->leases;
@@ -242,17 +271,31 @@ void read_lease(struct plugin *plugin, struct lease *lease, const cJSON *fields,
     if (is_older_lease(lease, fields)) {
         return;
     }
+    if (lease->client && plugin->has_ticks && has_flag(fields, "must_log_in")) {
+        end_login(plugin, lease);
+        return;
+    }
+    lease->sources = read_source_state(fields);
+    leases->has_missing_source |= lease->sources != SOURCES_ANSWER;
+    /* A list without the rules of a source decides less than the present one. */
+    if (lease->sources != SOURCES_ANSWER && lease->is_complete && asked_at < list_end(plugin, lease)) {
+        lease->refresh_at = 0;
+        return;
+    }
 
     replace_list(leases, lease, share_list(leases, text_of(fields, "list")));
     strcpy(lease->epoch, epoch);
     lease->revision = revision->valuedouble;
     lease->confirmed_at = asked_at;
-    lease->needs_lookup = cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(fields, "needs_lookup"));
-    lease->expires_at = asked_at + millis_in(fields, "expires_in_ms", (int64_t)MAX_MILLIS);
+    lease->is_complete = lease->sources == SOURCES_ANSWER;
+    lease->is_guess = has_flag(fields, "is_guess");
+    lease->must_log_in = has_flag(fields, "must_log_in");
+    lease->needs_lookup = has_flag(fields, "needs_lookup");
+    lease->expires_at = read_end(lease, fields, asked_at);
     int64_t renewable_ms = read_buckets(lease, fields) ? millis_in(fields, "renewable_ms", 0) : 0;
     lease->renewable_until = asked_at + renewable_ms;
     lease->is_renewed = !can_lack_change(leases, lease);
-    if (!lease->is_renewed) {
+    if (!lease->is_renewed || !lease->is_complete) {
         lease->refresh_at = 0;
     } else if (renewable_ms) {
         lease->refresh_at = asked_at + renewable_ms * 3 / 4;

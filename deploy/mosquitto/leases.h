@@ -24,6 +24,13 @@ struct topic_list {
     long users;
 };
 
+/* What the last response has said about the rule sources of a client. */
+enum source_state {
+    SOURCES_ANSWER,
+    SOURCE_IS_LATE,
+    SOURCE_HAS_FAILED
+};
+
 struct lease {
     struct client_names names;
     /* NULL if Mosquitto asks about a client that has no connection. The lease is then found by its names. */
@@ -38,6 +45,13 @@ struct lease {
     int64_t used_at;
     /* A new list costs the node a lookup at a rule source. */
     bool needs_lookup;
+    enum source_state sources;
+    /* Whether the list has the rules of all sources that can be listed. */
+    bool is_complete;
+    /* The node does not know the client's login, so the list can deny what its token allows. */
+    bool is_guess;
+    /* The login has ended. The list still decides about deliveries, but about none of the client's own messages. */
+    bool must_log_in;
     /* From this time on, the lease is fetched again in the background. */
     int64_t refresh_at;
     /* From this time on, the next denial goes to a node. */
@@ -79,13 +93,18 @@ struct leases {
     /* When the last poll was sent that has reported all changes. */
     int64_t renewed_at;
     int64_t next_sweep;
+    /* When the plugin has last looked for lists that are about to end, and since when it has done so without a gap. */
+    int64_t last_watch;
+    int64_t watching_since;
+    /* False only if no connected client lacks the rules of a source. */
+    bool has_missing_source;
 };
 
 /* leases.c */
 bool start_leases(struct plugin *plugin);
 struct lease *lease_of_client(struct plugin *plugin, struct client *client, struct client_names names);
 struct lease *offline_lease(struct plugin *plugin, struct client_names names);
-void prepare_offline_lease(struct plugin *plugin, struct client_names names);
+struct lease *prepare_offline_lease(struct plugin *plugin, struct client_names names);
 void begin_lease(struct plugin *plugin, struct client *client, const cJSON *response);
 void hand_over_lease(struct plugin *plugin, const struct lease *of_connection, bool keeps_session);
 bool is_older_lease(const struct lease *lease, const cJSON *fields);
@@ -95,6 +114,9 @@ void free_leases(struct plugin *plugin);
 
 /* renewals.c */
 int64_t last_confirmation(const struct leases *leases, const struct lease *lease);
+bool is_list_fresh(const struct plugin *plugin, const struct lease *lease, int64_t now);
+int64_t list_end(const struct plugin *plugin, const struct lease *lease);
+void watch_list_ends(struct plugin *plugin);
 void want_lease(struct leases *leases, struct lease *lease);
 bool can_lack_change(const struct leases *leases, const struct lease *lease);
 void renew_leases(struct plugin *plugin, const cJSON *response, double seen_revision, int64_t asked_at);

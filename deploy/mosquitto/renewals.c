@@ -1,13 +1,21 @@
 /* Renews leases with the poll for revocations, and fetches those again that a change can have touched. The broker never
  * waits for that. */
 
-#include "leases.h"
+#include "sessions.h"
 
 /* Without changes, the plugin looks this often for leases that must be fetched again. */
 #define SWEEP_INTERVAL_MS 1000
-/* A lease that was not used for this time is fetched only when it is needed. */
-#define IDLE_MS (24 * 3600 * 1000)
-#define IDLE_WITH_LOOKUP_MS (60 * 1000)
+/* The lease of an offline client that was not used for this time is fetched only when it is needed. The broker waits
+ * for that of a retained message's sender, but not for that of a queue. */
+#define LONG_IDLE_MS (24 * 3600 * 1000)
+#define SHORT_IDLE_MS (60 * 1000)
+/* The plugin looks this often for subscribers whose list is about to end, and disconnects them this long before. */
+#define WATCH_INTERVAL_MS 200
+#define END_MARGIN_MS 1000
+/* A list gets this time for its renewal, however short `cache_ms` and `stale_ms` are. */
+#define RENEWAL_MS 3000
+/* A missing source keeps a change from applying for at most this part of `cache_ms`. */
+#define OUTDATED_MS (RENEWAL_MS + END_MARGIN_MS)
 /* A node reads at most 1 MiB, and the request can also list suspects. */
 #define MAX_LEASE_BATCH_BYTES 200000
 
@@ -16,6 +24,70 @@ int64_t last_confirmation(const struct leases *leases, const struct lease *lease
         return lease->confirmed_at;
     }
     return greatest(lease->confirmed_at, least(leases->renewed_at, lease->renewable_until));
+}
+
+/* Whether a change has touched the list, and its replacement waits for a source. */
+static bool is_outdated(const struct lease *lease) {
+    return lease->sources != SOURCES_ANSWER && !lease->is_renewed;
+}
+
+static int64_t fresh_until(const struct plugin *plugin, const struct lease *lease) {
+    int64_t max_age_ms = is_outdated(lease) ? least(plugin->options.cache_ms, OUTDATED_MS) : plugin->options.cache_ms;
+    return last_confirmation(plugin->leases, lease) + max_age_ms;
+}
+
+/* Whether the list may decide without an attempt to ask a node. `lease` can be NULL. */
+bool is_list_fresh(const struct plugin *plugin, const struct lease *lease, int64_t now) {
+    return lease && lease->list && now < lease->expires_at && now < fresh_until(plugin, lease);
+}
+
+/* Until when the list may decide if no node can. `lease` can be NULL. */
+int64_t list_end(const struct plugin *plugin, const struct lease *lease) {
+    if (!lease || !lease->list) {
+        return 0;
+    }
+    /* The nodes work, and a source that has failed must not keep their change from applying. */
+    bool is_void = is_outdated(lease) && lease->sources == SOURCE_HAS_FAILED;
+    return least(lease->expires_at, fresh_until(plugin, lease) + (is_void ? 0 : plugin->options.stale_ms));
+}
+
+static bool is_about_to_end(const struct plugin *plugin, const struct lease *lease, int64_t now) {
+    if (!lease->list || !lease->is_complete || !lease->client->may_have_subscriptions) {
+        return false;
+    }
+    bool can_be_renewed = lease->sources == SOURCES_ANSWER && now - plugin->leases->renewed_at < RENEWAL_MS;
+    if (can_be_renewed || now - last_confirmation(plugin->leases, lease) < RENEWAL_MS) {
+        return false;
+    }
+    return now >= list_end(plugin, lease) - END_MARGIN_MS;
+}
+
+/* Mosquitto cannot postpone a delivery, but it queues the messages for a client that is offline. So a subscriber is
+ * disconnected before its list ends. Call it from a tick only. */
+void watch_list_ends(struct plugin *plugin) {
+    struct leases *leases = plugin->leases;
+    int64_t now = now_ms();
+    if (now - leases->last_watch < WATCH_INTERVAL_MS) {
+        return;
+    }
+    /* The broker itself has stood still, and the polls need a moment to catch up. */
+    if (now - leases->last_watch > RENEWAL_MS) {
+        leases->watching_since = now;
+    }
+    leases->last_watch = now;
+    bool has_failure = leases->has_missing_source || now - leases->renewed_at >= RENEWAL_MS;
+    if (!has_failure || now - leases->watching_since < RENEWAL_MS) {
+        return;
+    }
+    leases->has_missing_source = false;
+    for (struct lease *lease = list_first(&leases->connected); lease; lease = list_next(&lease->by_use)) {
+        leases->has_missing_source |= lease->sources != SOURCES_ANSWER;
+        if (is_about_to_end(plugin, lease, now)) {
+            enum undecided_cause cause = lease->sources == SOURCES_ANSWER ? NO_NODE : KNOWN_TO_NODE;
+            count_undecided(plugin, UNDECIDED_SUBSCRIBER, cause, lease->names);
+            disconnect_soon(plugin, lease->client, UNDECIDED);
+        }
+    }
 }
 
 /* Connected clients come first. */
@@ -44,6 +116,15 @@ bool can_lack_change(const struct leases *leases, const struct lease *lease) {
     return false;
 }
 
+static bool is_idle(struct plugin *plugin, const struct lease *lease, int64_t now) {
+    int64_t idle_ms = now - lease->used_at;
+    if (lease->client || idle_ms < SHORT_IDLE_MS) {
+        return false;
+    }
+    bool can_be_of_sender = !*lease->names.address && !lease->needs_lookup;
+    return idle_ms >= LONG_IDLE_MS || !(can_be_of_sender || shares_of(plugin, lease));
+}
+
 /* A touched list stays in use until its replacement arrives, but for no longer than `cache_ms` after its last
  * confirmation. */
 static void sweep(struct plugin *plugin, struct list *queue, int64_t now) {
@@ -60,8 +141,7 @@ static void sweep(struct plugin *plugin, struct list *queue, int64_t now) {
             lease->is_renewed = false;
             lease->refresh_at = 0;
         }
-        int64_t idle_ms = lease->needs_lookup ? IDLE_WITH_LOOKUP_MS : IDLE_MS;
-        if (now >= lease->refresh_at && now - lease->used_at < idle_ms) {
+        if (now >= lease->refresh_at && !is_idle(plugin, lease, now)) {
             want_lease(leases, lease);
         }
     }
@@ -130,6 +210,11 @@ void begin_lease_batch(struct plugin *plugin, cJSON *request) {
         }
         add_text(client, "session", session);
         cJSON_AddBoolToObject(client, "is_offline", !lease->client);
+        cJSON_AddBoolToObject(client, "is_stored", !lease->client);
+        cJSON *shares = shares_of(plugin, lease);
+        if (shares) {
+            cJSON_AddItemReferenceToObject(client, "shares", shares);
+        }
         bytes += json_bytes(client);
         if (leases->batch_length && bytes > MAX_LEASE_BATCH_BYTES) {
             cJSON_Delete(client);
@@ -151,10 +236,13 @@ void end_lease_batch(struct plugin *plugin, const cJSON *response, int64_t asked
         struct lease *lease = leases->batch[i];
         if (lease) {
             lease->batch_slot = NULL;
+            if (!is_older_lease(lease, fields)) {
+                read_lost_shares(plugin, lease, fields);
+            }
             read_lease(plugin, lease, fields, asked_at);
             /* The node issues no lease to this client. */
             if (cJSON_IsNull(fields)) {
-                lease->refresh_at = NEVER;
+                lease->refresh_at = lease->list ? asked_at + SWEEP_INTERVAL_MS : NEVER;
             }
             /* The response had no room for this lease. */
             if (has_leases && !fields) {

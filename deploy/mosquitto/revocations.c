@@ -11,6 +11,8 @@
 /* After a response that is no list, as from a node of release 0.1.0. */
 #define REFUSED_INTERVAL_MS 10000
 #define MIN_TICK_MS 4
+/* A node that has not heard from a quorum for this time can lack changes that the others have. */
+#define MAX_STALENESS_MS 2000
 #define MAX_BATCH 500
 /* A node reads at most 1 MiB, and a user name can be a token. */
 #define MAX_BATCH_BYTES 400000
@@ -32,6 +34,7 @@ struct watch {
     /* Whether its last response has shown that it issues leases, and whether its request fetches some. */
     bool issues_leases;
     bool has_lease_batch;
+    bool has_undecided_report;
     struct suspect batch[MAX_BATCH];
     int batch_length;
 };
@@ -129,15 +132,21 @@ static bool add_suspects(struct plugin *plugin, struct watch *watch, cJSON *requ
     return false;
 }
 
+static void read_positions(const cJSON *response, const char *name, bool is_named[MAX_BATCH]) {
+    const cJSON *position;
+    cJSON_ArrayForEach(position, cJSON_GetObjectItem(response, name)) {
+        if (position->valueint >= 0 && position->valueint < MAX_BATCH) {
+            is_named[position->valueint] = true;
+        }
+    }
+}
+
 /* Disconnects the revoked clients of a request. Without a response they all stay suspects. */
 static void end_batch(struct plugin *plugin, struct watch *watch, const cJSON *response) {
     bool is_revoked[MAX_BATCH] = {false};
-    const cJSON *position;
-    cJSON_ArrayForEach(position, cJSON_GetObjectItem(response, "revoked")) {
-        if (position->valueint >= 0 && position->valueint < MAX_BATCH) {
-            is_revoked[position->valueint] = true;
-        }
-    }
+    bool must_log_in[MAX_BATCH] = {false};
+    read_positions(response, "revoked", is_revoked);
+    read_positions(response, "must_log_in", must_log_in);
     for (int i = 0; i < watch->batch_length; i++) {
         struct client *client = find_client(plugin, watch->batch[i].connection);
         if (!client || client->login != watch->batch[i].login) {
@@ -147,7 +156,7 @@ static void end_batch(struct plugin *plugin, struct watch *watch, const cJSON *r
             suspect_client(plugin, client);
         }
         if (is_revoked[i]) {
-            disconnect_revoked_client(plugin, client);
+            disconnect_client(plugin, client, must_log_in[i] ? LOGIN_ENDED : REVOKED);
         }
     }
     watch->batch_length = 0;
@@ -155,10 +164,17 @@ static void end_batch(struct plugin *plugin, struct watch *watch, const cJSON *r
         end_lease_batch(plugin, response, watch->transfer.started);
     }
     watch->has_lease_batch = false;
+    if (watch->has_undecided_report) {
+        end_undecided_report(plugin, response != NULL);
+    }
+    watch->has_undecided_report = false;
 }
 
-static bool can_fetch_leases(const struct plugin *plugin, const struct watch *watch) {
-    return watch->is_current && watch->issues_leases && needs_lease_batch(plugin->leases);
+/* Leases come from the node that decides the logins, because it has the answers of the rule sources. */
+static bool can_fetch_leases(const struct plugin *plugin, int index) {
+    const struct watch *watch = &plugin->revocations->watches[index];
+    bool is_preferred = index == plugin->nodes.current || plugin->nodes.all[plugin->nodes.current].is_doubtful;
+    return is_preferred && watch->is_current && watch->issues_leases && needs_lease_batch(plugin->leases);
 }
 
 static void begin_request(struct plugin *plugin, int index) {
@@ -176,10 +192,11 @@ static void begin_request(struct plugin *plugin, int index) {
     if (plugin->options.cache_ms) {
         cJSON_AddTrueToObject(request, "wants_lease");
     }
-    watch->has_lease_batch = can_fetch_leases(plugin, watch);
+    watch->has_lease_batch = can_fetch_leases(plugin, index);
     if (watch->has_lease_batch) {
         begin_lease_batch(plugin, request);
     }
+    watch->has_undecided_report = watch->is_current && begin_undecided_report(plugin, request);
     watch->is_current = false;
     watch->body = cJSON_PrintUnformatted(request);
     cJSON_Delete(request);
@@ -220,6 +237,7 @@ static void end_request(struct plugin *plugin, struct watch *watch, CURLcode err
     if (is_restored || (is_list && revision->valuedouble > state->revision)) {
         find_suspects(plugin, response);
         state->revision = revision->valuedouble;
+        plugin->nodes.seen_revision = state->revision > 0 && state->revision < 1e18 ? (int64_t)state->revision : 0;
         if (cJSON_IsTrue(cJSON_GetObjectItem(response, "has_more"))) {
             watch->next_poll = 0;
         }
@@ -229,6 +247,10 @@ static void end_request(struct plugin *plugin, struct watch *watch, CURLcode err
     if (is_list) {
         watch->transfer.node->last_poll_response = now_ms();
     }
+    const cJSON *staleness = cJSON_GetObjectItem(response, "staleness_ms");
+    watch->transfer.node->is_doubtful =
+        !is_list || (cJSON_IsNumber(staleness) && staleness->valuedouble > MAX_STALENESS_MS);
+    prefer_sound_node(plugin);
     end_batch(plugin, watch, is_list ? response : NULL);
     cJSON_Delete(response);
 }
@@ -258,15 +280,14 @@ bool follow_revocations(struct plugin *plugin) {
             newest = index;
         }
     }
-    if (newest >= 0 && (state->has_suspects || can_fetch_leases(plugin, &state->watches[newest]))) {
+    if (newest >= 0 && state->has_suspects) {
         begin_request(plugin, newest);
     }
-    bool has_clients = list_first(&plugin->clients.all) || list_first(&plugin->leases->offline);
     int64_t now = now_ms();
     int running = 0;
     for (int index = 0; index < plugin->nodes.count; index++) {
         struct watch *watch = &state->watches[index];
-        if (has_clients && !watch->body && now >= watch->next_poll) {
+        if (!watch->body && (now >= watch->next_poll || can_fetch_leases(plugin, index))) {
             begin_request(plugin, index);
         }
         running += watch->body && now - watch->transfer.started < POLL_INTERVAL_MS / 4;
