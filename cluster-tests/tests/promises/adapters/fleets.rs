@@ -15,8 +15,13 @@ use super::setup::{AdapterTest, SUPERUSER, run};
 use crate::certificates::Certificates;
 use crate::shell::Shell;
 
-/// The lines for a broker whose plugin knows all nodes.
+/// The lines for a broker whose plugin knows all nodes, and waits long enough for a busy machine.
 pub(super) fn plugin_lines(test: &AdapterTest) -> Result<String> {
+    Ok(default_plugin_lines(test)? + "plugin_opt_timeout_ms 5000\n")
+}
+
+/// The same with the default of each option.
+pub(super) fn default_plugin_lines(test: &AdapterTest) -> Result<String> {
     let urls = test
         .cluster
         .ids()
@@ -27,7 +32,7 @@ pub(super) fn plugin_lines(test: &AdapterTest) -> Result<String> {
         urls.collect::<Result<String>>()?,
     );
     Ok(format!(
-        "plugin {}\nplugin_opt_url {urls}\nplugin_opt_api_key {}\nplugin_opt_timeout_ms 5000\n",
+        "plugin {}\nplugin_opt_url {urls}\nplugin_opt_api_key {}\n",
         plugin.display(),
         test.key
     ))

@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result};
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::post;
-use cluster_tests::auth_server::{AuthServer, Reply, Request};
+use cluster_tests::auth_server::{AuthServer, Reply};
 use cluster_tests::calls::{create_user, set_algorithm};
 use cluster_tests::mqtt::{Connect, MqttClient};
 use cluster_tests::servers::Mosquitto;
@@ -303,8 +303,10 @@ async fn logins_leave_a_node_that_hangs() -> Result<()> {
     let _client = Connect::new("ada", "pw").send(broker.address()).await?;
     assert_eq!(node.next_login().await?.0["username"], "ada");
     let requests = hanging.requests();
-    let mut lines: Vec<_> = requests.iter().map(Request::line).collect();
-    // On 2.1, a delayed login starts the poll.
+    let mut lines: Vec<_> = requests
+        .iter()
+        .filter_map(|request| request.line().split('?').next())
+        .collect();
     lines.retain(|line| *line != "POST /mosquitto/revocations");
     assert_eq!(lines, ["POST /mosquitto/login", "POST /mosquitto/probe"]);
     admitted(&broker, Connect::new("observer", "pw")).await.map(drop)

@@ -108,7 +108,6 @@ fn client(random: &mut Rng) -> ClientRules {
         ..ChainRules::default()
     };
     ClientRules {
-        sources: Vec::new(),
         blocked: (random.u8(..30) == 0).then_some(Reason::Banned),
         is_superuser: random.u8(..20) == 0,
         own: rules(random),
@@ -117,6 +116,7 @@ fn client(random: &mut Rng) -> ClientRules {
         namespace: pick(random, &NAMES).into(),
         attributes: [("site".into(), pick(random, &NAMES).into())].into(),
         username: random.bool().then(|| pick(random, &NAMES).into()),
+        ..ClientRules::default()
     }
 }
 

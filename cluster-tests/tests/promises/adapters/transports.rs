@@ -19,7 +19,7 @@ use super::setup::AdapterTest;
 /// A listener of Mosquitto that demands a client certificate.
 pub(super) struct TlsListener {
     pub(super) authority: Authority,
-    address: SocketAddr,
+    pub(super) address: SocketAddr,
     /// Its lines in `mosquitto.conf`.
     pub(super) lines: String,
 }
@@ -46,7 +46,7 @@ impl TlsListener {
         })
     }
 
-    pub(super) async fn connect(&self, client: &CertifiedKey) -> Result<TlsStream<TcpStream>> {
+    pub(super) fn client_config(&self, client: &CertifiedKey) -> Result<Arc<ClientConfig>> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(self.authority.certificate.as_bytes())?)?;
         let chain = vec![CertificateDer::from_pem_slice(client.certificate.as_bytes())?];
@@ -54,8 +54,12 @@ impl TlsListener {
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(client.key.as_bytes())?)?;
+        Ok(Arc::new(config))
+    }
+
+    pub(super) async fn connect(&self, client: &CertifiedKey) -> Result<TlsStream<TcpStream>> {
         let stream = TcpStream::connect(self.address).await?;
-        let connector = TlsConnector::from(Arc::new(config));
+        let connector = TlsConnector::from(self.client_config(client)?);
         Ok(connector.connect("localhost".try_into()?, stream).await?)
     }
 }
