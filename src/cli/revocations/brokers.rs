@@ -148,7 +148,7 @@ impl BrokerApi {
     /// Returns a warning for each restriction of the broker.
     pub(super) async fn restrictions(&self) -> Result<Vec<String>, BrokerError> {
         match self.broker {
-            BrokerKind::Emqx => Ok(Vec::new()),
+            BrokerKind::Emqx => emqx::restrictions(&self.api).await,
             BrokerKind::Rabbitmq => rabbitmq::restrictions(&self.api).await,
         }
     }

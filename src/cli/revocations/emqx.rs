@@ -7,6 +7,52 @@ use serde_json::{Value, json};
 use super::http_api::{BrokerError, CloseOutcome, CloseRequest, HttpApi};
 use super::listing::{ClientPage, ListedClient, PAGE_SIZE, earliest_login, text_at};
 
+/// A cache in which EMQX keeps the answers for all its clients. From 6.2 on, both are on by default.
+struct NodeCache {
+    path: [&'static str; 2],
+    /// Where the response has the switch.
+    pointer: &'static str,
+    key: &'static str,
+    effect: &'static str,
+}
+
+const NODE_CACHES: [NodeCache; 2] = [
+    NodeCache {
+        path: ["authentication", "settings"],
+        pointer: "/node_cache/enable",
+        key: "authentication_settings.node_cache.enable",
+        effect: "EMQX caches logins, so a revoked client can log in again",
+    },
+    NodeCache {
+        path: ["authorization", "node_cache"],
+        pointer: "/enable",
+        key: "authorization.node_cache.enable",
+        effect: "EMQX caches rights across connections, so a revoked client can keep its topics",
+    },
+];
+
+/// Returns a warning for each cache that undoes a revocation.
+pub(super) async fn restrictions(api: &HttpApi) -> Result<Vec<String>, BrokerError> {
+    let mut warnings = Vec::new();
+    for cache in NODE_CACHES {
+        let settings = match api.get(&cache.path, &[]).await {
+            // EMQX before 5.9 has no such cache.
+            Err(error) if error.has_status(&[StatusCode::NOT_FOUND, StatusCode::BAD_REQUEST]) => continue,
+            response => response?,
+        };
+        if settings
+            .pointer(cache.pointer)
+            .is_some_and(|switch| switch == true || switch == "true")
+        {
+            warnings.push(format!(
+                "{}. Add `{} = false` to emqx.conf, and restart EMQX.",
+                cache.effect, cache.key
+            ));
+        }
+    }
+    Ok(warnings)
+}
+
 /// One page of all clients, or of those with a user name.
 pub(super) async fn clients(api: &HttpApi, username: Option<&str>, page: u64) -> Result<ClientPage, BrokerError> {
     let number = page.to_string();

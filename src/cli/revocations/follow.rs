@@ -29,7 +29,7 @@ const QUEUED_MESSAGES: usize = 16;
 pub(in crate::cli) enum RevocationsCommand {
     /// Print a line of JSON for each revocation, until it is stopped
     #[command(after_help = "\
-It needs an API key of the role client. Name all nodes in --endpoint, so that it goes on while one is down.
+It needs an API key of the role client that is not limited to an adapter. Name all nodes in --endpoint, so that it goes on while one is down.
 
 Example:
   portcullis revocations follow --disconnect rabbitmq \\

@@ -41,6 +41,7 @@ pub(super) static PROGRAMS: [Program; 11] = [
         summary: "5 and 6, over HTTP",
         steps: &[
             "Replace `authentication` and `authorization` in `emqx.conf` with these lines, and restart EMQX. A listener with its own `authentication` keeps using that. If one has `enable_authn = false`, add `require_ticket = \"true\"` to both bodies, which needs EMQX 5.7.",
+            "On EMQX 5.9 and later, add these lines too. From 6.2 on, a revoked client logs in again without them. An earlier EMQX does not start with them.",
         ],
     },
     Program {

@@ -43,6 +43,32 @@ async fn each_adapter_allows_denies_and_fails_in_the_form_of_its_program() -> Re
     test.passed()
 }
 
+/// With its cache, go-auth admits a known password under any client ID, and asks only about the topics.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn go_auth_gets_no_topic_for_a_client_id_that_its_user_may_not_have() -> Result<()> {
+    let test = AdapterTest::start().await?;
+    assert!(test.lines("mosquitto-go-auth", 0).contains("auth_opt_cache false"));
+    let client = test.cluster.client(1).await?;
+    create_built_in(
+        &client,
+        json!({"chain": "go-auth", "settings": {"client_id_is_username": true}}),
+    )
+    .await?;
+    for name in ["ada", "root"] {
+        create_user_of(&client, "go-auth", BUILT_IN, name, "pw").await?;
+    }
+    let script = "user update root --chain go-auth --client-id console\n\
+                  rules set --chain go-auth 'allow subscribe inbox/${clientid}'";
+    crate::shell::Shell::new(&test.cluster, 1)?.script(script).await?;
+    for (name, client_id, status) in [("ada", "ada", 200), ("ada", "bob", 403), ("root", "root", 403)] {
+        let question =
+            json!({"username": name, "clientid": client_id, "topic": format!("inbox/{client_id}"), "acc": 4});
+        let request = Client::new().post(test.url("/go-auth/acl")).bearer_auth(&test.key);
+        assert_eq!(request.json(&question).send().await?.status(), status, "{question}");
+    }
+    test.passed()
+}
+
 async fn a_lock_has_the_form_of_each_program(test: &AdapterTest, http: &Client) -> Result<()> {
     cluster_tests::guesses::set_limits(&test.cluster.client(1).await?, [1, 1, 30]).await?;
     let deny = ok(&json!({"result": "deny"}));
@@ -176,6 +202,8 @@ async fn vernemq(test: &AdapterTest, http: &Client) -> Result<()> {
         .zip(values(&lines, ".endpoint ="))
         .collect();
     assert_eq!(hooks.len(), 6);
+    // Otherwise VerneMQ asks about no login.
+    assert!(lines.contains("allow_anonymous = off"));
     for (hook, url) in hooks {
         let ask = async |mut body: Value| {
             (body["mountpoint"], body["client_id"]) = (json!(""), json!("c1"));

@@ -115,3 +115,39 @@ async fn clients_that_emqx_cannot_find_by_name_are_disconnected() -> Result<()> 
     emqx.keeps_only(&[]).await?;
     test.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_follower_warns_of_the_caches_that_let_a_revoked_client_back_in() -> Result<()> {
+    let mut test = AdapterTest::start().await?;
+    let emqx = EmqxMock::default();
+    emqx.state().node_cache = Some(true);
+    let _follower = start_follower(&mut test, &emqx).await?;
+    let lines = test.lines("EMQX", 1);
+    assert_eq!(lines.lines().count(), 2);
+    for line in lines.lines() {
+        follower_says(&test, line).await?;
+    }
+    test.passed()
+}
+
+/// No ticket of these pages opens at a new cluster, so the follower must read each and disconnect its client.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_follower_reads_the_tickets_in_the_recorded_pages_of_both_versions() -> Result<()> {
+    let mut test = AdapterTest::start().await?;
+    let emqx = EmqxMock::default();
+    let pages = [
+        include_str!("../../../data/emqx-5.8/http/clients-page.json"),
+        include_str!("../../../data/emqx-6.2/clients-page.json"),
+    ];
+    for (number, page) in pages.into_iter().enumerate() {
+        let page: Value = serde_json::from_str(page)?;
+        for (position, session) in page["data"].as_array().unwrap().iter().enumerate() {
+            emqx.add(&format!("{number}-{position}"), session.clone());
+        }
+        emqx.add(&format!("plain-{number}"), without_ticket(page["data"][0].clone()));
+    }
+    let _follower = start_follower(&mut test, &emqx).await?;
+    // The last client of 6.2 has come through an open listener.
+    emqx.keeps_only(&["1-2", "plain-0", "plain-1"]).await?;
+    test.passed()
+}

@@ -11,6 +11,11 @@ use super::version::EmqxVersion;
 use crate::apply_files::AuthenticatorEntry;
 use crate::migrate::output::{BROKER_FILE, MigrationOutput};
 
+/// EMQX sends each request on a random connection, behind those that wait there for a slow backend.
+const POOL_SIZE: u32 = 256;
+/// By default EMQX caches 32 topics of a client, and asks about each message of a client that has more.
+const CACHED_TOPICS: u32 = 2048;
+
 /// The variables of a login that not every version has.
 const LATER_VARIABLES: [(&str, EmqxVersion); 4] = [
     ("cert_pem", EmqxVersion::WITH_CERTIFICATE),
@@ -79,7 +84,25 @@ impl BrokerLines<'_> {
             blocks.push(self.authentication(&key, Some(&listener.chain)));
         }
         blocks.push(self.authorization());
+        blocks.push(self.node_caches());
         output.line(BROKER_FILE, &blocks.join("\n"))
+    }
+
+    fn node_caches(&self) -> String {
+        let lines = [
+            "authentication_settings.node_cache.enable = false",
+            "authorization.node_cache.enable = false",
+        ];
+        if self.version >= EmqxVersion::WITH_NODE_CACHE {
+            return format!(
+                "# With these caches, a revoked client would log in again.\n{}",
+                lines.join("\n")
+            );
+        }
+        format!(
+            "# On EMQX 6.2 and later, add these lines. Otherwise a revoked client logs in again.\n# {}",
+            lines.join("\n# ")
+        )
     }
 
     fn has_tickets(&self) -> bool {
@@ -152,6 +175,7 @@ impl BrokerLines<'_> {
   mechanism = password_based, backend = http, method = post
   url = "http://127.0.0.1:7603/emqx/authenticate"
   headers {{ authorization = "Bearer KEY" }}
+  pool_size = {POOL_SIZE}, request_timeout = "15s"
   body {{
     {body}
   }}
@@ -179,10 +203,12 @@ impl BrokerLines<'_> {
   no_match = deny
   # With `ignore`, EMQX would acknowledge and drop messages while no node answers.
   deny_action = disconnect
+  cache.max_size = {CACHED_TOPICS}
   sources = [{{
     type = http, method = post
     url = "http://127.0.0.1:7603/emqx/authorize"
     headers {{ authorization = "Bearer KEY" }}
+    pool_size = {POOL_SIZE}
     body {{
       {body}
     }}

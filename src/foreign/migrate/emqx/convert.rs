@@ -5,6 +5,7 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
+use portcullis_model::auth::AclRule;
 use portcullis_model::text::shown_path;
 use serde_json::{Value, json};
 
@@ -124,6 +125,10 @@ pub fn emqx(files: &EmqxFiles, output: &mut MigrationOutput, progress: Progress<
         output
             .loss("A rule source allows the clients of a namespace something only if its lookup has `${namespace}`.")?;
     }
+    // EMQX gives the clients of a namespace all rules of its sources.
+    let has_namespaces = has_namespace_rules || !authenticators.namespaces.is_empty();
+    rules.shares_tenant_topics =
+        has_namespaces && (!rules.sources.is_empty() || rules.rules.iter().any(AclRule::trusts_tenants_names));
     if authenticators.chains.len() > 1 {
         output.loss(
             "Each chain has its own copy of the rules and sources. Scripts for EMQX change only those of `global`.",
@@ -147,7 +152,7 @@ pub fn emqx(files: &EmqxFiles, output: &mut MigrationOutput, progress: Progress<
         authenticators: &authenticators,
         listeners: &listeners,
         sources: &rules.sources,
-        has_namespaces: has_namespace_rules || !authenticators.namespaces.is_empty(),
+        has_namespaces,
         bypass: bypasses.first().map(String::as_str),
     };
     lines.write(output)

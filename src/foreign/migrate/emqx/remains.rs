@@ -96,7 +96,8 @@ impl Remains<'_> {
             let switch = self.settings.pointer(&format!("/{root}/node_cache/enable"));
             if switch.is_some_and(|value| value == true || value == "true") {
                 output.must_remove(format!(
-                    "`{root}.node_cache`. With it, EMQX reuses answers after a user or a rule has changed here."
+                    "`{root}.node_cache.enable = true`, also in the dashboard and in variables: it must be `false`, as in \
+                     {BROKER_FILE}. With it, EMQX reuses answers after a user or a rule has changed here."
                 ))?;
             }
         }

@@ -19,6 +19,8 @@ impl EmqxVersion {
     pub(super) const WITH_CERTIFICATE: Self = Self::five(7, 1);
     pub(super) const WITH_ZONE: Self = Self::five(8, 2);
     pub(super) const WITH_LISTENER_AND_PORT: Self = Self::five(9, 0);
+    /// EMQX can cache the answers for all its clients, and does so by default from 6.2 on. An earlier one does not start with these keys.
+    pub(super) const WITH_NODE_CACHE: Self = Self::five(9, 0);
 
     const fn five(minor: u32, patch: u32) -> Self {
         Self { major: 5, minor, patch }

@@ -6,7 +6,7 @@ use portcullis_model::auth::{ANONYMOUS, AclRule, RulePermission};
 use portcullis_model::rule_limits::check_chain_rules;
 
 use super::MigrationOutput;
-use crate::apply_files::{ApplyFile, AuthenticatorEntry, chain_file, rule_lines};
+use crate::apply_files::{ApplyFile, AuthenticatorEntry, TenantTopics, chain_file, rule_lines};
 
 #[derive(Clone, Default)]
 pub(crate) struct MigratedChain {
@@ -15,6 +15,7 @@ pub(crate) struct MigratedChain {
     pub(crate) sources: Vec<AuthenticatorEntry>,
     pub(crate) rules: Vec<AclRule>,
     pub(crate) allows_no_match: bool,
+    pub(crate) shares_tenant_topics: bool,
     pub(crate) anonymous_rules: Vec<AclRule>,
     pub(crate) namespaces: BTreeMap<String, Vec<AclRule>>,
     /// The file that has the rules of its names, if there are any.
@@ -52,6 +53,7 @@ impl MigrationOutput {
             authenticators: Some(chain.authenticators),
             rules: Some(rule_lines(&chain.rules)),
             no_match: Some(RulePermission::allow_if(chain.allows_no_match)),
+            tenant_topics: chain.shares_tenant_topics.then_some(TenantTopics::Shared),
             ..ApplyFile::default()
         };
         if !chain.anonymous_rules.is_empty() {

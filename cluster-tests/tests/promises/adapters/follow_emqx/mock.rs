@@ -27,6 +27,8 @@ pub(super) struct MockState {
     pub(super) failures: BTreeMap<&'static str, StatusCode>,
     /// How often the first page of all clients was listed.
     pub(super) full_lists: usize,
+    /// The switch of the caches for all clients. EMQX before 5.9 has none. These two responses follow the source of EMQX 6.2.
+    pub(super) node_cache: Option<bool>,
 }
 
 /// The body of the first recorded response that contains this text.
@@ -62,6 +64,8 @@ impl EmqxMock {
             .route("/api/v5/clients", get(list))
             .route("/api/v5/clients/{id}", get(look_up))
             .route("/api/v5/clients/kickout/bulk", post(kick))
+            .route("/api/v5/authentication/settings", get(login_settings))
+            .route("/api/v5/authorization/node_cache", get(rights_cache))
             .layer(from_fn_with_state(self.clone(), fail_or_pass))
             .with_state(self.clone());
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
@@ -133,4 +137,14 @@ async fn kick(State(mock): State<EmqxMock>, body: String) -> StatusCode {
         mock.state().sessions.remove(&id);
     }
     StatusCode::NO_CONTENT
+}
+
+async fn login_settings(State(mock): State<EmqxMock>) -> Result<String, StatusCode> {
+    let is_on = mock.state().node_cache.ok_or(StatusCode::NOT_FOUND)?;
+    Ok(json!({"node_cache": {"enable": is_on, "cache_ttl": "1m"}}).to_string())
+}
+
+async fn rights_cache(State(mock): State<EmqxMock>) -> Result<String, StatusCode> {
+    let is_on = mock.state().node_cache.ok_or(StatusCode::NOT_FOUND)?;
+    Ok(json!({"enable": is_on, "cache_ttl": "1m"}).to_string())
 }

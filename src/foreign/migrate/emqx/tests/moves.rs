@@ -114,6 +114,34 @@ fn the_lines_have_only_the_placeholders_of_the_version() {
 }
 
 #[test]
+fn the_lines_set_the_caches_and_the_pool_as_the_manual_does() {
+    let manual = include_str!("../../../../../docs/emqx.md");
+    let blocks: Vec<_> = manual
+        .split("```hocon\n")
+        .skip(1)
+        .map(|rest| rest.split("```").next().unwrap())
+        .collect();
+    for (version, block_count) in [("5.8.9", 1), ("5.9.0", 2), ("6.2.0", 2)] {
+        let mut moved = Move::of_export("acl-01");
+        moved.files.version = Some(version.to_owned());
+        moved.run().unwrap();
+        let written = moved.broker_settings();
+        let documented = hocon::parse(&blocks[..block_count].concat()).unwrap();
+        for pointer in [
+            "/authentication/0/pool_size",
+            "/authentication/0/request_timeout",
+            "/authorization/sources/0/pool_size",
+            "/authorization/cache/max_size",
+        ] {
+            assert_eq!(written.pointer(pointer).unwrap(), documented.pointer(pointer).unwrap());
+        }
+        for pointer in ["/authentication_settings/node_cache", "/authorization/node_cache"] {
+            assert_eq!(written.pointer(pointer), documented.pointer(pointer), "{version}");
+        }
+    }
+}
+
+#[test]
 fn a_version_that_cannot_tell_clients_apart_stops_the_move() {
     for (settings, version, why) in [
         (

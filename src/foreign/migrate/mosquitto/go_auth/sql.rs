@@ -1,5 +1,6 @@
 //! go-auth's backends `postgres` and `mysql`.
 
+use portcullis_backends::query_around_scalar;
 use serde_json::json;
 
 use super::backend::{GoAuthBackend, Replacement};
@@ -41,10 +42,7 @@ pub(super) fn convert(
     if options.is_asked("user") {
         // The column of go-auth's query can have any name, so an outer query names it.
         let query = database.query(options.required("userquery")?);
-        let query = format!(
-            "SELECT password_hash FROM (SELECT ({query}) AS password_hash) AS found WHERE password_hash IS NOT NULL"
-        );
-        replacement.login = Some(json!({"query": query}));
+        replacement.login = Some(json!({"query": query_around_scalar(&query)}));
     }
     draft.chain.allows_no_match |= options.is_asked("acl") && replacement.topics.is_none();
     options.replace(replacement, draft, output)
