@@ -8,15 +8,16 @@ use portcullis_client::pb::peer::v1::leader_request::Request;
 use portcullis_client::pb::peer::v1::leader_response::Response;
 use portcullis_model::auth::BoxFuture;
 use portcullis_model::auth::encoding::EncodingError;
-use portcullis_store::{Command, Envelope, Outcome, WriteOptions, WriteResponse};
+use portcullis_store::{Actor, Command, Envelope, Outcome, WriteOptions, WriteResponse};
 use tokio::time::{Instant, MissedTickBehavior};
 
+use super::bulk_writes;
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
 use crate::raft::{decode, invalid_data};
 use crate::wire::{PeerError, PeerNode};
 
-/// After this time without a leader that has a quorum, a read or a write fails.
+/// After this time without a leader that has a quorum, a read or a write fails. The travel time of distant voters is added.
 const SEARCH_TIMEOUT: Duration = Duration::from_millis(900);
 /// A membership change searches longer, because it can include an election: a leader that is to be removed first hands over leadership.
 const MEMBERSHIP_SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -47,9 +48,14 @@ impl Cluster {
                 self.inner.open_keys()?;
                 return Err(ClusterError::NotReady("it cannot encrypt secrets yet".to_owned()));
             };
-            let envelope = self.inner.encode(&self.inner.envelope(options, command))?;
-            let timeout = self.inner.settings.write_timeout();
-            let response = self.inner.forward_to_leader(Request::Write(envelope), timeout).await?;
+            let envelope = self.inner.envelope(options, command);
+            let encoded = self.inner.encode(&envelope)?;
+            let mut timeout = self.inner.settings.write_timeout();
+            if bulk_writes::is_bulk(&envelope.command, encoded.len()) {
+                timeout += bulk_writes::MAX_WAIT;
+            }
+            drop(envelope);
+            let response = self.inner.forward_to_leader(Request::Write(encoded), timeout).await?;
             let Response::Written(written) = response else {
                 return Err(unknown_response());
             };
@@ -70,7 +76,10 @@ impl Inner {
         Ok(encoded.into())
     }
 
-    pub(super) fn envelope(&self, options: WriteOptions, command: Command) -> Envelope {
+    pub(super) fn envelope(&self, mut options: WriteOptions, command: Command) -> Envelope {
+        if options.by != Actor::System {
+            options.origin.node = self.node_id;
+        }
         Envelope {
             at: self.clock.now(),
             required_role: command.required_role(&options),
@@ -88,11 +97,11 @@ impl Inner {
         self.initialized()?;
         let search_timeout = match request {
             Request::Membership(_) => MEMBERSHIP_SEARCH_TIMEOUT,
-            Request::Write(_) | Request::ReadIndex(_) => SEARCH_TIMEOUT,
+            Request::Write(_) | Request::ReadIndex(_) | Request::ReadFreshness(_) => SEARCH_TIMEOUT,
         };
         let start = Instant::now();
         let deadline = start + timeout;
-        let search_end = start + timeout.min(search_timeout);
+        let search_end = start + timeout.min(search_timeout + self.travel_time());
         let mut changes = self.raft.watch();
         let mut hint = None;
         let mut is_unknown = false;
@@ -192,6 +201,7 @@ impl Inner {
         loop {
             ticks.tick().await;
             let read_index = Request::ReadIndex(ReadIndex {});
+            let timeout = timeout + self.travel_time();
             if let Err(error) = self.send_to_leader(leader, read_index, timeout).await {
                 return ClusterError::unconfirmed(error.why());
             }

@@ -7,17 +7,16 @@ use std::time::Duration;
 use portcullis_client::pb::peer::v1::ReadIndex;
 use portcullis_client::pb::peer::v1::leader_request::Request;
 use portcullis_client::pb::peer::v1::leader_response::Response;
-use portcullis_model::auth::{BoxFuture, Instant, Reason};
+use portcullis_model::auth::{BoxFuture, Reason};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::background::ticks_every;
 use super::error::{ClusterError, ReadError};
 use super::forward::unknown_response;
 use super::handle::{Cluster, Inner};
 
 /// Further callers wait until the queue has room.
 pub(super) const MAX_WAITING: usize = 4096;
-/// Callers must learn within a second that there is no quorum.
+/// Callers must learn within a second that there is no quorum. The travel time of distant voters is added.
 const READ_INDEX_TIMEOUT: Duration = Duration::from_millis(900);
 /// Catching up must end before the calls of other nodes that wait for it time out.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -46,8 +45,10 @@ pub struct Freshness {
 /// What this node needs to decide whether its state is fresh enough for a read.
 pub(super) struct ReadState {
     /// The revision that the store has applied.
-    applied: watch::Receiver<u64>,
+    pub(super) applied: watch::Receiver<u64>,
     pub(super) confirmed_at: ConfirmedAt,
+    /// The revision with which the leader has answered the last probe; 0 if it has not answered.
+    pub(super) leaders_revision: AtomicU64,
     /// The queue of [`serve_read_index`].
     waiting: mpsc::Sender<WaitingRead>,
 }
@@ -57,6 +58,7 @@ impl ReadState {
         Self {
             applied,
             confirmed_at: ConfirmedAt::default(),
+            leaders_revision: AtomicU64::new(0),
             waiting,
         }
     }
@@ -103,7 +105,7 @@ impl Cluster {
         }
         // A quorum has just confirmed a linearizable read.
         if !requirement.linearizable {
-            check_staleness(freshness.staleness, self.inner.store.settings().max_staleness)?;
+            self.inner.check_freshness(freshness)?;
         }
         Ok(freshness)
     }
@@ -145,7 +147,18 @@ impl Inner {
     }
 
     pub(super) fn check_fresh(&self) -> Result<(), ReadError> {
-        check_staleness(self.freshness().staleness, self.store.settings().max_staleness)
+        self.check_freshness(self.freshness())
+    }
+
+    fn check_freshness(&self, freshness: Freshness) -> Result<(), ReadError> {
+        let limit = self.store.settings().max_staleness;
+        check_staleness(freshness.staleness, limit, || self.missing_changes())
+    }
+
+    /// How many changes the leader has named that this node has not applied.
+    pub(super) fn missing_changes(&self) -> u64 {
+        let leaders = self.reads.leaders_revision.load(Ordering::Relaxed);
+        leaders.saturating_sub(*self.reads.applied.borrow())
     }
 
     /// Waits until this node has applied every write that was acknowledged before. The node need not be ready.
@@ -154,7 +167,7 @@ impl Inner {
             linearizable: true,
             min_revision: 0,
         };
-        match tokio::time::timeout(CATCH_UP_TIMEOUT, self.catch_up(requirement)).await {
+        match tokio::time::timeout(CATCH_UP_TIMEOUT + self.travel_time(), self.catch_up(requirement)).await {
             Ok(caught_up) => caught_up.map_err(|error| ClusterError::NotReady(error.why)),
             Err(_) => Err(ClusterError::Deadline("the latest changes".to_owned())),
         }
@@ -172,26 +185,31 @@ impl Inner {
         let applied = applied.wait_for(|applied| *applied >= index).await;
         applied.map_err(|_| ReadError::new(Reason::NotReady, "this node is stopping"))?;
         if requirement.linearizable {
-            self.confirm(began);
+            self.confirm(began.since(self.started));
         }
         Ok(())
     }
 
     /// The log index that a linearizable read must wait for. A quorum confirmed it after this call began.
-    async fn read_index(&self) -> Result<u64, String> {
+    pub(super) async fn read_index(&self) -> Result<u64, String> {
         let stopped = || "this node is stopping".to_owned();
         let (waiting, index) = oneshot::channel();
         self.reads.waiting.send(waiting).await.map_err(|_| stopped())?;
         // A caller may first wait for the end of an earlier request. The limit covers both.
-        match tokio::time::timeout(READ_INDEX_TIMEOUT, index).await {
+        match tokio::time::timeout(READ_INDEX_TIMEOUT + self.travel_time(), index).await {
             Ok(index) => index.map_err(|_| stopped())?,
             Err(_) => Err("too few nodes answered in time".to_owned()),
         }
     }
 
-    /// Records that this node misses no write that was acknowledged before `instant`.
-    fn confirm(&self, instant: Instant) {
-        self.reads.confirmed_at.record(instant.since(self.started));
+    /// Records that this node misses no write that was acknowledged before this time since its start.
+    pub(super) fn confirm(&self, since_start: Duration) {
+        // A node that the leader cannot call would become ready, and then miss every change.
+        let is_reached = self.raft.since_leaders_call().is_some() || self.raft.leader() == Some(self.node_id);
+        if !is_reached && !self.reads.confirmed_at.exists() {
+            return;
+        }
+        self.reads.confirmed_at.record(since_start);
         // The first confirmation makes the node ready. The regular check notices when it no longer is.
         if !*self.readiness.is_ready.borrow() {
             let _ = self.readiness.caught_up.set(());
@@ -201,11 +219,20 @@ impl Inner {
 }
 
 /// The hard limit for answers from memory.
-fn check_staleness(staleness: Option<Duration>, limit: Duration) -> Result<(), ReadError> {
+fn check_staleness(
+    staleness: Option<Duration>,
+    limit: Duration,
+    missing_changes: impl Fn() -> u64,
+) -> Result<(), ReadError> {
     match staleness {
         Some(staleness) if staleness <= limit => Ok(()),
         Some(staleness) => {
-            let why = format!("this node has not heard from a quorum for {staleness:.1?}; the limit is {limit:?}");
+            let why = match missing_changes() {
+                0 => format!("this node has not heard from a quorum for {staleness:.1?}; the limit is {limit:?}"),
+                missing => format!(
+                    "this node reaches the leader, but lacks {missing} of its changes, so its data is up to {staleness:.1?} old; the limit is {limit:?}"
+                ),
+            };
             Err(ReadError::new(Reason::Stale, why))
         }
         None => {
@@ -225,7 +252,8 @@ pub(super) async fn serve_read_index(inner: Weak<Inner>, queue: &mut mpsc::Recei
         }
         let Some(inner) = inner.upgrade() else { return };
         let request = Request::ReadIndex(ReadIndex {});
-        let index = match inner.forward_to_leader(request, READ_INDEX_TIMEOUT).await {
+        let timeout = READ_INDEX_TIMEOUT + inner.travel_time();
+        let index = match inner.forward_to_leader(request, timeout).await {
             Ok(Response::ReadIndex(index)) => Ok(index),
             Ok(_) => Err(unknown_response().why()),
             Err(error) => Err(error.why()),
@@ -233,38 +261,6 @@ pub(super) async fn serve_read_index(inner: Weak<Inner>, queue: &mut mpsc::Recei
         for caller in waiting.drain(..) {
             let _ = caller.send(index.clone());
         }
-    }
-}
-
-/// Confirms regularly that this node is fresh, until the cluster is dropped. Without a quorum nothing is recorded, so staleness grows.
-pub(super) async fn keep_confirming(inner: Weak<Inner>) {
-    let Some(period) = inner.upgrade().map(|inner| inner.settings.freshness_probe()) else {
-        return;
-    };
-    let mut ticks = ticks_every(period);
-    loop {
-        ticks.tick().await;
-        let Some(node) = inner.upgrade() else { return };
-        if node.cluster_id.get().is_none() {
-            continue;
-        }
-        // The time is taken before the request: the index covers writes that were acknowledged until then, not later ones.
-        let began = node.clock.instant();
-        let index = match node.read_index().await {
-            Ok(index) => index,
-            Err(error) => {
-                tracing::debug!(%error, "freshness not confirmed");
-                continue;
-            }
-        };
-        let mut applied = node.reads.applied.clone();
-        // Applying can take long, and must not keep the node alive.
-        drop(node);
-        if applied.wait_for(|applied| *applied >= index).await.is_err() {
-            return;
-        }
-        let Some(node) = inner.upgrade() else { return };
-        node.confirm(began);
     }
 }
 
@@ -279,12 +275,18 @@ mod tests {
     #[test]
     fn a_node_answers_from_memory_only_within_the_staleness_limit() {
         let check = |staleness: Option<u64>| {
-            let checked = check_staleness(staleness.map(Duration::from_secs), Duration::from_secs(300));
+            let checked = check_staleness(staleness.map(Duration::from_secs), Duration::from_secs(300), || 0);
             checked.map_err(|error| error.reason)
         };
         assert_eq!(check(Some(300)), Ok(()));
         assert_eq!(check(Some(301)), Err(Reason::Stale));
         assert_eq!(check(None), Err(Reason::NotReady));
+    }
+
+    #[test]
+    fn a_stale_node_that_hears_from_the_leader_says_what_it_lacks() {
+        let error = check_staleness(Some(Duration::from_secs(3)), Duration::from_secs(2), || 40).unwrap_err();
+        assert!(error.why.contains("lacks 40 of its changes"), "{error}");
     }
 
     #[test]

@@ -1,31 +1,36 @@
 //! The status of all nodes. They report it to each other every second, so it is known without waiting for a node that is down.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use portcullis_client::pb::peer::v1::{FailedTask, NodeReport, ReportRequest};
+use portcullis_client::pb::v1::SnapshotTransfer;
 use portcullis_model::auth::{AuthenticatorReport, BoxFuture, Instant, LoginActivity, Timestamp, TopicDenial};
 use portcullis_model::tasks;
 use portcullis_model::tasks::TaskFailure;
 use portcullis_store::NEWEST_VERSION;
 use portcullis_store::disk::DiskState;
 use rustix::process::{Resource, getrlimit};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::background::ticks_every;
 use super::handle::{Cluster, Inner};
 use super::init::FIRST_ADMIN_KEY_FILE;
 use super::join::NO_ID;
 use crate::raft::{Member, Membership, decode, encode};
+use crate::wire::{PeerNode, Peers};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const FORMATION_REPORT_INTERVAL: Duration = Duration::from_millis(100);
-/// A node that does not take a report in time gets the next one.
-const REPORT_TIMEOUT: Duration = Duration::from_millis(900);
+/// A node gets its next report when it has taken the last one, or after this time.
+const REPORT_TIMEOUT: Duration = Duration::from_millis(2500);
+/// How long a change waits until the other nodes have its report.
+const PUBLISH_TIMEOUT: Duration = Duration::from_millis(900);
 /// A node is silent after three missed reports.
-const SILENT_AFTER: Duration = Duration::from_secs(3);
+pub(super) const SILENT_AFTER: Duration = Duration::from_secs(3);
 
 /// A member and its last report.
 #[derive(Clone, Debug, PartialEq)]
@@ -84,10 +89,13 @@ impl LastReport {
 #[derive(Default)]
 pub(super) struct Reports {
     by_node: Mutex<BTreeMap<u64, LastReport>>,
+    /// The revision in the last report of each node, also of those that are no members any more.
+    applied: Mutex<BTreeMap<u64, u64>>,
 }
 
 impl Reports {
     pub(super) fn record(&self, report: NodeReport, authenticators: Vec<AuthenticatorReport>, now: Instant) {
+        self.applied.lock().insert(report.id, report.applied_index);
         let mut reports = self.by_node.lock();
         let returned_at = match reports.get(&report.id) {
             Some(last) if last.is_recent(now) => last.returned_at,
@@ -133,6 +141,11 @@ impl Reports {
         members.into_iter().map(status).collect()
     }
 
+    /// A revision that the node has applied; 0 if it has not reported since the start of this one.
+    pub(super) fn last_applied(&self, id: u64) -> u64 {
+        self.applied.lock().get(&id).copied().unwrap_or_default()
+    }
+
     /// Whether the node was silent within the last `time`.
     pub(super) fn was_silent_within(&self, id: u64, now: Instant, time: Duration) -> bool {
         let returned_at = self.by_node.lock().get(&id).and_then(|last| last.returned_at);
@@ -141,6 +154,24 @@ impl Reports {
 
     pub(super) fn is_answering(&self, id: u64, now: Instant) -> bool {
         self.by_node.lock().get(&id).is_some_and(|last| last.is_recent(now))
+    }
+
+    /// Whether a node has just reported that it is ready and has room on its disk.
+    pub(super) fn takes_writes(&self, id: u64, now: Instant) -> bool {
+        let reports = self.by_node.lock();
+        reports
+            .get(&id)
+            .is_some_and(|last| last.is_recent(now) && last.report.ready && !last.report.disk_low)
+    }
+
+    /// The member for which this leader delays bulk writes.
+    pub(super) fn slow_node(&self, leader: u64, now: Instant) -> Option<u64> {
+        let reports = self.by_node.lock();
+        reports
+            .get(&leader)
+            .filter(|last| last.is_recent(now))?
+            .report
+            .slow_node
     }
 
     /// The newest cluster version that a node knows. `None` if it is silent.
@@ -201,7 +232,14 @@ impl Cluster {
     /// Reports the status of this node at once, for a change that the next request to another node must see.
     pub fn publish_report(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            self.inner.send_report().await;
+            let inner = &self.inner;
+            let request = inner.report_request();
+            let sent = inner.other_members().into_iter().map(|node| {
+                let request = request.clone();
+                async move { inner.peers.report(&node, request, PUBLISH_TIMEOUT).await }
+            });
+            // A node that has missed this report gets the next one.
+            join_all(sent).await;
         })
     }
 
@@ -210,13 +248,24 @@ impl Cluster {
     }
 }
 
-/// Reports to the other nodes until the cluster is dropped.
+/// Reports to the other nodes until the cluster is dropped. No node waits for the report of another.
 pub(super) async fn keep_reporting(inner: Weak<Inner>) {
     let mut ticks = ticks_every(REPORT_INTERVAL);
+    let mut deliveries: BTreeMap<u64, AbortOnDropHandle<()>> = BTreeMap::new();
     loop {
         ticks.tick().await;
         let Some(inner) = inner.upgrade() else { return };
-        inner.send_report().await;
+        let others = inner.other_members();
+        inner.links.retain(|id| others.iter().any(|node| node.id == id));
+        deliveries.retain(|_, delivery| !delivery.is_finished());
+        let request = inner.report_request();
+        for node in others {
+            deliveries.entry(node.id).or_insert_with(|| {
+                let delivery = deliver(Arc::downgrade(&inner), inner.peers.clone(), node, request.clone());
+                AbortOnDropHandle::new(tokio::spawn(delivery))
+            });
+        }
+
         inner.leave_low_disk().await;
         // The founder waits for the versions of the others.
         if inner.cluster_id.get().is_none() || !inner.store.has_operators() {
@@ -225,26 +274,34 @@ pub(super) async fn keep_reporting(inner: Weak<Inner>) {
     }
 }
 
+async fn deliver(inner: Weak<Inner>, peers: Peers, node: PeerNode, request: ReportRequest) {
+    let sent_at = tokio::time::Instant::now();
+    let delivery = peers.report(&node, request, REPORT_TIMEOUT).await;
+    // While the cluster forms, the others refuse reports.
+    if let Some(inner) = inner.upgrade()
+        && (delivery.is_ok() || inner.store.has_operators())
+    {
+        inner.links.record(node.id, delivery.map(|()| sent_at.elapsed()));
+        inner.update_travel_time();
+    }
+}
+
 impl Inner {
-    async fn send_report(&self) {
+    /// A new node knows the members from its introduction, long before its log has them.
+    pub(super) fn other_members(&self) -> Vec<PeerNode> {
+        let mut members = BTreeMap::clone(&self.introduced.load());
+        members.extend(self.raft.status().membership.members);
+        let others = members.iter().filter(|(id, _)| **id != self.node_id);
+        others.map(|(id, member)| member.peer_node(*id)).collect()
+    }
+
+    fn report_request(&self) -> ReportRequest {
         let authenticators = encode(&self.services.authenticators());
-        let request = ReportRequest {
+        ReportRequest {
             caller: None,
             report: Some(self.report()),
             authenticators: authenticators.unwrap_or_default(),
-        };
-        let members = self.raft.status().membership.members;
-        let others = members.iter().filter(|(id, _)| **id != self.node_id);
-        let sent = others.map(|(&id, member)| {
-            let node = member.peer_node(id);
-            let request = request.clone();
-            async move {
-                if let Err(error) = self.peers.report(&node, request, REPORT_TIMEOUT).await {
-                    tracing::debug!(node = id, %error, "status report not delivered");
-                }
-            }
-        });
-        join_all(sent).await;
+        }
     }
 
     fn report(&self) -> NodeReport {
@@ -253,6 +310,7 @@ impl Inner {
         let applied = self.store.applied();
         let not_ready = self.not_ready_reason();
         let activity = self.services.activity();
+        let round_trips = self.links.round_trips().into_iter();
         NodeReport {
             id: self.node_id,
             role: status.role.into(),
@@ -282,16 +340,28 @@ impl Inner {
             activity: encode(&activity).unwrap_or_default(),
             login_details: encode(&activity.details()).unwrap_or_default(),
             denied_topics: encode(&activity.topics).unwrap_or_default(),
+            undecided: self.services.undecided(),
+            hashes_per_minute: self.services.hashes_per_minute(),
             adapters_url: Some(self.services.adapters_url()),
             audit: Some(self.services.audit()),
             stores_root_key: self.keys.root_file.exists(),
             stores_admin_key: self.keys.root_file.with_file_name(FIRST_ADMIN_KEY_FILE).exists(),
             weak_settings: self.services.weak_settings(),
             newest_version: NEWEST_VERSION,
+            round_trips_ms: round_trips
+                .map(|(id, time)| (id, u32::try_from(time.as_millis()).unwrap_or(u32::MAX)))
+                .collect(),
+            slow_node: self.bulk_writes.slow_node(),
+            snapshot_transfer: self.raft.snapshot_progress().map(|progress| SnapshotTransfer {
+                received_bytes: progress.received,
+                total_bytes: progress.total,
+            }),
+            unreached_nodes: self.links.unreached(),
+            election_min_ms: self.raft.settings().election_min_ms,
             foreign_nodes: self.foreign_nodes.load().to_vec(),
             absent_nodes: self.absent_nodes(&status.membership),
             root_key_error: self.keys.source_error.load().as_deref().cloned().unwrap_or_default(),
-            joining: !self.settings.learner && !status.membership.voters.contains(&self.node_id),
+            joining: !self.settings.learner && !self.raft.is_voter(self.node_id) && self.may_vote(self.node_id),
         }
     }
 }
@@ -309,7 +379,7 @@ fn failed_tasks() -> Vec<FailedTask> {
     failed.collect()
 }
 
-fn millis(duration: Duration) -> u64 {
+pub(super) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 

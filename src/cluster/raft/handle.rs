@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
-use openraft::errors::RaftError;
 use openraft::{EntryPayload, ReadPolicy};
 use parking_lot::Mutex;
 use portcullis_client::pb::v1::NodeRole;
@@ -19,7 +18,6 @@ use portcullis_store::{Outcome, Store};
 use tokio::runtime;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
-use tokio::time::MissedTickBehavior;
 
 use super::commit_notices::CommitNotices;
 use super::error::ProposeError;
@@ -33,15 +31,15 @@ use super::settings::Settings;
 use super::snapshots::{Snapshots, newest_intact};
 use super::state_machine::StateMachine;
 use super::status::{Status, has_lost_quorum};
-use super::types::{Metrics, Proposal, Raft, RaftEntry, TypeConfig, decode, revision};
+use super::types::{Metrics, Proposal, Raft, RaftEntry, decode, revision};
 use super::watchdog::Watchdog;
-use super::{compaction, watchdog};
+use super::{compaction, heartbeats, watchdog};
 use crate::wire::{Peers, Transport};
 
 /// Consensus has its own threads, so that password hashing and requests cannot delay heartbeats.
 const THREADS: usize = 2;
 /// How often a waiting request checks the quorum or the snapshot.
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long stopping waits for work on the disk.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -70,6 +68,8 @@ pub(super) struct RaftNode {
     pub(super) settings: Settings,
     /// A node does not vote for a short time after a restart.
     pub(super) no_votes_until: Option<Instant>,
+    /// When a leader has last called this node.
+    pub(super) called_at: Mutex<Option<Instant>>,
     /// Locked while a snapshot is received.
     pub(super) receiving: tokio::sync::Mutex<()>,
     status_changes: watch::Receiver<u64>,
@@ -110,6 +110,10 @@ impl RaftNode {
         let rollback_guard = RollbackGuard::open(&raft, &journal, &disk).map_err(ProposeError::stopped)?;
         tokio::spawn(rollback_guard.clone().run(transport));
         tokio::spawn(supervise("disk-space", disk.clone(), watchdog::update_disk));
+        let state = (raft.clone(), Duration::from_millis(settings.heartbeat_ms));
+        tokio::spawn(supervise("heartbeats", state, |(raft, period)| {
+            heartbeats::run(raft, period)
+        }));
         let state = (raft.clone(), journal.clone(), snapshots.clone(), settings.clone());
         tokio::spawn(supervise(
             "compaction",
@@ -122,6 +126,7 @@ impl RaftNode {
             status_changes: watchdog::watch_status(&raft),
             watchdog: Watchdog::start(api_threads, &raft, &journal).map_err(ProposeError::stopped)?,
             no_votes_until: no_votes_until(&contents, &settings),
+            called_at: Mutex::default(),
             receiving: tokio::sync::Mutex::default(),
             is_stopping: AtomicBool::new(false),
             threads: runtime::Handle::current(),
@@ -303,6 +308,10 @@ impl Handle {
         self.node.raft.metrics().borrow_watched().current_leader
     }
 
+    pub fn term(&self) -> u64 {
+        self.node.raft.metrics().borrow_watched().current_term
+    }
+
     /// A counter that changes whenever [`Handle::status`] does.
     pub fn watch(&self) -> watch::Receiver<u64> {
         self.node.status_changes.clone()
@@ -321,6 +330,10 @@ impl Handle {
     /// Acknowledged entries that this node or the cluster has lost, because a data folder was restored from an older copy.
     pub fn lost_entries(&self) -> Option<LostEntries> {
         self.node.rollback_guard.lost_entries()
+    }
+
+    pub fn settings(&self) -> &Settings {
+        &self.node.settings
     }
 
     pub fn disk(&self) -> &Disk {
@@ -398,55 +411,6 @@ impl Handle {
         let limited = async move { tokio::time::timeout(timeout, task).await };
         self.run(limited).await?.unwrap_or(Err(ProposeError::NoQuorum))
     }
-
-    /// Like [`Self::wait_with_quorum`], on the threads of consensus. The request goes on if its caller is cancelled.
-    pub(super) async fn with_quorum<T, E>(
-        &self,
-        timeout: Duration,
-        request: impl Future<Output = Result<T, RaftError<TypeConfig, E>>> + Send + 'static,
-    ) -> Result<T, ProposeError>
-    where
-        T: Send + 'static,
-        E: Into<ProposeError> + Send + 'static,
-    {
-        self.run(self.wait_with_quorum(timeout, request)).await?
-    }
-
-    /// Waits for consensus to process a request. Fails early if no majority has answered this leader for the shortest election timeout, so
-    /// that a write without a quorum fails within a second.
-    fn wait_with_quorum<T, E: Into<ProposeError>, F: Future<Output = Result<T, E>>>(
-        &self,
-        timeout: Duration,
-        request: F,
-    ) -> impl Future<Output = Result<T, ProposeError>> + use<T, E, F> {
-        let metrics = self.node.raft.metrics();
-        let limit = Duration::from_millis(self.node.settings.election_min_ms);
-        async move {
-            tokio::select! {
-                // If the quorum is lost already, the request is not sent.
-                biased;
-                () = until_lost(|| has_lost_quorum(&metrics.borrow_watched(), limit)) => Err(ProposeError::NoQuorum),
-                response = tokio::time::timeout(timeout, request) => response.map_err(|_| ProposeError::NoQuorum)?.map_err(Into::into),
-            }
-        }
-    }
-}
-
-/// Returns if the first check finds the quorum lost, and later if two checks in a row do. After a pause of this process one check is not
-/// enough: the followers have answered nothing meanwhile, but they answer the next heartbeat.
-async fn until_lost(is_lost: impl Fn() -> bool) {
-    let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
-    // After a pause, the second check must not follow the first at once.
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut was_lost = true;
-    loop {
-        let lost = is_lost();
-        if lost && was_lost {
-            return;
-        }
-        was_lost = lost;
-        ticks.tick().await;
-    }
 }
 
 impl Drop for RaftNode {
@@ -456,41 +420,5 @@ impl Drop for RaftNode {
         if let Some(runtime) = self.runtime.get_mut().take() {
             runtime.shutdown_background();
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::atomic::AtomicUsize;
-
-    use super::*;
-
-    /// Returns after how many checks the quorum counts as lost.
-    async fn checks_until_lost(checks: &[bool]) -> usize {
-        let done = AtomicUsize::new(0);
-        until_lost(|| checks[done.fetch_add(1, Ordering::Relaxed)]).await;
-        done.into_inner()
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_pause_of_this_process_does_not_count_as_a_lost_quorum() {
-        assert_eq!(checks_until_lost(&[true]).await, 1);
-        assert_eq!(checks_until_lost(&[false, true, false, false, true, true]).await, 6);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn followers_have_time_to_answer_after_a_pause_of_this_process() {
-        let start = tokio::time::Instant::now();
-        let resumed = start + Duration::from_secs(2);
-        let is_lost = || {
-            let now = tokio::time::Instant::now();
-            // They answer 50 ms after the pause.
-            now >= resumed && now < resumed + Duration::from_millis(50)
-        };
-        let waiting = until_lost(is_lost);
-        tokio::pin!(waiting);
-        assert!(futures_util::poll!(&mut waiting).is_pending());
-        tokio::time::advance(Duration::from_secs(2)).await;
-        assert!(tokio::time::timeout(Duration::from_secs(5), waiting).await.is_err());
     }
 }

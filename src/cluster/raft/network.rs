@@ -2,8 +2,8 @@
 
 use std::fs::File;
 use std::io;
-use std::io::Read as _;
-use std::path::PathBuf;
+use std::io::{Read as _, Seek as _, SeekFrom};
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -22,6 +22,7 @@ use tokio::sync::mpsc;
 
 use super::commit_notices::CommitNotices;
 use super::compaction;
+use super::partial_snapshot::{FileStart, PartialSnapshot};
 use super::snapshots::Snapshot;
 use super::status::Member;
 use super::types::{SnapshotMeta, TypeConfig, Vote, decode, encode};
@@ -34,9 +35,18 @@ pub(super) mod message_type {
     pub(in crate::raft) const PRE_VOTE: u32 = 3;
     pub(in crate::raft) const TRANSFER_LEADER: u32 = 4;
     pub(in crate::raft) const EXCHANGE_MARKS: u32 = 5;
+    pub(in crate::raft) const READ_PARTIAL_SNAPSHOT: u32 = 6;
 }
 
-const CHUNK_BYTES: usize = 512 << 10;
+/// These parts of openraft warn of each message that a node misses. The cluster logs once that the node is unreachable.
+pub const REPEATING_LOG_TARGETS: &[&str] = &[
+    "openraft::core::heartbeat",
+    "openraft::replication",
+    "openraft::engine::handler::replication_handler",
+];
+
+/// A chunk passes a thin link in about a second, so that both sides see the progress.
+const CHUNK_BYTES: usize = 128 << 10;
 /// Chunks of a snapshot that wait in memory to be sent.
 const MAX_QUEUED_CHUNKS: usize = 4;
 /// A snapshot transfer without progress fails after this time.
@@ -46,7 +56,7 @@ const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 type AppendResults<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
-/// Announces a snapshot. Its file follows.
+/// Announces a snapshot. The offset at which the transfer begins follows it, and then the file from there on.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct InstallSnapshotRequest {
     pub(super) vote: Vote,
@@ -108,6 +118,32 @@ impl<T: Transport> RaftClient<T> {
             .await;
         let response = response.map_err(|error| Unreachable::new(&error))?;
         decode(&response).map_err(|error| Unreachable::new(&error))
+    }
+
+    /// How many bytes of this file the node has kept from an interrupted transfer.
+    async fn received_bytes(&self, path: &Path) -> io::Result<u64> {
+        let transport = &self.factory.transport;
+        let response = transport.send(
+            &self.to,
+            message_type::READ_PARTIAL_SNAPSHOT,
+            Bytes::new(),
+            IDLE_TIMEOUT,
+        );
+        let partial = match response.await {
+            Ok(response) => decode(&response)?,
+            // The node runs an earlier release.
+            Err(PeerError::Failed { .. }) => PartialSnapshot::None,
+            Err(error) => return Err(io::Error::other(error)),
+        };
+        match partial {
+            PartialSnapshot::None => Ok(0),
+            PartialSnapshot::InTransfer => Err(io::Error::other("the node is receiving another snapshot")),
+            PartialSnapshot::Kept(theirs) => {
+                let path = path.to_owned();
+                let own = tokio::task::spawn_blocking(move || FileStart::read(&path, theirs.bytes)).await??;
+                Ok(if own == theirs { own.bytes } else { 0 })
+            }
+        }
     }
 }
 
@@ -173,10 +209,16 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for RaftClient<T> {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let unreachable = |error: io::Error| StreamingError::Unreachable(Unreachable::new(&error));
-        let file = File::open(&snapshot.snapshot).map_err(unreachable)?;
+        let mut cancel = std::pin::pin!(cancel);
+        let mut file = File::open(&snapshot.snapshot).map_err(unreachable)?;
+        let offset = tokio::select! {
+            closed = &mut cancel => return Err(StreamingError::Closed(closed)),
+            received = self.received_bytes(&snapshot.snapshot) => received.map_err(unreachable)?,
+        };
+        file.seek(SeekFrom::Start(offset)).map_err(unreachable)?;
         let bytes = file.metadata().map_err(unreachable)?.len();
         let meta = snapshot.meta;
-        let request = encode(&InstallSnapshotRequest { vote, meta, bytes }).map_err(unreachable)?;
+        let request = encode(&(InstallSnapshotRequest { vote, meta, bytes }, offset)).map_err(unreachable)?;
         let (sender, chunks) = mpsc::channel(MAX_QUEUED_CHUNKS);
         // This thread ends when `chunks` is dropped.
         tokio::task::spawn_blocking(move || read_chunks(file, &sender));

@@ -50,7 +50,9 @@ impl Settings {
         let snapshot_entries = self.snapshot_entries.max(1);
         let config = Config {
             cluster_name: "portcullis".to_owned(),
-            heartbeat_interval: self.heartbeat_ms,
+            // `heartbeats` sends them. A later answer would no longer prove a quorum.
+            enable_heartbeat: false,
+            heartbeat_interval: self.heartbeat_ms.max(self.election_min_ms / 3 * 2),
             election_timeout_min: self.election_min_ms,
             election_timeout_max: self.election_max_ms,
             // A node that was cut off must not depose a working leader when it comes back.

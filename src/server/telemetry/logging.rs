@@ -5,9 +5,13 @@ use std::io::IsTerminal;
 use std::panic::PanicHookInfo;
 use std::time::Duration;
 
+use portcullis_cluster::raft::REPEATING_LOG_TARGETS;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
 
+use super::log_limit::PeerLogLimit;
 use super::log_queue::LogQueue;
 use super::settings::{Settings, SettingsError};
 
@@ -52,7 +56,11 @@ impl Settings {
             Ok(level) => {
                 let library_level = level.min(LevelFilter::WARN);
                 let libraries = QUIET_LIBRARIES.iter().map(|name| format!(",{name}={library_level}"));
-                level.to_string() + &libraries.collect::<String>()
+                let repeating_level = level.min(LevelFilter::ERROR);
+                let repeating = REPEATING_LOG_TARGETS
+                    .iter()
+                    .map(|name| format!(",{name}={repeating_level}"));
+                level.to_string() + &libraries.chain(repeating).collect::<String>()
             }
         };
         EnvFilter::builder().parse(directives).map_err(|error| {
@@ -85,9 +93,10 @@ pub fn start(settings: &Settings) -> Result<LogFlush, SettingsError> {
         .with_writer(|| &QUEUE)
         .with_ansi(!is_json && std::io::stderr().is_terminal());
     let started = if is_json {
-        log.json().flatten_event(true).try_init()
+        let log = log.json().flatten_event(true).finish();
+        log.with(PeerLogLimit::default()).try_init()
     } else {
-        log.try_init()
+        log.finish().with(PeerLogLimit::default()).try_init()
     };
     if started.is_ok() {
         let write = || QUEUE.write_to(std::io::stderr());

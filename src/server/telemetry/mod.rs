@@ -1,13 +1,16 @@
 //! Logs, metrics and traces.
 
 mod exposition;
+mod log_limit;
 mod log_queue;
 mod logging;
 mod metrics;
 mod settings;
 mod traces;
+mod undecided;
 
 pub use self::logging::{LogFlush, start};
 pub use self::metrics::{AuthorizationCounts, DESCRIPTIONS as METRICS, RememberedCounts, Sources, routes};
 pub use self::settings::{Settings, SettingsError, TraceSettings};
 pub use self::traces::{LoginSpan, Traces};
+pub use self::undecided::{UndecidedAt, UndecidedCounts, UndecidedKind};

@@ -9,6 +9,7 @@ use portcullis_cluster::{NodeReport, NodeStatus};
 use portcullis_model::auth::{AnonymousRights, ClusterSettings, GLOBAL_CHAIN, NoAuthenticator};
 
 use crate::admin::diagnosis::backends::check_backends;
+use crate::admin::diagnosis::links::check_links;
 use crate::admin::diagnosis::nodes::{CLUSTER, check_cluster, check_members, check_node};
 use crate::admin::handle::Admin;
 use crate::admin::nodes::settings::limit_warnings;
@@ -24,6 +25,7 @@ impl Admin {
         let settings = self.store.settings();
         let mut findings = check_cluster(health.quorum, &list.nodes);
         findings.extend(check_members(&self.cluster.membership().voter_groups, &list.nodes));
+        findings.extend(check_links(&list.nodes));
         for node in &list.nodes {
             findings.extend(check_node(node, list.leader_log_index, settings.max_staleness));
         }
@@ -32,13 +34,16 @@ impl Admin {
         let open_warnings = self.open_chain_warnings();
         findings.extend(check_open_chains(&open_warnings, &settings));
         findings.extend(self.check_client_ids());
-        findings.extend(self.check_shared_topics());
+        findings.extend(self.check_tenant_topics());
+        findings.extend(self.check_group_order());
         findings.extend(self.check_shared_client_ids());
         findings.extend(self.check_forgotten_clients());
         findings.extend(self.check_limited_addresses());
         findings.extend(check_cluster_settings(&settings));
 
         let reports: Vec<_> = list.nodes.iter().filter_map(|node| node.report.as_ref()).collect();
+        findings.extend(self.check_brokers(&reports));
+        findings.extend(self.check_cold_start(&reports));
         findings.extend(self.check_root_key(&reports));
         findings.extend(reports.into_iter().flat_map(weaknesses));
         findings.extend(self.check_key_expiry());
@@ -50,6 +55,7 @@ impl Admin {
     fn check_finalised(&self, nodes: &[NodeStatus]) -> Option<Finding> {
         let versions = nodes
             .iter()
+            .filter(|node| node.voter || node.answered)
             .map(|node| node.report.as_ref().map_or(0, |report| report.newest_version));
         if versions.min()? <= self.store.cluster_version() {
             return None;

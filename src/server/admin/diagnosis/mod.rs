@@ -2,10 +2,15 @@
 
 mod addresses;
 pub(crate) mod backends;
+mod brokers;
 mod client_ids;
+mod cold_start;
 pub(crate) mod denials;
 pub(crate) mod denied_topics;
 pub(crate) mod findings;
+mod group_order;
+mod links;
 pub(crate) mod login_test;
 pub(crate) mod nodes;
 mod tasks;
+mod tenant_topics;

@@ -164,6 +164,11 @@ pub fn check_node(node: &NodeStatus, leader_log_index: u64, max_staleness: Durat
             return vec![Finding::new(Severity::Failure, "node", about, &node.error, advice)];
         }
     };
+    if report.snapshot_transfer.is_some() && !report.ready {
+        let found = format!("is not ready: {}", report.not_ready);
+        let advice = "Wait. The transfer goes on after a break.";
+        return vec![Finding::new(Severity::Failure, "node", about, found, advice)];
+    }
     let mut findings = vec![
         check_readiness(report, about),
         check_lag(report, about, leader_log_index, max_staleness),
@@ -208,7 +213,7 @@ fn check_readiness(report: &NodeReport, about: &str) -> Finding {
         let role = report.role().as_str_name().to_lowercase();
         return Finding::ok("node", about, format!("ready, {role}"));
     }
-    let found = format!("refuses logins: {}", report.not_ready);
+    let found = format!("is not ready: {}", report.not_ready);
     let advice = "Wait if it has just started. Otherwise follow the reason.";
     Finding::new(Severity::Failure, "node", about, found, advice)
 }

@@ -1,0 +1,51 @@
+//! Distance is no failure, and an absent node floods no log.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use cluster_tests::calls::{create_user, login_linearizable};
+use cluster_tests::regions::{Place, place_nodes};
+use cluster_tests::{Options, let_pass, node_binary, wait_for};
+use portcullis::wire::pb::v1::Decision;
+
+use crate::shell::Shell;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn voters_in_three_regions_work_with_the_default_timing() -> Result<()> {
+    let mut cluster = Options::as_shipped(node_binary!(), 3).with_proxies().start().await?;
+    place_nodes(&cluster, &[1, 2, 3].map(|id| (id, Place::in_region(id))).into())?;
+    let follower = cluster.client(cluster.follower().await?).await?;
+    wait_for("a write", async || {
+        Ok(Some(create_user(&follower, "ada", "lovelace").await?))
+    })
+    .await?;
+    let login = wait_for("a quorum for a read", async || {
+        Ok(Some(login_linearizable(&follower, "ada", "lovelace").await?))
+    })
+    .await?;
+    assert_eq!(login.decision(), Decision::Allow);
+    let shell = Shell::new(&cluster, 1)?;
+    wait_for("`doctor` to measure the distance", async || {
+        let findings = shell.json("doctor").await?.to_string();
+        let distance = findings
+            .split_once(" ms apart")
+            .and_then(|(before, _)| before.rsplit(' ').next());
+        Ok((distance.unwrap_or("0").parse::<u32>()? >= 150).then_some(()))
+    })
+    .await?;
+
+    let leader = cluster.leader().await?;
+    let absent = cluster.follower().await?;
+    let lines_before = cluster.node(leader)?.log().lines().count();
+    cluster.node_mut(absent)?.kill().await?;
+    cluster.wait_for_log(leader, "node unreachable").await?;
+    let_pass(Duration::from_secs(1)).await;
+    let log = cluster.node(leader)?.log();
+    // A stall of the machine can cause an election, whose requests fail too.
+    let new_lines = log.lines().skip(lines_before).filter(|line| !line.contains("vote"));
+    assert!(
+        new_lines.filter(|line| line.contains("WARN openraft::")).count() < 10,
+        "{log}"
+    );
+    cluster.passed()
+}
