@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use futures_util::future::join_all;
 use portcullis_model::auth::{BoxFuture, ClusterKey};
 use portcullis_store::{ClusterKeys, OpenKeys, WrappedKeys, WriteOptions, command};
 use tokio::sync::Mutex;
@@ -12,6 +13,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 use super::background::ticks_every;
+use super::broadcast::RequestError;
 use super::error::{ClusterError, require_accepted};
 use super::handle::{Cluster, Inner};
 use super::key_rotation::is_over;
@@ -63,6 +65,16 @@ struct CheckedKey {
 pub struct RootKeyRotation {
     pub previous_id: String,
     pub id: String,
+    /// The members that have not answered.
+    pub absent_nodes: Vec<u64>,
+}
+
+/// A root key that a majority of the voters has.
+struct DistributedKey {
+    key: ClusterKey,
+    absent_nodes: Vec<u64>,
+    /// Why members that answer do not have the key.
+    refusals: Vec<String>,
 }
 
 pub(super) fn random_key() -> Result<ClusterKey, ClusterError> {
@@ -70,6 +82,14 @@ pub(super) fn random_key() -> Result<ClusterKey, ClusterError> {
     getrandom::fill(&mut bytes)
         .map_err(|error| ClusterError::Refused(format!("no random bytes for a key: {error}")))?;
     Ok(ClusterKey::new(bytes))
+}
+
+fn missing_root_key(root: &ClusterKey, reasons: &[String]) -> ClusterError {
+    ClusterError::Refused(format!(
+        "not every node has the root key {}; {}",
+        root.id(),
+        reasons.join("; ")
+    ))
 }
 
 /// Checks that this node would find its root key after a restart, until the cluster is dropped.
@@ -127,7 +147,7 @@ impl Inner {
 
 impl Cluster {
     /// Replaces the data key, and wraps the key ring with the key of `secrets.root_key`; for `auto` that is a new one. Fails unless
-    /// every member has that key.
+    /// a majority of the voters has that key, and so has every other member that answers.
     pub fn rotate_root_key<'a>(
         &'a self,
         options: &'a WriteOptions,
@@ -135,9 +155,11 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<RootKeyRotation, ClusterError>> {
         Box::pin(async move {
             let open = self.inner.open_keys()?;
-            let root = self
-                .distribute_root_key(random_key()?, self.membership().members.len())
-                .await?;
+            let distributed = self.distribute_root_key(random_key()?).await?;
+            let root = distributed.key;
+            if !distributed.refusals.is_empty() {
+                return Err(missing_root_key(&root, &distributed.refusals));
+            }
             // The leader may have finished encrypting old records in the meantime, which changes the version.
             let latest = self.inner.open_keys()?;
             // After another rotation, the nodes drop the key that this one has distributed.
@@ -154,12 +176,13 @@ impl Cluster {
             Ok(RootKeyRotation {
                 previous_id: open.root.id(),
                 id: root.id(),
+                absent_nodes: distributed.absent_nodes,
             })
         })
     }
 
-    /// Makes sure that `needed` members have the next root key, so that it cannot be lost with this node. `auto_key` is used for `auto`.
-    async fn distribute_root_key(&self, auto_key: ClusterKey, needed: usize) -> Result<ClusterKey, ClusterError> {
+    /// Makes sure that a majority of the voters has the next root key, so that it cannot be lost with this node. `auto_key` is used for `auto`.
+    async fn distribute_root_key(&self, auto_key: ClusterKey) -> Result<DistributedKey, ClusterError> {
         let external = self
             .inner
             .keys
@@ -174,19 +197,31 @@ impl Cluster {
             id: root.id(),
             key: external.is_none().then(|| root.clone()),
         };
-        let responses = self.broadcast(request, PREPARE_TIMEOUT).await;
-        let errors: Vec<_> = responses
-            .iter()
-            .filter_map(|(id, response)| Some(format!("node {id}: {}", response.as_ref().err()?)))
-            .collect();
-        if responses.len() - errors.len() < needed {
-            return Err(ClusterError::Refused(format!(
-                "not every node has the root key {}; {}",
-                root.id(),
-                errors.join("; ")
-            )));
+        let membership = self.membership();
+        let calls = membership.members.iter().map(|(&id, member)| {
+            let request = request.clone().into();
+            async move { (id, self.request(id, member, request, PREPARE_TIMEOUT).await) }
+        });
+
+        let mut holders = Vec::new();
+        let mut absent_nodes = Vec::new();
+        let mut refusals = Vec::new();
+        for (id, response) in join_all(calls).await {
+            match response {
+                Ok(_) => holders.push(id),
+                Err(RequestError::Silent(_)) => absent_nodes.push(id),
+                Err(RequestError::Failed(why)) => refusals.push(format!("node {id}: {why}")),
+            }
         }
-        Ok(root)
+        if !membership.has_majority(|id| holders.contains(&id)) {
+            refusals.extend(absent_nodes.iter().map(|id| format!("node {id} does not answer")));
+            return Err(missing_root_key(&root, &refusals));
+        }
+        Ok(DistributedKey {
+            key: root,
+            absent_nodes,
+            refusals,
+        })
     }
 
     /// Succeeds if this node has the root key with this id, also after a restart.
@@ -255,12 +290,11 @@ impl Cluster {
 
     async fn create_key_ring(&self) -> Result<(), ClusterError> {
         let earlier = self.inner.keys.roots.lock().await.stored.last().cloned();
-        let majority = self.membership().members.len() / 2 + 1;
         let auto_key = match earlier {
             Some(key) => key,
             None => random_key()?,
         };
-        let root = self.distribute_root_key(auto_key, majority).await?;
+        let root = self.distribute_root_key(auto_key).await?.key;
         let keys = ClusterKeys {
             permanent: random_key()?,
             logins: random_key()?,

@@ -9,7 +9,7 @@ use portcullis_client::pb::peer::v1::leader_response::Response;
 use portcullis_client::pb::peer::v1::membership_change::Change;
 use portcullis_client::pb::peer::v1::{MembershipChange, RemoveNode, node_request, node_response};
 use portcullis_client::pb::v1::NodeRole;
-use portcullis_model::auth::BoxFuture;
+use portcullis_model::auth::{BoxFuture, Feature};
 use portcullis_store::{Actor, WriteOptions, command};
 
 use super::background::ticks_every;
@@ -19,6 +19,8 @@ use super::handle::{Cluster, Inner};
 use super::join::NO_ID;
 use crate::raft::{Member, Membership, VoterChange};
 
+/// Each member calls every other, so the traffic of an idle node grows with this number.
+pub const MAX_MEMBERS: usize = 32;
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a removal waits for the removed node.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -41,8 +43,25 @@ impl Cluster {
         self.change(Change::Add(member), CHANGE_TIMEOUT, is_applied).await
     }
 
-    /// Makes a learner a voter. Fails if the node lags or too few voters answer.
-    pub async fn promote_node(&self, id: u64) -> Result<(), ClusterError> {
+    /// Lets a learner have a vote, and makes it a voter. Fails if the node lags or too few voters answer.
+    pub async fn promote_node(&self, options: &WriteOptions, id: u64) -> Result<(), ClusterError> {
+        if self.inner.raft.member(id).is_none() {
+            self.inner.catch_up_with_leader().await?;
+        }
+        let member = self.inner.raft.member(id).ok_or(ClusterError::NoSuchNode(id))?;
+        if !self.inner.may_vote(id) {
+            let admission = command::AdmitNode {
+                id,
+                incarnation: member.incarnation,
+                may_vote: true,
+            };
+            self.record_admission(options, admission).await?;
+        }
+        self.ask_for_vote(id).await
+    }
+
+    /// Makes a learner a voter, if it was admitted as one.
+    pub(super) async fn ask_for_vote(&self, id: u64) -> Result<(), ClusterError> {
         let is_applied = |membership: &Membership| membership.voters.contains(&id);
         self.change(Change::Promote(id), CHANGE_TIMEOUT, is_applied).await
     }
@@ -85,6 +104,16 @@ impl Cluster {
             }
         })
     }
+}
+
+/// Refuses a further node in a cluster that has this many members.
+pub(super) fn check_room(members: usize, id: u64) -> Result<(), ClusterError> {
+    if members < MAX_MEMBERS {
+        return Ok(());
+    }
+    Err(ClusterError::Refused(format!(
+        "node {id} is not admitted, because a cluster has at most {MAX_MEMBERS} members: remove one first"
+    )))
 }
 
 /// Completes the changes that a lost leader or a lost quorum has left half done, until the cluster is dropped.
@@ -145,7 +174,10 @@ impl Inner {
     async fn add(&self, id: u64, member: Member, timeout: Duration) -> Result<(), ClusterError> {
         let _lock = self.lock_voters().await?;
         match self.check_unique(id, &member)? {
-            None => Ok(self.raft.add_learner(id, member, timeout).await?),
+            None => {
+                check_room(self.raft.status().membership.members.len(), id)?;
+                Ok(self.raft.add_learner(id, member, timeout).await?)
+            }
             Some(stored) if stored == member => Ok(()),
             Some(_) => Err(ClusterError::Refused(format!("another node has the id {id}"))),
         }
@@ -157,9 +189,21 @@ impl Inner {
         if stored != member {
             self.raft.update_member(id, member, timeout).await?;
         }
-        // A node repeats this request while a member is down. The operator must be able to remove that member meanwhile.
+        // A node repeats this request while a voter is down. The operator must be able to remove that voter meanwhile.
         drop(lock);
-        Ok(self.raft.require_membership_everywhere().await?)
+        let now = self.clock.instant();
+        self.require_keys_known(|learner| self.reports.is_answering(learner, now))
+            .await
+    }
+
+    /// Fails unless the voters and the chosen learners know the keys of all members. Other learners ask for them later.
+    async fn require_keys_known(&self, is_awaited: impl Fn(u64) -> bool) -> Result<(), ClusterError> {
+        let Membership { voters, members, .. } = self.raft.status().membership;
+        let can_ask = self.store.has(Feature::DistantLearners);
+        let awaited = members
+            .into_keys()
+            .filter(|id| !can_ask || voters.contains(id) || is_awaited(*id));
+        Ok(self.raft.require_membership_at(&awaited.collect()).await?)
     }
 
     /// Refuses a removed id, and the address or key of another member. Returns the member that has this id now.
@@ -190,6 +234,11 @@ impl Inner {
         if self.store.is_retired(id) {
             return Err(ClusterError::Refused(format!("node {id} is being removed")));
         }
+        if !self.may_vote(id) {
+            return Err(ClusterError::Refused(format!(
+                "node {id} has joined as a learner, so only `portcullis cluster promote {id}` gives it a vote"
+            )));
+        }
         let now = self.clock.instant();
         if self.reports.was_silent_within(id, now, STABLE_TIME) {
             return Err(ClusterError::Refused(format!(
@@ -199,9 +248,9 @@ impl Inner {
         }
         // A voter is promoted again: an attempt that ended half way leaves a joint membership, which this completes.
         let checked = self.raft.check_change(VoterChange::Add(id)).await?;
-        // A member that does not know the key of a leader could never catch up.
+        // The present voters must know the key of the new one, because the learners ask them for it.
         if !self.raft.status().membership.voters.contains(&id) {
-            self.raft.require_membership_everywhere().await?;
+            self.require_keys_known(|_| false).await?;
         }
         Ok(self.raft.change_voters(checked, timeout).await?)
     }
@@ -237,7 +286,7 @@ impl Inner {
         // The node is retired first: after a failure it is still a member, which learns that it was removed, and the command can be repeated.
         // In the other order its id could be used again.
         self.retire(id, member.incarnation, by, timeout).await?;
-        self.confirm_removal(id, member, timeout).await?;
+        self.confirm_removal(id, member).await?;
         if let Some(checked) = checked {
             raft.change_voters(checked, timeout).await?;
         }
@@ -264,7 +313,7 @@ impl Inner {
     }
 
     /// Asks a retired node whether it knows of its removal. Otherwise receipts name it for as long as it can decide logins.
-    async fn confirm_removal(&self, id: u64, member: &Member, timeout: Duration) -> Result<(), ClusterError> {
+    async fn confirm_removal(&self, id: u64, member: &Member) -> Result<(), ClusterError> {
         if self.store.unconfirmed_removals().iter().all(|(other, _)| *other != id) {
             return Ok(());
         }
@@ -274,8 +323,7 @@ impl Inner {
             .execute(&member.peer_node(id), question, CONFIRMATION_TIMEOUT)
             .await;
         if matches!(response, Ok(Some(node_response::Response::Result(_)))) {
-            let envelope = self.envelope(WriteOptions::system(), command::ConfirmRemoval(id).into());
-            self.propose(self.encode(&envelope)?, timeout).await?;
+            self.end_removal(id).await?;
         }
         Ok(())
     }

@@ -32,7 +32,7 @@ impl Cluster {
         })
     }
 
-    /// Replaces the key of this node. If this fails because a member is down, the node completes it later.
+    /// Replaces the key of this node. If this fails because a voter is down, the node completes it later.
     pub(super) async fn rotate_identity(&self) -> Result<(), String> {
         let tls = self.tls();
         let lock = self.inner.entry_update.lock().await;
@@ -131,7 +131,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Succeeds when every member has this entry. Asks each voter, because a node with a new address does not hear of the leader.
+    /// Succeeds when all voters have this entry, and all learners that answer. Asks each voter, because a node with a new address does not hear of the leader.
     async fn announce(&self, member: &Member) -> Result<(), String> {
         // An older copy of the data folder must not take the entry of the node that still runs.
         self.inner.raft.require_complete_log()?;
@@ -156,13 +156,16 @@ impl Cluster {
         let _missing = tokio::fs::remove_file(self.tls().folder().join(INTRODUCED_FILE)).await;
         inner.introduced.store(Arc::default());
         let is_learner = || !self.membership().voters.contains(&inner.node_id);
+        let mut logged = None;
         while !inner.settings.learner && is_learner() {
             #[expect(clippy::disallowed_methods, reason = "a node must run for a while before it votes")]
             sleep(STABLE_TIME).await;
             if self.serving().is_ok()
-                && let Err(error) = self.promote_node(inner.node_id).await
+                && let Err(error) = self.ask_for_vote(inner.node_id).await
+                && logged.as_ref() != Some(&error)
             {
                 tracing::warn!(%error, "node not promoted yet");
+                logged = Some(error);
             }
         }
     }

@@ -9,7 +9,7 @@ use openraft::{ChangeMembers, Precondition, ServerState};
 use super::error::ProposeError;
 use super::handle::Handle;
 use super::status::{Member, best_successor, entries_behind, has_answered_within};
-use super::types::{LogId, Metrics, TypeConfig};
+use super::types::{LogId, Metrics, TypeConfig, revision};
 use crate::net::NodeKey;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -46,6 +46,33 @@ impl Handle {
         membership.get_node(&id).cloned()
     }
 
+    /// The revision of the last change of the members. This works on every node.
+    pub fn membership_revision(&self) -> u64 {
+        revision(
+            self.node
+                .raft
+                .metrics()
+                .borrow_watched()
+                .membership_config
+                .log_id()
+                .as_ref(),
+        )
+    }
+
+    /// The last revision that each member has received. This is empty unless this node leads.
+    pub fn replicated(&self) -> Vec<(u64, u64)> {
+        let metrics = self.node.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let nodes = metrics.replication.iter().flatten();
+        nodes.map(|(id, last)| (*id, revision(last.as_ref()))).collect()
+    }
+
+    /// Whether a node votes. This is cheaper than [`Self::status`], and works on every node.
+    pub fn is_voter(&self, id: u64) -> bool {
+        let membership = self.node.raft.metrics().borrow_and_update().membership_config.clone();
+        membership.voter_ids().any(|voter| voter == id)
+    }
+
     /// Finds the member that has this key, and its id. This works on every node.
     pub fn member_with_key(&self, key: NodeKey) -> Option<(u64, Member)> {
         let membership = self.node.raft.metrics().borrow_and_update().membership_config.clone();
@@ -59,8 +86,8 @@ impl Handle {
             .await
     }
 
-    /// Fails unless every member has the latest membership within an election timeout. Nodes refuse keys that they have not heard of.
-    pub async fn require_membership_everywhere(&self) -> Result<(), ProposeError> {
+    /// Fails unless these members have the latest membership within an election timeout. Nodes refuse keys that they have not heard of.
+    pub async fn require_membership_at(&self, ids: &BTreeSet<u64>) -> Result<(), ProposeError> {
         let started = Instant::now();
         let mut ticks = tokio::time::interval(CHECK_INTERVAL);
         loop {
@@ -70,7 +97,7 @@ impl Handle {
                 leader: metrics.current_leader,
             })?;
             let is_behind = |id: &u64| matched.get(id).copied().flatten() < *metrics.membership_config.log_id();
-            let Some(id) = metrics.membership_config.nodes().map(|(id, _)| *id).find(is_behind) else {
+            let Some(id) = ids.iter().copied().find(is_behind) else {
                 return Ok(());
             };
             if started.elapsed() > self.election_timeout() {
@@ -119,6 +146,12 @@ impl Handle {
     pub async fn change_voters(&self, checked: CheckedChange, timeout: Duration) -> Result<(), ProposeError> {
         let change = match checked.change {
             VoterChange::Add(id) => ChangeMembers::AddVoterIds([id].into()),
+            #[cfg(feature = "planted-faults")]
+            VoterChange::Remove(_)
+                if std::env::var("PLANTED_FAULT").is_ok_and(|fault| fault == "remove-all-followers") =>
+            {
+                ChangeMembers::ReplaceAllVoters([self.metrics().id].into())
+            }
             VoterChange::Remove(id) => ChangeMembers::RemoveVoters([id].into()),
         };
         let is_unchanged = Precondition::LastMembershipLogId {

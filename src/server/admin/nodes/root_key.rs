@@ -3,7 +3,8 @@
 use portcullis_backends::{HIDDEN, named_secrets};
 use portcullis_client::pb::v1::{RootKey, RotateRootKeyResponse};
 use portcullis_cluster::RootKeyRotation;
-use portcullis_store::{Role, TICKETS_VERSION, WriteOptions, command};
+use portcullis_model::auth::Feature;
+use portcullis_store::{Role, WriteOptions, command};
 
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
@@ -17,8 +18,12 @@ impl Admin {
         is_compromised: bool,
     ) -> Result<RotateRootKeyResponse, AdminError> {
         self.ensure_linearizable().await?;
-        let RootKeyRotation { previous_id, id } = self.cluster.rotate_root_key(&call.options, is_compromised).await?;
-        if is_compromised && self.store.cluster_version() >= TICKETS_VERSION {
+        let RootKeyRotation {
+            previous_id,
+            id,
+            absent_nodes,
+        } = self.cluster.rotate_root_key(&call.options, is_compromised).await?;
+        if is_compromised && self.store.has(Feature::Tickets) {
             self.write(&WriteOptions::system(), command::AnnounceEndOfTickets)
                 .await?;
         }
@@ -35,6 +40,7 @@ impl Admin {
             previous_id,
             id,
             secrets_to_change,
+            absent_nodes,
         })
     }
 

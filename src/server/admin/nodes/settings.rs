@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use portcullis_model::auth::encoding::{EncodingError, encode};
-use portcullis_model::auth::{ClusterSettings, GuessLimit, GuessLimitChange};
+use portcullis_model::auth::{ClusterSettings, Feature, GuessLimit, GuessLimitChange};
 use portcullis_model::fields::Violation;
 use portcullis_store::{SettingsChange, command};
 
@@ -38,7 +38,7 @@ impl Admin {
         let options = &call.options;
         check(&change, violations)?;
         // Until the cluster is finalised, the limits have their defaults. A program that sends back what it has read must not be refused.
-        if self.store.cluster_version() < 2 {
+        if !self.store.has(Feature::GuessLimits) {
             let defaults = GuessLimit::default();
             change.guess_limit = GuessLimitChange::between(defaults, change.guess_limit.applied_to(defaults));
         }
