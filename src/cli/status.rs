@@ -5,11 +5,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{anyhow, ensure};
+use clap::Args;
 use portcullis_client::Client;
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_client::pb::v1::{
     Authenticator, AuthenticatorStatus, DiagnoseRequest, Finding, GetAuthenticatorStatusRequest, GetSettingsRequest,
-    ListNodesResponse,
+    ListNodesResponse, Node,
 };
 use tokio::time::{Instant, interval, timeout};
 
@@ -19,6 +20,19 @@ use super::options::GlobalOptions;
 use super::output::{OutputFormat, exit_code, join, note, print, table, warn};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+#[derive(Args, Clone, Copy, Debug, Default)]
+pub(super) struct Absence {
+    /// Succeed although learners do not answer
+    #[arg(long)]
+    allow_absent_learners: bool,
+}
+
+impl Absence {
+    const fn excuses(self, node: &Node) -> bool {
+        self.allow_absent_learners && !node.voter && !node.answered
+    }
+}
 
 struct ClusterOverview {
     client: Client,
@@ -88,22 +102,31 @@ impl StatusDetails {
 }
 
 /// Shows the cluster and names each problem. Succeeds if every node is ready and every backend answers.
-pub(super) async fn run(global: &GlobalOptions, wait: Option<Duration>) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(global: &GlobalOptions, wait: Option<Duration>, absence: Absence) -> anyhow::Result<ExitCode> {
     let ClusterOverview {
         client,
         members,
         details,
     } = match wait {
-        Some(limit) => wait_until_ready(global, limit).await?,
+        Some(limit) => wait_until_ready(global, limit, absence).await?,
         None => ClusterOverview::read(global).await?,
     };
     global.show(&members, |members| node_list(members, global.wide))?;
 
     let diagnosis = client.nodes().diagnose(DiagnoseRequest {}).await?;
     let findings = diagnosis.into_inner().findings.into_iter();
-    let expiring_keys: Vec<_> = findings.clone().filter(|finding| finding.check == "keys").collect();
+    let is_excused = |finding: &Finding| {
+        let mut excused = members.nodes.iter().filter(|node| absence.excuses(node));
+        excused.any(|node| finding.about == format!("node {}", node.id))
+    };
+    let warnings = findings
+        .clone()
+        .filter(|finding| is_shown_warning(finding) || is_excused(finding));
+    let warnings: Vec<_> = warnings.collect();
     let root_key = findings.clone().find(|finding| finding.about == "root key");
-    let outages: Vec<_> = findings.filter(|finding| is_outage(finding, &members)).collect();
+    let outages: Vec<_> = findings
+        .filter(|finding| is_outage(finding, &members) && !is_excused(finding))
+        .collect();
 
     if global.output == OutputFormat::Table {
         let details = match details {
@@ -121,14 +144,16 @@ pub(super) async fn run(global: &GlobalOptions, wait: Option<Duration>) -> anyho
         if let Some(Finding { found, .. }) = root_key {
             print(&format!("\nroot key: {found}"))?;
         }
-        if outages.is_empty() {
+        if outages.is_empty() && members.nodes.iter().any(|node| absence.excuses(node)) {
+            print("\nevery node but the absent learners is ready, and every backend answers")?;
+        } else if outages.is_empty() {
             print("\nevery node is ready, and every backend answers")?;
         }
         warn(&details.warnings);
     }
     for Finding {
         about, found, advice, ..
-    } in outages.iter().chain(&expiring_keys)
+    } in outages.iter().chain(&warnings)
     {
         note(&format!("{about}: {found}. {advice}"));
     }
@@ -138,15 +163,19 @@ pub(super) async fn run(global: &GlobalOptions, wait: Option<Duration>) -> anyho
 }
 
 /// Returns when the next node can be stopped safely. Repeats every request that needs a quorum, because a quorum can be lost for a moment.
-async fn wait_until_ready(global: &GlobalOptions, limit: Duration) -> anyhow::Result<ClusterOverview> {
+async fn wait_until_ready(
+    global: &GlobalOptions,
+    limit: Duration,
+    absence: Absence,
+) -> anyhow::Result<ClusterOverview> {
     let started = Instant::now();
     let mut ticks = interval(POLL_INTERVAL);
     let check = async || {
         let client = global.connect().await?;
-        ready_members(&client, started).await?;
+        ready_members(&client, started, absence).await?;
         let details = StatusDetails::read(&client).await?;
         // The first list can lack a new node itself. Only a member returns the details, so this list is complete.
-        let members = ready_members(&client, started).await?;
+        let members = ready_members(&client, started, absence).await?;
         require_one_cluster(&client).await?;
         anyhow::Ok(ClusterOverview {
             client,
@@ -168,11 +197,11 @@ async fn wait_until_ready(global: &GlobalOptions, limit: Duration) -> anyhow::Re
 }
 
 /// Fails unless there is a leader, and every member has reported since `started` that it is ready.
-async fn ready_members(client: &Client, started: Instant) -> anyhow::Result<ListNodesResponse> {
+async fn ready_members(client: &Client, started: Instant, absence: Absence) -> anyhow::Result<ListNodesResponse> {
     let waited = started.elapsed();
     let members = list_nodes(client).await?;
     ensure!(members.leader != 0, "the cluster has no leader");
-    for node in &members.nodes {
+    for node in members.nodes.iter().filter(|node| !absence.excuses(node)) {
         ensure!(node.ready, "node {}: {}", node.id, node.error);
         ensure!(!node.joining, "node {} does not vote yet", node.id);
         // An earlier report can be from before a restart.
@@ -197,6 +226,14 @@ async fn require_one_cluster(client: &Client) -> anyhow::Result<()> {
         );
     }
     Ok(())
+}
+
+/// Whether clients notice a problem now or soon, although the cluster works.
+fn is_shown_warning(finding: &Finding) -> bool {
+    if finding.check == "clock" {
+        return finding.severity() == Severity::Failure;
+    }
+    finding.severity() == Severity::Warning && ["keys", "brokers", "backend", "links"].contains(&finding.check.as_str())
 }
 
 /// Whether a node or a backend does not work now. `doctor` also reports what may fail later.
@@ -243,8 +280,6 @@ fn status_on(node: u64, status: &AuthenticatorStatus) -> String {
 
 #[cfg(test)]
 mod tests {
-    use portcullis_client::pb::v1::Node;
-
     use super::*;
 
     fn members(disk_low: bool) -> ListNodesResponse {

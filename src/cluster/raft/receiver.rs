@@ -1,23 +1,22 @@
 //! Handles the messages of other nodes.
 
-use std::fs::File;
-use std::io::Write as _;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use std::{fs, io};
 
 use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
+use portcullis_store::Store;
 use portcullis_store::disk::DiskState;
 use portcullis_store::journal::JournalContents;
-use portcullis_store::{PacedFile, Store};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 
 use super::handle::{Handle, RaftNode};
 use super::network::{InstallSnapshotRequest, message_type};
+use super::partial_snapshot::{FileStart, PartialSnapshot, SnapshotProgress, TransferError};
 use super::settings::Settings;
 use super::snapshots;
 use super::snapshots::Snapshot;
@@ -40,6 +39,16 @@ impl Handle {
         self.node.handle_message(message_type, &payload).await
     }
 
+    /// The time since a leader has last called this node. `None` if none has since the start.
+    pub fn since_leaders_call(&self) -> Option<Duration> {
+        self.node.called_at.lock().map(|at| at.elapsed())
+    }
+
+    /// How much of a snapshot this node has, while it receives or loads one.
+    pub fn snapshot_progress(&self) -> Option<SnapshotProgress> {
+        self.node.snapshots.transfer.progress()
+    }
+
     /// Receives a snapshot and installs it. The sender of `chunks` sends an error if the transfer is interrupted.
     pub async fn receive_snapshot(
         &self,
@@ -59,6 +68,7 @@ impl RaftNode {
         match message_type {
             message_type::APPEND_ENTRIES => {
                 let request: AppendEntriesRequest<TypeConfig> = decode_request(payload)?;
+                *self.called_at.lock() = Some(Instant::now());
                 guard.check_append(&request)?;
                 // An error of the journal would end the process. Heartbeats have no entries and are accepted.
                 if !request.entries.is_empty() && self.disk.state() == DiskState::Full {
@@ -86,7 +96,21 @@ impl RaftNode {
                 let response = guard.exchange(&decode_request(payload)?);
                 encode(&response).map_err(|error| error.to_string())
             }
+            message_type::READ_PARTIAL_SNAPSHOT => {
+                encode(&self.partial_snapshot().await).map_err(|error| error.to_string())
+            }
             _ => Err(format!("the type {message_type} of a consensus message is unknown")),
+        }
+    }
+
+    async fn partial_snapshot(&self) -> PartialSnapshot {
+        let Ok(_receiving) = self.receiving.try_lock() else {
+            return PartialSnapshot::InTransfer;
+        };
+        let path = self.snapshots.incoming();
+        match tokio::task::spawn_blocking(move || FileStart::read(&path, u64::MAX)).await {
+            Ok(Ok(start)) => PartialSnapshot::Kept(start),
+            _ => PartialSnapshot::None,
         }
     }
 
@@ -105,16 +129,19 @@ impl RaftNode {
                 "the last snapshot failed, and the next attempt is not due yet: {error}"
             ));
         }
+        // A leader of an earlier release sends no offset.
+        let offset = decode::<(InstallSnapshotRequest, u64)>(request).map_or(0, |(_, offset)| offset);
         let request: InstallSnapshotRequest = decode_request(request)?;
         self.rollback_guard.check_leader(request.vote.leader_id.node_id)?;
         let node = Arc::clone(&self);
         let announced = request.clone();
-        let loaded = tokio::task::spawn_blocking(move || node.load_snapshot(&announced, chunks));
+        let loaded = tokio::task::spawn_blocking(move || node.load_snapshot(&announced, offset, chunks));
         let snapshot = Snapshot {
             meta: request.meta,
             snapshot: loaded.await.map_err(|panic| panic.to_string())??,
         };
         let installed = self.raft.install_full_snapshot(request.vote, snapshot).await;
+        self.snapshots.transfer.end();
         // openraft may have ignored the snapshot. Deleting the loaded state blocks.
         if let Some(unused) = self.snapshots.loaded().take() {
             tokio::task::spawn_blocking(move || drop(unused));
@@ -127,14 +154,30 @@ impl RaftNode {
     fn load_snapshot(
         &self,
         announced: &InstallSnapshotRequest,
+        offset: u64,
         chunks: mpsc::Receiver<Result<Bytes, String>>,
     ) -> Result<PathBuf, String> {
         let path = self.snapshots.incoming();
-        let loaded = self
-            .write_snapshot(&path, announced.bytes, chunks)
+        let progress = SnapshotProgress {
+            received: offset,
+            total: announced.bytes,
+        };
+        let transfer = &self.snapshots.transfer;
+        let space = self.disk.check_snapshot_space(announced.bytes.saturating_sub(offset));
+        let written = match space
+            .map_err(TransferError::Disk)
+            .and_then(|()| transfer.receive(&path, progress, chunks))
+        {
+            Ok(()) => Ok(()),
+            Err(TransferError::Interrupted(why)) => return Err(format!("the snapshot is incomplete: {why}")),
+            Err(TransferError::TooLong) => Err(format!("it has more than the announced {} bytes", announced.bytes)),
+            Err(TransferError::Disk(error)) => Err(self.record_failure(error)),
+        };
+        let loaded = written
             .and_then(|()| self.check_snapshot(&path, &announced.meta))
             .and_then(|()| self.load_if_newer(&path, &announced.meta));
         if let Err(why) = loaded {
+            transfer.end();
             let _ = fs::remove_file(&path);
             return Err(format!("the snapshot is refused: {why}"));
         }
@@ -148,30 +191,6 @@ impl RaftNode {
             *self.snapshots.loaded() = Some(loaded);
         }
         Ok(())
-    }
-
-    fn write_snapshot(
-        &self,
-        path: &Path,
-        bytes: u64,
-        mut chunks: mpsc::Receiver<Result<Bytes, String>>,
-    ) -> Result<(), String> {
-        let disk_error = |error: io::Error| self.record_failure(error);
-        self.disk.check_snapshot_space(bytes).map_err(disk_error)?;
-        let mut output = PacedFile::new(File::create(path).map_err(disk_error)?);
-        let mut received = 0;
-        while let Some(chunk) = chunks.blocking_recv() {
-            let chunk = chunk?;
-            received += chunk.len() as u64;
-            if received > bytes {
-                break;
-            }
-            output.write_all(&chunk).map_err(disk_error)?;
-        }
-        if received != bytes {
-            return Err(format!("{received} bytes were received, {bytes} were announced"));
-        }
-        output.into_inner().sync_all().map_err(disk_error)
     }
 
     fn check_snapshot(&self, path: &Path, announced: &SnapshotMeta) -> Result<(), String> {

@@ -221,7 +221,12 @@ impl RollbackGuard {
         let senders_mark = metrics.last_applied.min(saved.get(&self.own_id).copied());
         let voters = metrics.membership_config.get_joint_config();
         let mut exchanges = Vec::new();
+        let is_voter = |id: u64| voters.iter().any(|group| group.contains(&id));
         for (&id, member) in metrics.membership_config.nodes().filter(|(id, _)| **id != self.own_id) {
+            // Only the responses of voters decide, so two learners spare their links.
+            if !is_voter(self.own_id) && !is_voter(id) {
+                continue;
+            }
             let request = MarksRequest {
                 from: self.own_id,
                 senders_mark,

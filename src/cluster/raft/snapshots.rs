@@ -10,12 +10,15 @@ use std::{fs, io};
 use parking_lot::{Mutex, MutexGuard};
 use portcullis_store::{AppliedState, LoadedSnapshot, SnapshotHeader, Store, StoreError};
 
+use super::partial_snapshot::Transfer;
 use super::types::{SnapshotMeta, TypeConfig, decode_optional};
 
 const KEPT_SNAPSHOTS: usize = 2;
 const EXTENSION: &str = "snap";
-/// Extensions of incomplete files.
-const INCOMPLETE: [&str; 2] = ["part", "tmp"];
+/// The extension of a file that this node has not written to its end.
+const INCOMPLETE: &str = "tmp";
+/// The start of a snapshot whose transfer has not gone on for this time is deleted.
+const PARTIAL_KEPT_FOR: Duration = Duration::from_secs(24 * 3600);
 
 /// The pause after the first failure. It doubles with each further one.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
@@ -31,6 +34,7 @@ pub(super) struct Snapshots {
     /// The loaded state of a received snapshot, until openraft installs it.
     loaded: Arc<Mutex<Option<LoadedSnapshot>>>,
     pub(super) failure: SnapshotFailure,
+    pub(super) transfer: Transfer,
 }
 
 impl Snapshots {
@@ -40,15 +44,27 @@ impl Snapshots {
         for file in fs::read_dir(&dir)? {
             let path = file?.path();
             let extension = path.extension().and_then(|extension| extension.to_str());
-            if extension.is_some_and(|extension| INCOMPLETE.contains(&extension)) {
+            if extension == Some(INCOMPLETE) {
                 fs::remove_file(path)?;
             }
         }
-        Ok(Self {
+        let snapshots = Self {
             dir,
             loaded: Arc::default(),
             failure: SnapshotFailure::default(),
-        })
+            transfer: Transfer::default(),
+        };
+        snapshots.delete_abandoned_transfer();
+        Ok(snapshots)
+    }
+
+    fn delete_abandoned_transfer(&self) {
+        let modified = fs::metadata(self.incoming()).and_then(|file| file.modified());
+        if modified.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > PARTIAL_KEPT_FOR))
+            && let Err(error) = fs::remove_file(self.incoming())
+        {
+            tracing::warn!(%error, "cannot delete the start of a snapshot");
+        }
     }
 
     pub(super) fn path(&self, index: u64) -> PathBuf {
@@ -76,6 +92,7 @@ impl Snapshots {
     }
 
     pub(super) fn prune(&self) {
+        self.delete_abandoned_transfer();
         for (_, path) in list(&self.dir).into_iter().skip(KEPT_SNAPSHOTS) {
             if let Err(error) = fs::remove_file(&path) {
                 tracing::warn!(path = %path.display(), %error, "cannot delete an old snapshot");
@@ -214,13 +231,17 @@ mod tests {
     }
 
     #[test]
-    fn incomplete_snapshots_are_deleted_at_the_start() {
+    fn incomplete_snapshots_are_deleted_at_the_start_unless_their_transfer_can_go_on() {
         let dir = TempDir::new().unwrap();
         let snapshots = Snapshots::open(dir.path().to_owned()).unwrap();
         let incomplete = [snapshots.incoming(), dir.path().join(".random.tmp")];
         for path in incomplete.iter().chain([&snapshots.path(5)]) {
             fs::write(path, "half").unwrap();
         }
+        Snapshots::open(dir.path().to_owned()).unwrap();
+        let partial = File::open(snapshots.incoming()).unwrap();
+        let written_at = partial.metadata().unwrap().modified().unwrap();
+        partial.set_modified(written_at - 2 * PARTIAL_KEPT_FOR).unwrap();
         Snapshots::open(dir.path().to_owned()).unwrap();
         assert!(incomplete.iter().all(|path| !path.exists()) && snapshots.path(5).exists());
     }

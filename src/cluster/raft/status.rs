@@ -8,6 +8,7 @@ use portcullis_client::pb::peer::v1 as pb;
 use portcullis_client::pb::v1::NodeRole;
 use serde::{Deserialize, Serialize};
 
+use super::membership::has_majority;
 use super::types::{Metrics, revision};
 use crate::net::NodeKey;
 use crate::wire::PeerNode;
@@ -69,6 +70,15 @@ pub struct Membership {
     pub voter_groups: Vec<BTreeSet<u64>>,
     /// Voters and learners.
     pub members: BTreeMap<u64, Member>,
+    /// The revision of the last change.
+    pub revision: u64,
+}
+
+impl Membership {
+    /// Whether the nodes that `counts` selects are a majority of the voters.
+    pub fn has_majority(&self, counts: impl Fn(u64) -> bool) -> bool {
+        has_majority(&self.voter_groups, counts)
+    }
 }
 
 /// The state of consensus on this node. Indexes begin with 1; 0 means that there is no entry.
@@ -93,6 +103,7 @@ impl From<&Metrics> for Status {
             voters: stored.voter_ids().collect(),
             voter_groups: stored.get_joint_config().clone(),
             members: stored.nodes().map(|(id, member)| (*id, member.clone())).collect(),
+            revision: revision(stored.log_id().as_ref()),
         };
         Self {
             role: match metrics.state {

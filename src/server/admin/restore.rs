@@ -91,6 +91,8 @@ impl Admin {
             allows_no_match: Some(old.allows_no_match),
             denies_forgotten: Some(old.denies_forgotten),
             client_id_prefix: Some(old.client_id_prefix),
+            // A version from before this setting would turn it off.
+            shares_tenant_topics: None,
         };
         Command::from(command.without_unchanged(&present))
     }

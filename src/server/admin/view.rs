@@ -2,13 +2,12 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
-use std::time::Instant;
 
 use portcullis_backends::user_source;
 use portcullis_client::pb::v1::{Finding, ImportTemplate, ObjectVersion};
 use portcullis_model::auth::{
     Access, AuthenticatorKey, ChainRules, ClientIdentity, Credentials, DeniedLogin, Link, NameKind, NameProof,
-    Patience, Permission, RequestedNamespace, SourceCall, Timestamp, UserDirectory as _, UserKey, UserOwner,
+    Patience, Permission, RequestedNamespace, SourceCall, Timestamp, UserDirectory as _, UserKey, UserOwner, Waiter,
 };
 use portcullis_store::{AccountRecord, OperatorRecord, Role, SessionRecord, VersionedObject};
 
@@ -304,19 +303,18 @@ impl ClusterView {
             name_proof,
             identity: &identity,
             revision: self.admin.revision(),
+            keeps_certificate: true,
         };
         let view = StoreView {
+            chains: reconciler.chains(),
             store,
             sent: client,
             now: self.admin.clock.now(),
         };
-        let mut rules = rules_at_login(login, reconciler.chains(), view);
+        let mut rules = rules_at_login(login, view);
         let call = SourceCall {
             sent: client,
-            patience: Patience {
-                deadline: Instant::now() + super::DEFAULT_TIMEOUT,
-                blocks_broker: false,
-            },
+            patience: Patience::of(Waiter::Caller, super::DEFAULT_TIMEOUT),
             clock: &*self.admin.clock,
         };
         rules.ask_sources(access, call).await;

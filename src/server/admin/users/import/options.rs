@@ -86,8 +86,8 @@ pub struct ImportOptions {
     pub has_preview: bool,
     /// The import sets it if the cluster cannot store namespaces, groups and rotations yet.
     pub is_before_finalising: bool,
-    /// The import sets it if the cluster can have nodes that ignore some rules.
-    pub has_older_nodes: bool,
+    /// Rows must not have rules that the older nodes of this version would not obey.
+    pub cluster_version: u32,
     /// The import sets it if the cluster cannot merge while it applies a batch, so that this node has to.
     pub merges_on_this_node: bool,
     /// The import sets it if the names of the authenticator can begin with a namespace.
@@ -117,7 +117,7 @@ impl From<ImportUsersHeader> for ImportOptions {
             merges_on_this_node: false,
             owner: user_database(&header.chain, &header.authenticator).in_namespace(&header.namespace),
             is_before_finalising: false,
-            has_older_nodes: false,
+            cluster_version: portcullis_store::NEWEST_VERSION,
             prefixes: None,
             dry_run: header.dry_run,
             compares_passwords: header.compare_passwords,

@@ -16,6 +16,7 @@ const MAX_BAD_ROWS: usize = 1000;
 pub(super) struct ProgressReporter {
     pub(super) progress: ImportUsersProgress,
     weak_hashes: BTreeMap<&'static str, u64>,
+    has_named_slow_node: bool,
     pub(super) messages: mpsc::Sender<Result<ImportUsersProgress, AdminError>>,
 }
 
@@ -30,6 +31,7 @@ impl ProgressReporter {
         Self {
             progress,
             weak_hashes: BTreeMap::new(),
+            has_named_slow_node: false,
             messages,
         }
     }
@@ -72,6 +74,14 @@ impl ProgressReporter {
             *self.weak_hashes.entry(name).or_default() += count;
         }
         self.send();
+    }
+
+    /// Says once why the import is slow.
+    pub(super) fn warn_of_slow_node(&mut self, node: u64) {
+        if !std::mem::replace(&mut self.has_named_slow_node, true) {
+            let warning = format!("node {node} receives changes slowly, and the import keeps to its pace");
+            self.progress.warnings.push(warning);
+        }
     }
 
     /// Sends the progress, unless the caller has earlier messages to read: the next message contains everything.

@@ -92,7 +92,7 @@ pub(super) struct RowChecker {
     namespace: String,
     prefixes: Option<PrefixReader>,
     is_before_finalising: bool,
-    has_older_nodes: bool,
+    cluster_version: u32,
     /// The last row of each user, by the hash of its name: the names would take too much memory.
     seen: HashMap<u64, SeenRow>,
     hasher: RandomState,
@@ -105,7 +105,7 @@ impl RowChecker {
             namespace: options.owner.namespace().to_owned(),
             prefixes: options.prefixes.clone(),
             is_before_finalising: options.is_before_finalising,
-            has_older_nodes: options.has_older_nodes,
+            cluster_version: options.cluster_version,
             passwords: PasswordReader::new(options, algorithms),
             seen: HashMap::new(),
             hasher: RandomState::new(),
@@ -189,9 +189,7 @@ impl RowChecker {
         faults.extend(check_attributes(&record.attributes));
         record.acl = or_fault("acl", rules(row.acl.take()), faults);
         faults.extend(check_rules(&record.acl));
-        if self.has_older_nodes {
-            faults.extend(check_for_older_nodes(&record.acl));
-        }
+        faults.extend(check_for_older_nodes(&record.acl, self.cluster_version));
         record.client_id = or_fault("client_id", text(row.client_id.take()), faults).unwrap_or_default();
         faults.extend(check_client_id(&record.client_id));
         check_text(line, &record.client_id, &mut self.warnings);

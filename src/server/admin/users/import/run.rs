@@ -8,10 +8,9 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use portcullis_client::pb::v1::ImportUsersProgress;
 use portcullis_hash::{HashError, Lane};
-use portcullis_model::auth::{PasswordRecord, Secret, UserDirectory as _, UserRecord};
+use portcullis_model::auth::{Feature, PasswordRecord, Secret, UserDirectory as _, UserRecord};
 use portcullis_store::{
-    Command, ImportCounts, MERGE_VERSION, NewUser, OnConflict, Outcome, StatedFields, TypedOutcome, WriteResponse,
-    command,
+    Command, ImportCounts, NewUser, OnConflict, Outcome, StatedFields, TypedOutcome, WriteResponse, command,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::spawn_blocking;
@@ -140,8 +139,8 @@ impl Admin {
     ) -> Result<ImportMessages, AdminError> {
         audit_object(&options.owner, "");
         options.is_before_finalising = self.has_first_version();
-        options.has_older_nodes = !self.obeys_all_rules();
-        options.merges_on_this_node = options.merges && self.store.cluster_version() < MERGE_VERSION;
+        options.cluster_version = self.store.cluster_version();
+        options.merges_on_this_node = options.merges && !self.store.has(Feature::MergingImports);
         options.prefixes = self.prefix_reader(&options.owner);
         let algorithms = Algorithms::new(&options, self.algorithm_of(&options.owner)?)?;
         let id = match options.request_id.as_str() {
@@ -232,6 +231,9 @@ impl ImportTask {
                 },
                 _ = ticks.tick() => {
                     report.progress.hashed_passwords = self.hashed.load(Ordering::Relaxed);
+                    if let Some(node) = self.admin.cluster.slow_node() {
+                        report.warn_of_slow_node(node);
+                    }
                     report.send();
                 }
                 () = report.messages.closed(), if !self.options.all_or_nothing => return Ok(()),
@@ -412,13 +414,15 @@ impl ImportTask {
     ) -> Result<Outcome, AdminError> {
         // Rows that this node has merged would become outdated while they wait.
         let can_wait = !self.options.merges_on_this_node;
-        let deadline = Instant::now() + QUORUM_TIMEOUT;
+        // The first attempt can have waited long for a slow member.
+        let mut deadline = None;
         let WriteResponse { outcome, first_attempt } = loop {
             let result = self.admin.cluster.write_once(options, command.clone()).await;
             let error = match result {
                 Ok(response) => break response,
                 Err(error) => AdminError::from(error),
             };
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + QUORUM_TIMEOUT);
             if !can_wait || !may_lack_leader(&error) || Instant::now() >= deadline {
                 return Err(error);
             }

@@ -236,7 +236,7 @@ mod tests {
         for value in [json!(rule.to_string()), rule, json!("allow publish a/#\n")] {
             assert_eq!(rules(value).unwrap(), expected);
         }
-        assert_eq!(rules(json!({"pub": ["a/#"]})).unwrap().len(), 3);
+        assert_eq!(rules(json!({"pub": ["a/#"]})).unwrap().len(), 4);
         assert!(rules(json!({"publish": ["a/#"]})).is_err());
     }
 }
