@@ -8,16 +8,18 @@ use anyhow::Context as _;
 use clap::Subcommand;
 use portcullis_client::Client;
 use portcullis_client::pb::v1::{
-    CreateJoinTokenRequest, ExportRootKeyRequest, FinaliseRequest, InitClusterRequest, InitClusterResponse,
-    ListNodesRequest, ListNodesResponse, MembershipResponse, Node, NodeRole, PromoteNodeRequest, RemoveNodeRequest,
-    RotateIdentityRequest, RotateRootKeyRequest, RotateRootKeyResponse, TakeSnapshotRequest, TransferLeadershipRequest,
+    AuditEvent, CreateJoinTokenRequest, ExportRootKeyRequest, FinaliseRequest, FinaliseResponse, InitClusterRequest,
+    InitClusterResponse, ListNodesRequest, ListNodesResponse, MembershipResponse, Node, NodeRole, PromoteNodeRequest,
+    RemoveNodeRequest, RotateIdentityRequest, RotateRootKeyRequest, RotateRootKeyResponse, TakeSnapshotRequest,
+    TransferLeadershipRequest,
 };
+use portcullis_server::words::changes::sentence;
 
 use super::confirmation::Confirmation;
 use super::input::{confirm, read_key};
 use super::layout::screen;
 use super::options::{GlobalOptions, duration};
-use super::output::{Column, bytes, fields, list, note, span, without, yes_no};
+use super::output::{Column, bytes, fields, list, note, span, time, warn, without, yes_no};
 use super::setup_token;
 
 /// Timeout of requests that copy or write the whole state.
@@ -25,6 +27,7 @@ const STATE_TIMEOUT: Duration = Duration::from_secs(600);
 /// This timeout is longer than the leader takes for a change of the members, so that its answer arrives.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(45);
 const ROOT_KEY_TIMEOUT: Duration = Duration::from_secs(60);
+const MAX_SHOWN_CHANGES: usize = 50;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
@@ -51,6 +54,9 @@ Example:
         /// How long the token is valid, at most 24h
         #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration)]
         ttl: Duration,
+        /// The node gets no vote, whatever its configuration says, until you promote it
+        #[arg(long)]
+        learner: bool,
     },
     /// Explain how to add a node with `join-token`
     #[command(hide = true)]
@@ -77,7 +83,7 @@ Example:
         /// Node ID
         #[arg(value_parser = node_id)]
         id: u64,
-        /// The node or its disk was stolen: also replace the keys of the cluster, and list the secrets to change
+        /// The node or its disk was stolen: also replace the keys of the cluster, and list what to change or review
         ///
         /// Existing backups still need the old root key, so export it first.
         #[arg(long)]
@@ -130,7 +136,13 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
         Status => global.show(&list_nodes(&client).await?, |nodes| {
             node_list(nodes, screen().stdout.is_none())
         })?,
-        JoinToken { ttl } => create_join_token(&client, ttl, global).await?,
+        JoinToken { ttl, learner } => {
+            let request = CreateJoinTokenRequest {
+                ttl: Some(ttl.into()),
+                learner,
+            };
+            create_join_token(&client, request, global).await?;
+        }
         RotateIdentity { id } => {
             let response = nodes.rotate_identity(RotateIdentityRequest { id }).await?;
             global.show(response.get_ref(), |response| {
@@ -142,9 +154,7 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
             global.show(nodes.promote_node(request).await?.get_ref(), membership)?;
         }
         Backup { file } => super::backup::backup(&client, &file).await?,
-        Finalise => global.show(nodes.finalise(FinaliseRequest {}).await?.get_ref(), |response| {
-            format!("The cluster version is {}", response.cluster_version)
-        })?,
+        Finalise => global.show(nodes.finalise(FinaliseRequest {}).await?.get_ref(), finalised)?,
         RotateRootKey(confirmation) => {
             let question = "Existing backups need the present root key, and the nodes delete it.\nHave you saved it?";
             anyhow::ensure!(
@@ -159,7 +169,9 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
         )?,
         Remove { id, compromised } => {
             let request = RemoveNodeRequest { id, compromised };
-            global.show(nodes.remove_node(request).await?.get_ref(), membership)?;
+            let response = nodes.remove_node(request).await?.into_inner();
+            global.show(&response, |response| membership(response) + &traces_of_node(response))?;
+            warn(&response.warnings);
             if compromised {
                 rotate_root_key(global, RotateRootKeyRequest { compromised })
                     .await
@@ -183,12 +195,12 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
     Ok(ExitCode::SUCCESS)
 }
 
-async fn create_join_token(client: &Client, ttl: Duration, global: &GlobalOptions) -> anyhow::Result<()> {
-    let created = client
-        .nodes()
-        .create_join_token(CreateJoinTokenRequest { ttl: Some(ttl.into()) })
-        .await?
-        .into_inner();
+async fn create_join_token(
+    client: &Client,
+    request: CreateJoinTokenRequest,
+    global: &GlobalOptions,
+) -> anyhow::Result<()> {
+    let created = client.nodes().create_join_token(request).await?.into_inner();
     global.show(&created, |created| created.token.clone())?;
     note(&format!(
         "Valid for {}. Put the token into a file on the new node, and start it:\n  \
@@ -222,6 +234,14 @@ async fn rotate_root_key(global: &GlobalOptions, request: RotateRootKeyRequest) 
     global.show(nodes.rotate_root_key(request).await?.get_ref(), rotated_root_key)
 }
 
+fn finalised(response: &FinaliseResponse) -> String {
+    let mut text = format!("The cluster version is {}", response.cluster_version);
+    for id in &response.absent_nodes {
+        text += &format!("\nNode {id} does not answer. If its release is older, upgrade it before it returns.");
+    }
+    text
+}
+
 fn rotated_root_key(response: &RotateRootKeyResponse) -> String {
     let id = &response.id;
     let previous = &response.previous_id;
@@ -231,6 +251,9 @@ fn rotated_root_key(response: &RotateRootKeyResponse) -> String {
         format!("The root key is now {id}. Older snapshots need the key {previous}.")
     };
     text += "\nThe leader encrypts all records with a new data key.";
+    for id in &response.absent_nodes {
+        text += &format!("\nNode {id} does not answer. It will fetch an `auto` key; another one needs its source.");
+    }
     for secret in &response.secrets_to_change {
         text += &format!("\nChange {secret}.");
     }
@@ -285,6 +308,14 @@ fn hashing(node: &Node) -> String {
 
 fn remarks(node: &Node) -> String {
     let mut remarks = vec![node.error.clone()];
+    // A node that is not ready names the transfer as its reason.
+    if let Some(transfer) = node.snapshot_transfer.filter(|_| node.ready) {
+        let received = bytes(transfer.received_bytes);
+        remarks.push(format!(
+            "receiving a snapshot: {received} of {}",
+            bytes(transfer.total_bytes)
+        ));
+    }
     if node.disk_low {
         remarks.push("disk almost full".to_owned());
     }
@@ -313,6 +344,32 @@ fn membership(response: &MembershipResponse) -> String {
         ("learners", join_ids(&response.learners)),
         ("revision", response.revision.to_string()),
     ])
+}
+
+/// What the removal of a compromised node has ended, and what the operator must look at.
+fn traces_of_node(response: &MembershipResponse) -> String {
+    let mut text = String::new();
+    for id in &response.deleted_keys {
+        text += &format!("\nThe admin key {id} was recovered on that node, and is deleted.");
+    }
+    let changes = &response.changes_to_review;
+    if changes.is_empty() {
+        return text;
+    }
+    let columns: &[Column<AuditEvent>] = &[
+        ("TIME", |event| time(event.time.as_ref())),
+        ("BY", |event| event.actor.clone()),
+        ("CHANGE", |event| sentence(event, &event.name)),
+    ];
+    text += "\n\nThese changes came from that node or its keys. Undo those that are not yours:\n";
+    text += &list(columns, changes.iter().take(MAX_SHOWN_CHANGES));
+    if changes.len() > MAX_SHOWN_CHANGES {
+        text += &format!(
+            "\nTo see all {}, repeat this command with `--output json`.",
+            changes.len()
+        );
+    }
+    text + "\n"
 }
 
 fn join_ids(ids: &[u64]) -> String {

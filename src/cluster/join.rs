@@ -72,7 +72,9 @@ impl Cluster {
     async fn try_to_join(&self) -> Result<JoinOutcome, String> {
         let inner = &self.inner;
         if let Some(token) = &inner.secrets.own_token {
-            return inner.ask_to_join(&inner.settings.join, token).await;
+            let outcome = inner.ask_to_join(&inner.settings.join, token).await;
+            inner.readiness.join_error.store(outcome.clone().err().map(Arc::new));
+            return outcome;
         }
         let own = &inner.addresses.peer;
         let secret = match &inner.secrets.shared {
@@ -185,6 +187,7 @@ impl Inner {
             token_id: secret.token_id.clone(),
             proof: secret.proof(ProofSide::Client, keys(key)).into(),
             member,
+            stays_learner: self.settings.learner,
         };
         match self.peers.join(address, request, JOIN_TIMEOUT).await {
             Ok((key, response)) if secret.accepts(&response.proof, ProofSide::Server, keys(key)) => Ok(response),

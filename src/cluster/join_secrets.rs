@@ -33,6 +33,15 @@ pub(super) struct JoinSecret {
     secret: Secret,
     /// The author of a token is known only to the node that has issued it.
     pub(super) author: Option<TokenAuthor>,
+    pub(super) usage: TokenUse,
+}
+
+/// Which nodes a secret admits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TokenUse {
+    /// The configuration of the node says whether it gets a vote.
+    AnyNode,
+    Learner,
 }
 
 /// The credential with which an operator has created a join token. The token works only as long as that credential.
@@ -43,6 +52,13 @@ pub enum TokenAuthor {
 }
 
 impl TokenAuthor {
+    pub(super) fn name(&self) -> &str {
+        match self {
+            Self::Key { id, .. } => id,
+            Self::Account { name, .. } => name,
+        }
+    }
+
     pub(super) fn is_admin(&self, store: &Store, now: Timestamp) -> bool {
         match self {
             Self::Key { id, secret_hash } => store.operator(id).is_some_and(|key| {
@@ -141,6 +157,7 @@ impl JoinSecrets {
                 token_id: String::new(),
                 secret,
                 author: None,
+                usage: TokenUse::AnyNode,
             });
         }
         if !settings.join.is_empty() && !is_member {
@@ -151,7 +168,13 @@ impl JoinSecrets {
         Ok(secrets)
     }
 
-    pub(super) fn issue(&self, author: TokenAuthor, ttl: Duration, now: Instant) -> Result<String, String> {
+    pub(super) fn issue(
+        &self,
+        author: TokenAuthor,
+        usage: TokenUse,
+        ttl: Duration,
+        now: Instant,
+    ) -> Result<String, String> {
         let mut issued = self.valid_tokens(now);
         if issued.len() >= MAX_TOKENS {
             return Err(format!(
@@ -166,6 +189,7 @@ impl JoinSecrets {
             token_id: hex::encode(id),
             secret: Secret::new(token.as_str()),
             author: Some(author),
+            usage,
         };
         issued.insert(
             hex::encode(id),
@@ -240,6 +264,7 @@ pub(super) fn parse_token(secret: Secret) -> Option<JoinSecret> {
         token_id: id.to_owned(),
         secret,
         author: None,
+        usage: TokenUse::AnyNode,
     })
 }
 
@@ -269,7 +294,12 @@ mod tests {
     fn a_token_admits_one_node_on_a_direct_connection_until_it_expires() {
         let secrets = JoinSecrets::default();
         let clock = TestClock::default();
-        let token = parse_token(Secret::new(secrets.issue(author(), TTL, clock.instant()).unwrap())).unwrap();
+        let token = parse_token(Secret::new(
+            secrets
+                .issue(author(), TokenUse::AnyNode, TTL, clock.instant())
+                .unwrap(),
+        ))
+        .unwrap();
         let admits = |proven, caller, id| {
             let proof = token.proof(ProofSide::Client, proven);
             secrets
@@ -294,12 +324,12 @@ mod tests {
         let clock = TestClock::default();
         assert_eq!(
             (0..100)
-                .flat_map(|_| secrets.issue(author(), TTL, clock.instant()))
+                .flat_map(|_| secrets.issue(author(), TokenUse::AnyNode, TTL, clock.instant()))
                 .count(),
             MAX_TOKENS
         );
         clock.advance(TTL);
-        assert!(secrets.issue(author(), TTL, clock.instant()).is_ok());
+        assert!(secrets.issue(author(), TokenUse::AnyNode, TTL, clock.instant()).is_ok());
     }
 
     #[test]

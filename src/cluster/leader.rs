@@ -9,9 +9,11 @@ use portcullis_client::pb::peer::v1::leader_response::Response;
 use portcullis_model::auth::encoding::EncodingError;
 use portcullis_store::{Command, Envelope, FirstAttempt, NEWEST_VERSION, Outcome, WriteResponse, command};
 
+use super::bulk_writes::is_bulk;
 use super::error::ClusterError;
 use super::forward::not_encoded;
 use super::handle::Inner;
+use super::reports::SILENT_AFTER;
 use crate::raft::{CommittedProposal, invalid_data};
 
 impl Inner {
@@ -25,6 +27,7 @@ impl Inner {
             }
             Request::Membership(_) => Err(ClusterError::refused("the leader does not know the change")),
             Request::ReadIndex(_) => Ok(Response::ReadIndex(self.raft.read_index(timeout).await?)),
+            Request::ReadFreshness(_) => Ok(Response::Freshness(self.lend_freshness()?)),
         }
     }
 
@@ -42,7 +45,8 @@ impl Inner {
         Ok(Response::Written(encoded.into()))
     }
 
-    /// Refuses a command that the cluster version does not know, and a new version that a member does not know.
+    /// Refuses a command that the cluster version does not know, and a new version that a member does not know. A silent
+    /// learner does not count: if it runs an older release, it stops at this command and says why.
     fn check_cluster_version(&self, command: &Command) -> Result<(), ClusterError> {
         if command.since() > self.store.cluster_version() {
             return Err(ClusterError::refused(EncodingError::NeedsNewerVersion.to_string()));
@@ -50,7 +54,10 @@ impl Inner {
         let Command::SetClusterVersion(command::SetClusterVersion(version)) = *command else {
             return Ok(());
         };
-        for id in self.raft.status().membership.members.into_keys() {
+        let membership = self.raft.status().membership;
+        // Just after its start, this node has no reports yet.
+        let knows_silent_nodes = self.clock.instant().since(self.started) > SILENT_AFTER;
+        for id in membership.members.into_keys() {
             let newest = if id == self.node_id {
                 Some(NEWEST_VERSION)
             } else {
@@ -59,6 +66,7 @@ impl Inner {
             let why = match newest {
                 Some(newest) if newest >= version => continue,
                 Some(_) => "runs an older release: upgrade it",
+                None if knows_silent_nodes && !membership.voters.contains(&id) => continue,
                 None => "does not answer: start it, or remove it",
             };
             return Err(ClusterError::Refused(format!("node {id} {why}")));
@@ -89,6 +97,15 @@ impl Inner {
         let Envelope { command, .. } = Envelope::decode(&envelope).map_err(invalid_data)?;
         self.check_disk_space(&command)?;
         self.check_cluster_version(&command)?;
-        Ok(self.raft.commit(envelope, timeout).await?)
+        if !is_bulk(&command, envelope.len()) {
+            return Ok(self.raft.commit(envelope, timeout).await?);
+        }
+
+        // A node of an earlier release leaves no time to wait.
+        let patience = timeout.saturating_sub(self.settings.write_timeout());
+        let admission = Box::pin(self.admit_bulk_write(envelope.len(), patience)).await;
+        let committed = self.raft.commit(envelope, timeout - patience).await?;
+        admission.committed(committed.revision);
+        Ok(committed)
     }
 }

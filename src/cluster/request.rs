@@ -7,13 +7,14 @@ use bytes::Bytes;
 use portcullis_client::pb::peer::v1::node_request::Request;
 use portcullis_client::pb::peer::v1::{AuditCheckpoints, AuditQuery, Authenticator, CacheCursor, ImportRepetition};
 use portcullis_model::auth::{
-    AuthenticatorKey, AuthenticatorRecord, CachePages, ClusterKey, GuessCursor, GuessPage, Health, LoginCursor,
-    LoginEntry, LoginPage, LoginTest, LoginTestResult,
+    AuthenticatorKey, AuthenticatorRecord, CachePages, ClusterKey, CopyPage, CopyRequest, GuessCursor, GuessPage,
+    Health, LoginCursor, LoginEntry, LoginPage, LoginTest, LoginTestResult,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::raft::{decode, encode};
+use crate::silences::Silences;
 
 /// Ties a request to the type of its response, for the caller and for the node that executes it.
 pub trait TypedRequest: Into<NodeRequest> {
@@ -106,6 +107,10 @@ requests! {
     ReadLogins { cursor: LoginCursor } -> (u64, LoginPage) as 9;
     /// Adds remembered logins, if the node has the key for tickets with this id.
     AddLogins { key_id: String, entries: Vec<LoginEntry> } -> () as 0;
+    /// Asks for a page of all state outside Raft. From cluster version 4 on, it replaces the three requests that read one kind each.
+    ReadCopies { request: Box<CopyRequest> } -> CopyPage as 10;
+    /// Asks the leader for how long each node has had no confirmation.
+    ReadSilences {} -> Silences as 11;
 }
 
 impl NodeRequest {
@@ -138,9 +143,11 @@ impl NodeRequest {
             Self::ReadCaches(request) => Request::ReadCaches(request.cursor),
             Self::ReadGuesses(request) => Request::ReadGuesses(encode(&request.cursor)?),
             Self::ReadLogins(request) => Request::ReadLogins(encode(&request.cursor)?),
+            Self::ReadCopies(request) => Request::ReadCopies(encode(&request.request)?),
             Self::AddLogins(request) => Request::AddLogins(encode(&(request.key_id, request.entries))?),
             Self::Unlock(request) => Request::Unlock(request.name),
             Self::AwaitRevision(request) => Request::AwaitRevision(request.revision),
+            Self::ReadSilences(_) => Request::ReadSilences(true),
             Self::RotateIdentity(_) => Request::RotateIdentity(true),
             Self::PrepareRootKey(request) => Request::PrepareRootKey(encode(&(request.id, request.key))?),
             Self::ReadRootKey(request) => Request::ReadRootKey(request.id),
@@ -170,11 +177,13 @@ impl NodeRequest {
             Request::ReadCaches(cursor) => ReadCaches { cursor }.into(),
             Request::ReadGuesses(sent) => decode(&sent).map(|cursor| ReadGuesses { cursor })?.into(),
             Request::ReadLogins(sent) => decode(&sent).map(|cursor| ReadLogins { cursor })?.into(),
+            Request::ReadCopies(sent) => decode(&sent).map(|request| ReadCopies { request })?.into(),
             Request::AddLogins(sent) => decode(&sent)
                 .map(|(key_id, entries)| AddLogins { key_id, entries })?
                 .into(),
             Request::Unlock(name) => Unlock { name }.into(),
             Request::AwaitRevision(revision) => AwaitRevision { revision }.into(),
+            Request::ReadSilences(_) => ReadSilences {}.into(),
             Request::RotateIdentity(_) => RotateIdentity {}.into(),
             Request::PrepareRootKey(sent) => decode(&sent).map(|(id, key)| PrepareRootKey { id, key })?.into(),
             Request::ReadRootKey(id) => ReadRootKey { id }.into(),

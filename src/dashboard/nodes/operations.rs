@@ -3,6 +3,7 @@
 use axum::extract::Path;
 use axum::response::Response;
 use maud::html;
+use portcullis_cluster::TokenUse;
 use portcullis_server::admin::{AdminError, WholeCluster, op};
 
 use crate::form::FormData;
@@ -23,7 +24,10 @@ pub(crate) async fn add_node(session: Session, input: FormData) -> Result<Respon
     };
     let body = match confirmed {
         Ok(()) => {
-            let created = session.admin().create_join_token(&call, None).await?;
+            let created = session
+                .admin()
+                .create_join_token(&call, TokenUse::AnyNode, None)
+                .await?;
             html! {
                 p { "On the new node, put this token into the file " code { "token" } ". It works once, within 10 minutes." }
                 code { (created.token) }

@@ -81,7 +81,7 @@ impl Admin {
         Difference { field, before, after }
     }
 
-    fn change_event(&self, change: ChangeRecord, role: Role) -> AuditEvent {
+    pub(crate) fn change_event(&self, change: ChangeRecord, role: Role) -> AuditEvent {
         let ChangeRecord {
             revision,
             at,
@@ -171,6 +171,7 @@ impl Admin {
                     && old.allows_no_match == new.allows_no_match
                     && old.denies_forgotten == new.denies_forgotten
                     && old.client_id_prefix == new.client_id_prefix
+                    && old.shares_tenant_topics == new.shares_tenant_topics
             }
             (Some(old), Some(new)) => self.values(&old, Role::Admin) == self.values(new, Role::Admin),
             _ => false,
@@ -331,6 +332,9 @@ fn rule_values(rules: &ChainRules) -> serde_json::Value {
     let mut values = vec![("rules", lines.join(RULE_SEPARATOR)), ("no_match", no_match.to_owned())];
     if rules.denies_forgotten {
         values.push(("forgotten", "deny".to_owned()));
+    }
+    if rules.shares_tenant_topics {
+        values.push(("tenant_topics", "shared".to_owned()));
     }
     if !rules.client_id_prefix.is_empty() {
         values.push(("client_id_prefix", rules.client_id_prefix.clone()));

@@ -54,6 +54,9 @@ impl Guard {
         let find_caller = |key: &str| self.admin.authenticate(key, address?);
         let name = |id: &str| self.admin.event_by(id).actor;
         let policy = admin::Policy::of_method(method(path));
+        if path.starts_with("/grpc.health.") {
+            self.cluster.note_health_check();
+        }
         let class = policy.map_or(AuditClass::Unrecorded, |policy| policy.class);
         let (checked, actor) = match authorize(path, policy, headers, find_caller, name, || self.cluster.ready()) {
             Ok(caller) if class == AuditClass::Unrecorded => return pass_on(caller, request, next).await,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::nodes_server::Nodes;
-use portcullis_cluster::{NodeReport, NodeStatus};
+use portcullis_cluster::{NodeReport, NodeStatus, TokenUse};
 use tonic::Request;
 
 use super::cluster_settings;
@@ -48,7 +48,12 @@ impl Nodes for Admin {
         let (caller, request) = with_caller(request)?;
         let call = self.call(op::CreateJoinToken, caller, WholeCluster)?;
         let ttl = optional_duration(request.ttl, "ttl").map_err(AdminError::from)?;
-        Ok(self.create_join_token(&call, ttl).await?.into())
+        let usage = if request.learner {
+            TokenUse::Learner
+        } else {
+            TokenUse::AnyNode
+        };
+        Ok(self.create_join_token(&call, usage, ttl).await?.into())
     }
 
     async fn add_node(&self, _request: Request<pb::AddNodeRequest>) -> RpcResult<pb::MembershipResponse> {
@@ -110,8 +115,7 @@ impl Nodes for Admin {
     async fn finalise(&self, request: Request<pb::FinaliseRequest>) -> RpcResult<pb::FinaliseResponse> {
         let (caller, _) = with_caller(request)?;
         let call = self.call(op::Finalise, caller, WholeCluster)?;
-        let cluster_version = self.finalise(&call).await?;
-        Ok(pb::FinaliseResponse { cluster_version }.into())
+        Ok(self.finalise(&call).await?.into())
     }
 
     async fn rotate_root_key(
@@ -193,6 +197,7 @@ fn with_report(node: pb::Node, report: NodeReport, leader_log_index: u64) -> pb:
         error: if node.answered { report.not_ready } else { node.error },
         role: report.role,
         joining: report.joining,
+        snapshot_transfer: report.snapshot_transfer,
         // An old report does not prove that the node is still ready.
         ready: report.ready && node.answered,
         term: report.term,

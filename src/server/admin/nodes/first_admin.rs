@@ -21,6 +21,7 @@ use crate::admin::operators::tokens::random_bytes;
 use crate::audit;
 use crate::audit::{AuditClass, AuditOutcome};
 
+pub(super) const RECOVERED_KEY_NAME: &str = "recovered";
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reads a random secret from a file. Creates the file if it is missing.
@@ -133,6 +134,10 @@ impl Admin {
     /// Creates an admin key without limits, for a caller that has access to the data folder.
     pub async fn recover_admin(&self) -> Result<String, AdminError> {
         self.cluster.ready()?;
+        if !self.cluster.is_voter() {
+            let why = "this node is a learner, which gives out no admin key: run this command on a voter";
+            return Err(AdminError::Precondition(why.to_owned()));
+        }
         let event = AuditEvent {
             method: "Operators/Recover".into(),
             interface: "socket".into(),
@@ -141,7 +146,7 @@ impl Admin {
         let created = self.audit.record_call(AuditClass::Change, event, async {
             let call = Call::system(WholeCluster);
             let created = self
-                .create_operator(&call, "recovered", Role::Admin, KeyScope::default(), None)
+                .create_operator(&call, RECOVERED_KEY_NAME, Role::Admin, KeyScope::default(), None)
                 .await;
             let outcome = match created {
                 Ok(_) => AuditOutcome::Ok,

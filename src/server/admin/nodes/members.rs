@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use portcullis_client::pb::v1::{JoinToken, MembershipResponse, TakeSnapshotResponse};
-use portcullis_cluster::{NodeStatus, TokenAuthor, request};
+use portcullis_client::pb::v1::{FinaliseResponse, JoinToken, MembershipResponse, TakeSnapshotResponse};
+use portcullis_cluster::{NodeStatus, TokenAuthor, TokenUse, request};
 use portcullis_store::{NEWEST_VERSION, command};
 
 use crate::admin::access::{Call, op};
@@ -66,6 +66,7 @@ impl Admin {
     pub async fn create_join_token(
         &self,
         call: &Call<op::CreateJoinToken>,
+        usage: TokenUse,
         ttl: Option<Duration>,
     ) -> Result<JoinToken, AdminError> {
         let by = call.options.by.name();
@@ -83,10 +84,16 @@ impl Admin {
                 password_revision: account.password_revision,
             }
         };
-        self.issue_join_token(by, author, ttl)
+        self.issue_join_token(by, author, usage, ttl)
     }
 
-    fn issue_join_token(&self, by: &str, author: TokenAuthor, ttl: Option<Duration>) -> Result<JoinToken, AdminError> {
+    fn issue_join_token(
+        &self,
+        by: &str,
+        author: TokenAuthor,
+        usage: TokenUse,
+        ttl: Option<Duration>,
+    ) -> Result<JoinToken, AdminError> {
         let ttl = ttl.unwrap_or(DEFAULT_TOKEN_TTL);
         if ttl.is_zero() || ttl > MAX_TOKEN_TTL {
             return Err(AdminError::invalid(
@@ -94,7 +101,7 @@ impl Admin {
                 "must be more than zero and at most 24 hours",
             ));
         }
-        let token = self.cluster.create_join_token(author, ttl)?;
+        let token = self.cluster.create_join_token(author, usage, ttl)?;
         let peer_address = self.cluster.peer_address().to_owned();
         tracing::info!(by, ?ttl, "join token created");
         Ok(JoinToken {
@@ -120,9 +127,9 @@ impl Admin {
     }
 
     /// Makes a learner a voter.
-    pub async fn promote_node(&self, _: &Call<op::PromoteNode>, id: u64) -> Result<MembershipResponse, AdminError> {
+    pub async fn promote_node(&self, call: &Call<op::PromoteNode>, id: u64) -> Result<MembershipResponse, AdminError> {
         check_node_id(id)?;
-        self.cluster.promote_node(id).await?;
+        self.cluster.promote_node(&call.options, id).await?;
         Ok(self.membership())
     }
 
@@ -131,35 +138,6 @@ impl Admin {
         check_node_id(id)?;
         self.cluster.remove_node(id, call.options.by.name()).await?;
         Ok(self.membership())
-    }
-
-    /// Removes a node, and keeps it from joining again with the shared secret.
-    pub async fn remove_compromised_node(
-        &self,
-        call: &Call<op::RemoveNode>,
-        id: u64,
-    ) -> Result<MembershipResponse, AdminError> {
-        let options = &call.options;
-        check_node_id(id)?;
-        self.ensure_linearizable().await?;
-        if !self.cluster.membership().members.contains_key(&id) && !self.store.is_retired(id) {
-            return Err(AdminError::not_found("node", &id.to_string()));
-        }
-        // The secret is revoked before the removal, so that the node cannot join again in between.
-        let own = self.cluster.shared_secret_hash();
-        if let Some(hash) = own {
-            self.write(options, command::RevokeJoinSecret(hash)).await?;
-        }
-        let others = self.cluster.revoke_secrets_of_others(options.by.name(), id).await;
-        let membership = self.remove_node(call, id).await?;
-        // Nodes share one secret, so a member that is down or runs an older release does not matter once a secret is revoked.
-        let is_revoked = own.is_some() || others.contains(&Ok(true));
-        match others.into_iter().find_map(Result::err) {
-            Some(why) if !is_revoked => Err(AdminError::Precondition(format!(
-                "node {id} is removed, but the shared secret is not revoked ({why}): repeat this command at that node"
-            ))),
-            _ => Ok(membership),
-        }
     }
 
     /// Moves leadership away from this node. Refused if another node leads by now.
@@ -189,14 +167,19 @@ impl Admin {
         })
     }
 
-    /// Raises the cluster version to the newest one that a member knows, and returns it. The leader refuses unless all know it.
-    pub async fn finalise(&self, call: &Call<op::Finalise>) -> Result<u32, AdminError> {
+    /// Raises the cluster version to the newest one that a member knows. The leader refuses unless all know it, apart from silent
+    /// learners.
+    pub async fn finalise(&self, call: &Call<op::Finalise>) -> Result<FinaliseResponse, AdminError> {
         let reports = self.cluster.nodes().into_iter().filter_map(|node| node.report);
         let newest = reports
             .map(|report| report.newest_version)
             .fold(NEWEST_VERSION, u32::max);
         self.write(&call.options, command::SetClusterVersion(newest)).await?;
-        Ok(newest)
+        let absent = self.cluster.nodes().into_iter().filter(|node| !node.answered);
+        Ok(FinaliseResponse {
+            cluster_version: newest,
+            absent_nodes: absent.map(|node| node.id).collect(),
+        })
     }
 
     fn membership(&self) -> MembershipResponse {
@@ -206,6 +189,7 @@ impl Admin {
             learners: learners.copied().collect(),
             voters: known.voters.iter().copied().collect(),
             revision: self.revision(),
+            ..MembershipResponse::default()
         }
     }
 }
@@ -220,7 +204,7 @@ fn log_end(nodes: &[NodeStatus], leader: u64) -> u64 {
 }
 
 /// Refuses the ID 0, and names the node in the audit event.
-fn check_node_id(id: u64) -> Result<(), AdminError> {
+pub(super) fn check_node_id(id: u64) -> Result<(), AdminError> {
     crate::audit::annotate(|event| event.name = id.to_string());
     if id == 0 {
         return Err(AdminError::invalid("id", "must be at least 1"));

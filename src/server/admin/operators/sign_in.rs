@@ -50,6 +50,7 @@ fn attempt<'a>(password: &'a Secret, client_id: &'a str, address: &'a str) -> At
         client_id,
         address,
         is_proof: false,
+        tenant: "",
         is_address_exempt: false,
         can_use_certificate: false,
         has_secret_id: true,
