@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use portcullis_client::pb::v1::{GetReceiptRequest, Receipt};
+use portcullis_server::words::{nodes_of_receipt, receipt_remarks};
 use serde::Serialize;
 
 use super::options::GlobalOptions;
@@ -69,7 +70,7 @@ async fn fetch_receipt(global: &GlobalOptions, revision: u64) -> anyhow::Result<
 
 fn describe(receipt: &Receipt, effect: &str) -> String {
     let confirmed = receipt.confirmed_nodes.len();
-    let all = count((confirmed + receipt.silent_nodes.len()) as u64, "node");
+    let all = count(nodes_of_receipt(receipt) as u64, "node");
     // The first word is a verb: one node "refuses", several "refuse".
     let effect = if confirmed == 1 {
         effect.replacen(' ', "s ", 1)
@@ -78,7 +79,7 @@ fn describe(receipt: &Receipt, effect: &str) -> String {
     };
 
     let mut text = format!("{confirmed} of {all} {effect}.");
-    for node in &receipt.silent_nodes {
+    for node in receipt.silent_nodes.iter().filter(|node| node.clock_ahead.is_none()) {
         let state = if node.is_removed {
             "was removed while it was silent"
         } else {
@@ -91,6 +92,9 @@ fn describe(receipt: &Receipt, effect: &str) -> String {
         });
         let until = time(until.as_ref());
         text += &format!("\nNode {} {state}. It can still accept until {until}.", node.node);
+    }
+    for (node, remark) in receipt_remarks(receipt) {
+        text += &format!("\nNode {node} {remark}");
     }
     text
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use portcullis_client::pb::peer::v1::{AuditStatus, ImportReport, node_response};
+use portcullis_client::pb::peer::v1::{AuditStatus, ImportReport, UndecidedRequests, node_response};
 use portcullis_client::pb::v1::Hashing;
 use portcullis_model::auth::{AuthenticatorReport, BoxFuture, LoginActivity};
 
@@ -19,6 +19,15 @@ pub trait NodeServices: Send + Sync {
     fn activity(&self) -> LoginActivity;
 
     fn audit(&self) -> AuditStatus;
+
+    fn undecided(&self) -> Vec<UndecidedRequests> {
+        Vec::new()
+    }
+
+    /// The slow password hashes that the node can compute; 0 if that is not known.
+    fn hashes_per_minute(&self) -> u64 {
+        0
+    }
 
     /// Keys of the configuration that weaken the protection.
     fn weak_settings(&self) -> Vec<String> {
@@ -36,6 +45,15 @@ pub trait NodeServices: Send + Sync {
     fn imports(&self) -> Vec<ImportReport>;
     /// Executes a request that an operator sent to this node or to another one.
     fn execute(&self, request: NodeRequest) -> BoxFuture<'_, Result<NodeResponse, String>>;
+}
+
+/// Why a node has not executed a request.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RequestError {
+    #[error("{0}")]
+    Silent(String),
+    #[error("{0}")]
+    Failed(String),
 }
 
 /// The id of each node, with its response or with the reason why it has failed.
@@ -80,7 +98,10 @@ impl Cluster {
 
             let responses = chosen.map(|(&id, member)| {
                 let request = request.clone();
-                async move { (id, self.request(id, member, request, timeout).await) }
+                async move {
+                    let response = self.request(id, member, request, timeout).await;
+                    (id, response.map_err(|error| error.to_string()))
+                }
             });
             join_all(responses).await
         })
@@ -97,26 +118,34 @@ impl Cluster {
                 request.respond(())
             }
             NodeRequest::ReadRootKey(request) => request.respond(self.stored_root_key(&request.id).await?),
+            NodeRequest::ReadSilences(request) => {
+                request.respond(self.inner.read_silences().await.map_err(|error| error.to_string())?)
+            }
             _ => self.inner.services.execute(request).await,
         }
     }
 
-    async fn request(
+    /// Sends a request to one member, which can be this node.
+    pub(super) async fn request(
         &self,
         id: u64,
         member: &Member,
         request: NodeRequest,
         timeout: Duration,
-    ) -> Result<NodeResponse, String> {
+    ) -> Result<NodeResponse, RequestError> {
         if id == self.node_id() {
-            return self.execute_here(request).await;
+            return self.execute_here(request).await.map_err(RequestError::Failed);
         }
-        let request = request.encode().map_err(|error| error.to_string())?;
-        let response = self.inner.peers.execute(&member.peer_node(id), request, timeout).await;
-        match response.map_err(|error| error.to_string())? {
-            Some(node_response::Response::Result(response)) => Ok(NodeResponse(response)),
-            Some(node_response::Response::Error(why)) => Err(why),
-            None => Err("the node runs another version, whose response this node does not know".to_owned()),
-        }
+        let request = request
+            .encode()
+            .map_err(|error| RequestError::Failed(error.to_string()))?;
+        let why = match self.inner.peers.execute(&member.peer_node(id), request, timeout).await {
+            Ok(Some(node_response::Response::Result(response))) => return Ok(NodeResponse(response)),
+            Err(error) if error.is_silence() => return Err(RequestError::Silent(error.to_string())),
+            Err(error) => error.to_string(),
+            Ok(Some(node_response::Response::Error(why))) => why,
+            Ok(None) => "the node runs another version, whose response this node does not know".to_owned(),
+        };
+        Err(RequestError::Failed(why))
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use portcullis_model::auth::BoxFuture;
+use portcullis_model::auth::{BoxFuture, Feature};
 use portcullis_store::{WriteOptions, command};
 
 use super::error::{ClusterError, require_accepted};
@@ -35,7 +35,12 @@ impl Cluster {
                     .peers
                     .revoke_secret(&member.peer_node(id), by, REVOKE_TIMEOUT)
                     .await;
-                revoked.map_err(|error| error.to_string())
+                // A learner admits no node with its secret.
+                let is_excused = !self.inner.raft.is_voter(id) && self.inner.store.has(Feature::Admissions);
+                match revoked {
+                    Err(error) if error.is_silence() && is_excused => Ok(false),
+                    revoked => revoked.map_err(|error| error.to_string()),
+                }
             });
             join_all(calls).await
         })

@@ -22,7 +22,7 @@ impl Session {
         };
 
         let confirmed = receipt.confirmed_nodes.len();
-        let nodes = node_count(confirmed, confirmed + receipt.silent_nodes.len());
+        let nodes = node_count(confirmed, words::nodes_of_receipt(&receipt));
         // The verb is the first word of the effect: one node "refuses it".
         let effect = if confirmed == 1 {
             effect.replacen(' ', "s ", 1)
@@ -31,7 +31,7 @@ impl Session {
         };
         let mut flash = Flash::new(format!("{text} {nodes} {effect}."));
 
-        for node in &receipt.silent_nodes {
+        for node in receipt.silent_nodes.iter().filter(|node| node.clock_ahead.is_none()) {
             let name = node_name(node.node);
             let state = if node.is_removed {
                 "was removed while it was silent"
@@ -42,6 +42,9 @@ impl Session {
             // The time is rounded up, because it is a promise.
             let until = format::time(until.plus(Duration::from_secs(1)), "%-d %b %T");
             flash.add_warning(&format!("{name} {state}, and can still accept until {until}."));
+        }
+        for (node, remark) in words::receipt_remarks(&receipt) {
+            flash.add_warning(&format!("{} {remark}", node_name(node)));
         }
         flash
     }

@@ -10,7 +10,7 @@ use parking_lot::{Mutex, RwLock};
 use portcullis_backends::{GuessLimiter, Reconciler};
 use portcullis_cluster::{Cluster, ReadRequirement, TypedRequest};
 use portcullis_hash::Hasher;
-use portcullis_model::auth::{BoxFuture, Clock, KeyRing as _, KeyScope, Secret, SharedKeys};
+use portcullis_model::auth::{BoxFuture, Clock, Feature, KeyRing as _, KeyScope, Secret, SharedKeys};
 pub(crate) use portcullis_store::WriteOptions;
 use portcullis_store::{Command, Outcome, Role, SecretHash, Store, TypedCommand, TypedOutcome};
 use tokio::sync::Semaphore;
@@ -279,7 +279,7 @@ impl Admin {
 
     /// Whether the cluster may still have nodes of release 0.1.0.
     pub(crate) fn has_first_version(&self) -> bool {
-        self.store.cluster_version() < 2
+        !self.store.has(Feature::Fleets)
     }
 
     /// Refuses what nodes of release 0.1.0 would misread. `what` ends with its verb, such as "bans need".

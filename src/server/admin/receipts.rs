@@ -1,24 +1,34 @@
-//! Finds out which nodes have applied a change, and until when the others can still decide without it.
+//! Finds out on which nodes a change is in force, and until when the others can still decide without it.
 
 use std::time::Duration;
 
 use portcullis_client::pb::timestamp;
-use portcullis_client::pb::v1::{Receipt, SilentNode};
+use portcullis_client::pb::v1::{FastClock, Receipt, SilentNode};
 use portcullis_cluster::request;
-use portcullis_model::auth::ClusterSettings;
-use portcullis_store::{VersionContent, VersionedObject};
+use portcullis_model::auth::Timestamp;
+use portcullis_store::Revoked;
 
 use super::access::{Call, op};
+use super::diagnosis::nodes::CLOCK_WARNING;
 use super::error::AdminError;
 use super::handle::Admin;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// A change has the time at which it was proposed. Nodes can be fresh without it until it is committed.
+/// A removal has the time at which it was proposed. Nodes can be fresh without it until it is committed.
 const COMMIT_MARGIN: Duration = Duration::from_secs(5);
+
+/// When a change stops applying, by the clock of each node.
+#[derive(Clone, Copy)]
+enum ChangeEnd {
+    Never,
+    At(Timestamp),
+    /// The change has banned clients that were already banned for longer.
+    Unknown,
+}
 
 impl Admin {
     /// A node's staleness counts from a moment at which it had all committed changes. For a node that lacks this one, that moment
-    /// is before now. So it stops deciding within `max_staleness` from now, unless it gets the change.
+    /// is before its last confirmation. So it stops deciding within `max_staleness` from then, unless it gets the change.
     pub async fn receipt(&self, _: &Call<op::GetReceipt>, revision: u64) -> Result<Receipt, AdminError> {
         self.require_finalised("receipts need").await?;
         if self.revision() < revision {
@@ -27,55 +37,112 @@ impl Admin {
         if revision == 0 || self.revision() < revision {
             return Err(AdminError::invalid("revision", "must be that of a change"));
         }
-        let now = self.clock.now();
         let mut receipt = Receipt {
             revision,
             ..Receipt::default()
         };
+        let mut silent = Vec::new();
         for answer in self.ask_nodes(None, request::AwaitRevision { revision }, TIMEOUT).await {
             match answer.result {
                 Ok(()) => receipt.confirmed_nodes.push(answer.node),
-                Err(_) => receipt.silent_nodes.push(SilentNode {
-                    node: answer.node,
-                    may_accept_until: Some(timestamp(now.plus(self.longest_staleness(answer.node)))),
-                    is_removed: false,
-                }),
+                Err(_) => silent.push(answer.node),
             }
         }
-        let members = self.cluster.membership().members;
-        for (node, removed_at) in self.store.unconfirmed_removals() {
-            let end = removed_at.plus(COMMIT_MARGIN + self.longest_staleness(node));
-            if now < end && !members.contains_key(&node) {
-                receipt.silent_nodes.push(SilentNode {
-                    node,
-                    may_accept_until: Some(timestamp(end)),
-                    is_removed: true,
-                });
-            }
-        }
+        self.add_silent_nodes(&mut receipt, &silent).await;
+        self.check_clocks(&mut receipt);
         Ok(receipt)
     }
 
-    /// The node can also have missed changes of `max_staleness`.
-    fn longest_staleness(&self, node: u64) -> Duration {
-        let report = self
-            .cluster
-            .nodes()
-            .into_iter()
-            .find(|status| status.id == node)
-            .and_then(|status| status.report);
-        let applied = report.map_or(0, |report| report.applied_index);
-        let mut versions = self.store.versions(&VersionedObject::Settings);
-        versions.sort_by_key(|version| std::cmp::Reverse(version.revision));
-        let mut longest = self.store.settings().max_staleness;
-        for version in versions {
-            if let Some(VersionContent::Settings(settings)) = version.content {
-                longest = longest.max(settings.max_staleness);
-            }
-            if version.revision <= applied {
-                return longest;
+    /// Adds these members, and the removed nodes that may not know of their removal.
+    async fn add_silent_nodes(&self, receipt: &mut Receipt, silent: &[u64]) {
+        let members = self.cluster.membership().members;
+        let mut removals = self.store.unconfirmed_removals();
+        removals.retain(|(node, _)| !members.contains_key(node));
+        if silent.is_empty() && removals.is_empty() {
+            return;
+        }
+        let known = self.cluster.silences().await;
+        let silences = known.clone().unwrap_or_default();
+        let now = self.clock.now();
+        let silent_node = |node, until, is_removed| SilentNode {
+            node,
+            may_accept_until: Some(timestamp(until)),
+            is_removed,
+            clock_ahead: None,
+        };
+
+        for &node in silent {
+            match self.cluster.time_left(node, &silences) {
+                Duration::ZERO => receipt.stopped_nodes.push(node),
+                left => receipt.silent_nodes.push(silent_node(node, now.plus(left), false)),
             }
         }
-        longest.max(ClusterSettings::default().max_staleness)
+        for (node, removed_at) in removals {
+            // A leader of an earlier release ends no removal, so without its answer only the wall clocks are left.
+            let start = if known.is_some() {
+                now
+            } else {
+                removed_at.plus(COMMIT_MARGIN)
+            };
+            let end = start.plus(self.cluster.time_left(node, &silences));
+            if now < end {
+                receipt.silent_nodes.push(silent_node(node, end, true));
+            }
+        }
+    }
+
+    /// A node confirms nothing if a ban has already ended by its clock.
+    fn check_clocks(&self, receipt: &mut Receipt) {
+        let end = self.end_of_change(receipt.revision);
+        let now = self.clock.now();
+        for node in self.cluster.nodes() {
+            let ahead = node.clock_offset_ms.and_then(|millis| u64::try_from(millis).ok());
+            let ahead = Duration::from_millis(ahead.unwrap_or(0));
+            if ahead <= CLOCK_WARNING || !receipt.confirmed_nodes.contains(&node.id) {
+                continue;
+            }
+            let until = match end {
+                ChangeEnd::Never => return,
+                ChangeEnd::At(end) if now.plus(ahead) < end => {
+                    receipt.fast_clocks.push(FastClock {
+                        node: node.id,
+                        ahead: Some(ahead.into()),
+                    });
+                    continue;
+                }
+                ChangeEnd::At(end) => end,
+                ChangeEnd::Unknown => now.plus(ahead),
+            };
+            receipt.confirmed_nodes.retain(|id| *id != node.id);
+            receipt.silent_nodes.push(SilentNode {
+                node: node.id,
+                may_accept_until: Some(timestamp(until)),
+                is_removed: false,
+                clock_ahead: Some(ahead.into()),
+            });
+        }
+    }
+
+    /// Only bans have an end. Of several, the first end counts.
+    fn end_of_change(&self, revision: u64) -> ChangeEnd {
+        let mut bans = Vec::new();
+        for revocation in self.store.revocations_after(revision - 1, 1).revocations {
+            if revocation.revision == revision
+                && let Revoked::Ban { namespace, subject } = &revocation.revoked
+            {
+                bans.extend(self.store.ban(namespace, subject));
+            }
+        }
+        if !bans.is_empty() {
+            let first_end = bans.iter().filter_map(|ban| ban.until).min();
+            return first_end.map_or(ChangeEnd::Never, ChangeEnd::At);
+        }
+        let change = self.store.changes().find(|change| change.revision <= revision);
+        match change {
+            Some(change) if change.revision == revision && change.summary.action.starts_with("banned") => {
+                ChangeEnd::Unknown
+            }
+            _ => ChangeEnd::Never,
+        }
     }
 }

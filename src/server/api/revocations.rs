@@ -17,7 +17,7 @@ use super::convert::timestamp;
 use super::login_messages::from_caller;
 use crate::admin::Caller;
 use crate::login::{ClientRevocation, LoginError, LoginRequest, LoginService, RevocationFeed};
-use crate::permissions::{Asker, PastLogin};
+use crate::permissions::{Asker, PastLogin, Standing};
 
 /// A reader that hears nothing for longer knows that this node hangs.
 const HEARTBEAT: Duration = Duration::from_secs(1);
@@ -113,7 +113,8 @@ pub(super) async fn check(
 ) -> Result<v1::CheckClientsResponse, Status> {
     let revision = login.cluster.freshness().revision.max(request.min_revision);
     let clients = login_requests(caller, request, timeout)?;
-    let revoked = login.revoked_clients(clients).await?;
+    // The caller may not check deliveries, so an expired user would go on receiving.
+    let revoked = login.revoked_clients(clients, Standing::ExpiredUser).await?;
     Ok(v1::CheckClientsResponse { revoked, revision })
 }
 

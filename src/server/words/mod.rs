@@ -3,6 +3,7 @@
 pub mod changes;
 mod grammar;
 mod logins;
+mod receipts;
 mod rules;
 mod settings;
 
@@ -11,5 +12,6 @@ pub use self::logins::{
     MECHANISMS, MechanismWords, USER_EXPIRED, WEAK_HASH, authenticator, cause, mechanism, reason, reason_at,
     reason_of_step, verdict,
 };
+pub use self::receipts::{nodes_of_receipt, receipt_remarks};
 pub use self::rules::{NO_RULE_MATCHES, RuleList, action, decided_by, denied_by, rule_name};
 pub use self::settings::{field, with_labels};
