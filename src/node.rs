@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::select_all;
+use portcullis_cluster::net::Connections;
 use portcullis_cluster::{Cluster, JoinOutcome, raft};
 use portcullis_model::tasks;
 use portcullis_model::tasks::supervise;
@@ -33,7 +34,7 @@ use tokio_util::sync::CancellationToken;
 use self::storage::Storage;
 use crate::config::Settings;
 
-/// Limits the whole stop, because supervisors kill a process after ten seconds.
+/// Limits the stop after the drain, because supervisors kill a process after ten seconds.
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 const LEADERSHIP_TIMEOUT: Duration = Duration::from_secs(3);
 const REQUESTS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -144,6 +145,8 @@ struct Node {
     raft: raft::Handle,
     journal: Journal,
     store: Store,
+    connections: Connections,
+    drain_time: Duration,
     shutdown: CancellationToken,
     traces: Option<Arc<Traces>>,
     servers: JoinSet<Result<(), String>>,
@@ -169,9 +172,26 @@ impl Node {
 
     async fn stop(&mut self) {
         tracing::info!("stopping");
+        if !self.drain_time.is_zero() && self.cluster.is_balanced() {
+            self.drain().await;
+        }
         if timeout(STOP_TIMEOUT, self.stop_in_order()).await.is_err() {
             tracing::warn!("stop timed out; committed data is safe");
         }
+    }
+
+    /// Answers logins until the load balancer has dropped this node, and the clients of open connections have moved.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "a load balancer does not say when it has dropped a node"
+    )]
+    async fn drain(&self) {
+        tracing::info!(time = ?self.drain_time, "draining");
+        let half = self.drain_time / 2;
+        tokio::join!(self.cluster.step_down(LEADERSHIP_TIMEOUT), tokio::time::sleep(half));
+        // An earlier new connection could be sent to this node again.
+        self.connections.end_reuse();
+        tokio::time::sleep(half).await;
     }
 
     /// Hands over leadership, finishes requests, and closes the files.

@@ -69,7 +69,13 @@ pub(super) struct GlobalOptions {
     )]
     api_key_file: Option<PathBuf>,
     /// CA of the nodes (PEM) [default: the system's CAs]
-    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(
+        long,
+        global = true,
+        value_name = "FILE",
+        env = "PORTCULLIS_CA_FILE",
+        hide_env_values = true
+    )]
     ca: Option<PathBuf>,
     /// Client certificate (PEM)
     #[arg(long, global = true, value_name = "FILE", requires = "key")]
@@ -119,6 +125,9 @@ impl GlobalOptions {
         self.api_key.take_if(|key| key.is_empty() || is_overridden("api_key"));
         if is_overridden("api_key_file") {
             self.api_key_file = None;
+        }
+        if is_overridden("ca") {
+            self.ca = None;
         }
         self.context.take_if(|name| name.is_empty() && !has_context);
     }

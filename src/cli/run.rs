@@ -147,6 +147,8 @@ Exit codes: 0 stopped by a signal, 1 cannot start, 70 failed while running, 78 i
         /// Wait at most this long until every node is ready, such as 60s; backends then do not change the exit code
         #[arg(long, value_name = "DURATION", value_parser = duration)]
         wait: Option<Duration>,
+        #[command(flatten)]
+        absence: status::Absence,
     },
     /// Find problems and risks of the cluster, and say what to do
     #[command(after_help = "Exit codes: 0 no problems, 1 there is a problem")]
@@ -255,7 +257,7 @@ fn run(command: RootCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode>
         RootCommand::Revocations(command) => call(global, revocations::run(command, global)),
         RootCommand::Authorize(options) => call(global, authorize::run(options, global)),
         RootCommand::Audit(command) => call(global, audit::run(command, global)),
-        RootCommand::Status { wait } => call(global, status::run(global, wait)),
+        RootCommand::Status { wait, absence } => call(global, status::run(global, wait, absence)),
         RootCommand::Health { live, config } => block_on(local::health(config, live)),
         RootCommand::Restore(options) => block_on(backup::restore(options)),
         RootCommand::Man { folder } => write_man_pages(&folder),

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use portcullis_client::pb::peer::v1::{JoinRequest, JoinResponse};
-use portcullis_store::{Actor, check_version};
+use portcullis_model::auth::Feature;
+use portcullis_store::{Actor, WriteOptions, check_version, command};
 use tonic::Status;
 
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
 use super::join::{JoinOutcome, NO_ID};
-use super::join_secrets::{ConnectionKeys, JoinSecret, ProofSide, TokenAuthor};
+use super::join_secrets::{ConnectionKeys, JoinSecret, ProofSide, TokenAuthor, TokenUse};
+use super::membership::check_room;
 use crate::net::NodeKey;
 use crate::raft::Member;
 
@@ -18,12 +20,22 @@ const CALL_BACK_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Cluster {
     /// Creates a token with which one node can join through this one.
-    pub fn create_join_token(&self, author: TokenAuthor, ttl: Duration) -> Result<String, ClusterError> {
+    pub fn create_join_token(
+        &self,
+        author: TokenAuthor,
+        usage: TokenUse,
+        ttl: Duration,
+    ) -> Result<String, ClusterError> {
         self.serving()?;
+        if usage == TokenUse::Learner && !self.inner.store.has(Feature::Admissions) {
+            return Err(ClusterError::refused(
+                "a token for a learner needs a finalised cluster: upgrade all nodes, then run `portcullis cluster finalise`",
+            ));
+        }
         let now = self.inner.clock.instant();
         self.inner
             .secrets
-            .issue(author, ttl, now)
+            .issue(author, usage, ttl, now)
             .map_err(ClusterError::Refused)
     }
 
@@ -57,8 +69,9 @@ impl Cluster {
             keys: vec![key],
             ..member.into()
         };
+        let may_vote = !request.stays_learner && secret.usage == TokenUse::AnyNode;
         let outcome = self
-            .admit(id, member, &secret)
+            .admit(id, member, &secret, may_vote)
             .await
             .map_err(|error| Status::failed_precondition(error.to_string()))?;
         match outcome {
@@ -73,7 +86,13 @@ impl Cluster {
         Ok(response)
     }
 
-    async fn admit(&self, id: u64, member: Member, secret: &JoinSecret) -> Result<JoinOutcome, ClusterError> {
+    async fn admit(
+        &self,
+        id: u64,
+        member: Member,
+        secret: &JoinSecret,
+        may_vote: bool,
+    ) -> Result<JoinOutcome, ClusterError> {
         let inner = &self.inner;
         let members = self.membership().members;
         if members.is_empty() {
@@ -92,6 +111,10 @@ impl Cluster {
         }
 
         if secret.is_shared() {
+            // The list of initial nodes is in the configuration of this node.
+            if !self.is_voter() {
+                return Err(ClusterError::refused("a learner admits no node with the shared secret"));
+            }
             inner.check_initial_node(id, &member, secret).await?;
             let address = &member.peer_address;
             if let Some((&lost, _)) = members.iter().find(|(_, old)| old.peer_address == *address) {
@@ -102,6 +125,14 @@ impl Cluster {
             inner.call_back(id, &member).await?;
         }
 
+        check_room(self.membership().members.len(), id)?;
+        let author = secret.author.as_ref().map_or(Actor::SYSTEM_NAME, TokenAuthor::name);
+        let admission = command::AdmitNode {
+            id,
+            incarnation: member.incarnation,
+            may_vote,
+        };
+        self.record_admission(&WriteOptions::by(author), admission).await?;
         self.add_node(member.message(id)).await?;
         tracing::info!(node = id, address = member.peer_address, "node joined");
         Ok(JoinOutcome::Done)
@@ -155,7 +186,8 @@ impl Inner {
             Err(why) => why,
         };
         Err(ClusterError::Refused(format!(
-            "cannot reach the new node at `{}` ({why}): correct its `peer.advertise`, and start it again",
+            "cannot reach the new node at `{}` ({why}): correct its `peer.advertise`, and start it again; \
+             every member must be able to call every other, so behind NAT it needs a forwarded port",
             member.peer_address
         )))
     }

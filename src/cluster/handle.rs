@@ -11,17 +11,23 @@ use portcullis_store::Store;
 use tokio::sync::mpsc;
 
 use super::broadcast::NodeServices;
+use super::bulk_writes::BulkWrites;
 use super::caller::LastRefusal;
 use super::error::ClusterError;
 use super::join::INTRODUCED_FILE;
 use super::join_secrets::JoinSecrets;
 use super::key_ring::KeyState;
+use super::links::Links;
+use super::missed_members::MissedMembers;
 use super::readiness::ReadinessState;
 use super::reads::{ReadState, WaitingRead};
 use super::reports::Reports;
 use super::root_keys::RootKeys;
 use super::settings::Settings;
-use super::{initial_nodes, key_ring, key_rotation, membership, readiness, reads, reports};
+use super::silences::Confirmations;
+use super::{
+    freshness, initial_nodes, key_ring, key_rotation, membership, missed_members, readiness, reads, reports, silences,
+};
 use crate::net::PeerTls;
 use crate::raft;
 use crate::raft::{Member, decode};
@@ -76,11 +82,15 @@ pub(super) struct Inner {
 
     // What this node knows of the others.
     pub(super) reports: Reports,
+    pub(super) links: Links,
+    pub(super) confirmations: Confirmations,
+    pub(super) bulk_writes: BulkWrites,
     pub(super) last_refusal: LastRefusal,
     /// The addresses of initial nodes that belong to another cluster.
     pub(super) foreign_nodes: ArcSwap<Vec<String>>,
     /// The members in [`INTRODUCED_FILE`].
     pub(super) introduced: ArcSwap<BTreeMap<u64, Member>>,
+    pub(super) missed_members: MissedMembers,
 
     // Changes of the membership.
     pub(super) secrets: JoinSecrets,
@@ -110,6 +120,7 @@ impl Cluster {
             foreign_nodes: ArcSwap::default(),
             secrets: secrets.join,
             introduced: ArcSwap::from_pointee(introduced.unwrap_or_default()),
+            missed_members: MissedMembers::default(),
             entry_update: tokio::sync::Mutex::default(),
             settings,
             addresses,
@@ -120,6 +131,9 @@ impl Cluster {
             reads: ReadState::new(store.watch_applied(), waiting_reads),
             readiness: ReadinessState::new(),
             reports: Reports::default(),
+            links: Links::default(),
+            confirmations: Confirmations::default(),
+            bulk_writes: BulkWrites::default(),
             voter_change: tokio::sync::Mutex::default(),
             last_refusal: LastRefusal::new(Arc::clone(&clock)),
             api_runtime: tokio::runtime::Handle::current(),
@@ -132,7 +146,7 @@ impl Cluster {
 
         let weak = Arc::downgrade(&inner);
         inner.peers.set_directory(move |id| {
-            let member = weak.upgrade()?.raft.member(id)?;
+            let member = weak.upgrade()?.known_member(id)?;
             Some(member.peer_node(id))
         });
         spawn_tasks(&inner, queue);
@@ -171,7 +185,7 @@ impl Cluster {
         let Some(staleness) = self.freshness().staleness else {
             return false;
         };
-        let overdue = staleness.saturating_sub(self.inner.settings.freshness_probe());
+        let overdue = staleness.saturating_sub(self.inner.usual_staleness());
         self.inner.raft.has_quorum(overdue)
     }
 }
@@ -183,11 +197,13 @@ fn spawn_tasks(inner: &Arc<Inner>, queue: mpsc::Receiver<WaitingRead>) {
         let mut queue = queue.lock().await;
         reads::serve_read_index(inner, &mut queue).await;
     }));
-    tokio::spawn(supervise("freshness", weak(), reads::keep_confirming));
+    tokio::spawn(supervise("freshness", weak(), freshness::keep_confirming));
     tokio::spawn(supervise("key-rotation", weak(), key_rotation::keep_rotating));
     tokio::spawn(supervise("reports", weak(), reports::keep_reporting));
     tokio::spawn(supervise("readiness", weak(), readiness::keep_checking));
     tokio::spawn(supervise("membership", weak(), membership::keep_completing));
+    tokio::spawn(supervise("missed-members", weak(), missed_members::keep_asking));
+    tokio::spawn(supervise("removals", weak(), silences::keep_ending_removals));
     tokio::spawn(supervise("initial-nodes", weak(), initial_nodes::keep_probing));
     tokio::spawn(supervise("root-key", weak(), key_ring::keep_checking_sources));
 }

@@ -11,7 +11,8 @@ use tower::Service as _;
 
 use super::handle::Cluster;
 use crate::net::{
-    ConnectionTrust, Connections, NodeKey, Port, PortLimits, PortRoutes, PortTls, Serving, TlsError, limit_request_body,
+    ConnectionTrust, Connections, NodeKey, PeerRank, Port, PortLimits, PortRoutes, PortTls, Serving, TlsError,
+    limit_request_body,
 };
 
 /// The largest message between nodes: a batch of log entries or a chunk of a snapshot.
@@ -58,9 +59,9 @@ fn check_node_key(cluster: &Cluster, request: Request) -> Result<Request, Status
     let key = request.extensions().get::<NodeKey>().ok_or_else(no_key)?;
     let trust = request.extensions().get::<ConnectionTrust>().ok_or_else(no_key)?;
     let known = cluster.check_key(*key);
-    trust.set(known.is_ok());
+    trust.set(*known.as_ref().unwrap_or(&PeerRank::Stranger));
     if request.uri().path() == JOIN {
         return Ok(request.map(|body| limit_request_body(body, JOIN_BYTES)));
     }
-    known.map(|()| request)
+    known.map(|_| request)
 }

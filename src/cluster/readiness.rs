@@ -4,14 +4,21 @@ use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use portcullis_model::auth::{BoxFuture, KeyRing as _};
+use arc_swap::ArcSwapOption;
+use parking_lot::Mutex;
+use portcullis_model::auth::{BoxFuture, Instant, KeyRing as _};
 use tokio::sync::{SetOnce, watch};
 
 use super::background::ticks_every;
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
+use crate::raft::SnapshotProgress;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The leader calls several times a second. After this time without a call, it cannot reach this node.
+const UNREACHED_AFTER: Duration = Duration::from_secs(5);
+/// A load balancer checks at least this often.
+const BALANCED_FOR: Duration = Duration::from_secs(60);
 
 pub(super) struct ReadinessState {
     /// The result of the last check.
@@ -19,6 +26,12 @@ pub(super) struct ReadinessState {
     /// This is set when the node first catches up with a leader after its start.
     pub(super) caught_up: SetOnce<()>,
     is_stopping: AtomicBool,
+    /// Since when a leader has answered each probe of this node.
+    answered_since: Mutex<Option<Instant>>,
+    /// When a load balancer has last asked whether this node is ready.
+    asked_at: Mutex<Option<Instant>>,
+    /// Why the last attempt to join with a token has failed.
+    pub(super) join_error: ArcSwapOption<String>,
 }
 
 impl ReadinessState {
@@ -27,18 +40,22 @@ impl ReadinessState {
             is_ready: watch::Sender::new(false),
             caught_up: SetOnce::new(),
             is_stopping: AtomicBool::new(false),
+            answered_since: Mutex::default(),
+            asked_at: Mutex::default(),
+            join_error: ArcSwapOption::empty(),
         }
     }
 }
 
 impl Cluster {
     /// `Ok` if this node answers logins: it is a member, has caught up since its start, is not stale and is not stopping.
+    /// A node that the leader cannot reach is not ready either, although it answers logins until it is stale.
     pub fn ready(&self) -> Result<(), ClusterError> {
         self.serving()?;
-        self.check_fresh().map_err(|error| ClusterError::NotReady(error.why))
+        self.inner.check_wanted()
     }
 
-    /// Like [`Cluster::ready`], but the node may be stale. A quorum can still confirm a read then.
+    /// Like [`Cluster::ready`], but the node may be stale, unreached or stopping. A quorum can still confirm a read then.
     pub(super) fn serving(&self) -> Result<(), ClusterError> {
         // Every login calls this. The reason is worked out only if there is one.
         if *self.inner.readiness.is_ready.borrow() {
@@ -62,7 +79,19 @@ impl Cluster {
         self.inner.update_readiness();
     }
 
-    /// Before a stop: makes this node not ready, and hands leadership over if it leads.
+    /// Records that a caller has asked over the network whether this node is ready.
+    pub fn note_health_check(&self) {
+        *self.inner.readiness.asked_at.lock() = Some(self.inner.clock.instant());
+    }
+
+    /// Whether a load balancer checks this node, and has other members to send its clients to.
+    pub fn is_balanced(&self) -> bool {
+        let now = self.inner.clock.instant();
+        let asked_at = *self.inner.readiness.asked_at.lock();
+        asked_at.is_some_and(|at| now.since(at) < BALANCED_FOR) && self.membership().members.len() > 1
+    }
+
+    /// Before a stop: makes this node not ready, and hands leadership over if it leads. The node still answers logins.
     pub fn step_down(&self, timeout: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.inner.readiness.is_stopping.store(true, Ordering::Release);
@@ -116,23 +145,104 @@ impl Inner {
 
     fn check_ready(&self) -> Result<(), ClusterError> {
         self.check_serving()?;
-        self.check_fresh().map_err(|error| ClusterError::NotReady(error.why))
+        self.check_wanted()
+    }
+
+    /// Fails if clients should prefer another node.
+    fn check_wanted(&self) -> Result<(), ClusterError> {
+        if self.readiness.is_stopping.load(Ordering::Acquire) {
+            return Err(ClusterError::NotReady("it is stopping".to_owned()));
+        }
+        if self.is_unreached() {
+            return Err(ClusterError::NotReady(self.unreached_reason()));
+        }
+        self.check_fresh()
+            .map_err(|stale| ClusterError::NotReady(self.snapshot_transfer().unwrap_or(stale.why)))
+    }
+
+    /// Whether the leader answers this node, but has not called it for some time.
+    fn is_unreached(&self) -> bool {
+        let Some(answered_since) = *self.readiness.answered_since.lock() else {
+            return false;
+        };
+        let patience = UNREACHED_AFTER.max(2 * Duration::from_millis(self.raft.settings().election_max_ms));
+        let is_uncalled = self.raft.since_leaders_call().is_none_or(|time| time > patience);
+        is_uncalled && self.clock.instant().since(answered_since) > patience
+    }
+
+    /// How far this node is, while it gets what it has missed before its start.
+    fn first_copy_progress(&self) -> Option<String> {
+        if self.reads.confirmed_at.exists() {
+            return None;
+        }
+        if let Some(progress) = self.snapshot_transfer() {
+            return Some(progress);
+        }
+        let is_called = self
+            .raft
+            .since_leaders_call()
+            .is_some_and(|time| time < UNREACHED_AFTER);
+        let is_behind = self.missing_changes() > 0 || self.raft.member(self.node_id).is_none();
+        let applied = self.freshness().revision;
+        (is_called && is_behind)
+            .then(|| format!("it is catching up with the leader, and has reached revision {applied}"))
+    }
+
+    fn snapshot_transfer(&self) -> Option<String> {
+        let SnapshotProgress { received, total } = self.raft.snapshot_progress()?;
+        let mebibytes = |bytes: u64| format!("{}.{}", bytes >> 20, (bytes % (1 << 20) * 10) >> 20);
+        Some(format!(
+            "it is receiving a snapshot, and has {} of {} MiB",
+            mebibytes(received),
+            mebibytes(total)
+        ))
+    }
+
+    fn unreached_reason(&self) -> String {
+        format!(
+            "it gets no changes, because the leader cannot reach it at `{}`: correct `peer.advertise`, or open that port",
+            self.addresses.peer
+        )
+    }
+
+    /// Records whether another node has answered a probe as the leader.
+    pub(super) fn note_probe(&self, is_answered: bool) {
+        let is_follower = self.raft.leader() != Some(self.node_id);
+        let mut since = self.readiness.answered_since.lock();
+        if is_answered && is_follower {
+            since.get_or_insert_with(|| self.clock.instant());
+        } else {
+            *since = None;
+        }
     }
 
     fn check_serving(&self) -> Result<(), ClusterError> {
+        if self.cluster_id.get().is_none()
+            && let Some(error) = &*self.readiness.join_error.load()
+        {
+            return Err(ClusterError::NotReady(format!(
+                "it has not joined its cluster: {error}"
+            )));
+        }
         self.initialized()?;
         let raft = &self.raft;
-        let why = if self.readiness.is_stopping.load(Ordering::Acquire) {
-            "it is stopping".to_owned()
-        } else if self.store.is_retired(self.node_id) {
+        let why = if self.store.is_retired(self.node_id) {
             "it was removed from the cluster".to_owned()
         } else if let Some(lost) = raft.lost_entries() {
             lost.to_string()
-        } else if !raft.status().membership.members.contains_key(&self.node_id) {
+        } else if let Some(progress) = self.first_copy_progress() {
+            progress
+        } else if raft.member(self.node_id).is_none() {
             let address = &self.addresses.peer;
             self.last_refusal.explain(&format!(
                 "it is not a member of the cluster yet; if this lasts, check that the leader reaches `{address}` (`peer.advertise`)"
             ))
+        } else if !self.reads.confirmed_at.exists() && self.is_unreached() {
+            self.unreached_reason()
+        } else if !self.reads.confirmed_at.exists()
+            && let Some(error) = &*self.missed_members.error.load()
+        {
+            error.to_string()
         } else if !self.reads.confirmed_at.exists() {
             self.last_refusal
                 .explain("since its start it has not caught up with a leader that has a quorum; a majority of the voters must run")

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use portcullis_client::pb::peer::v1 as pb;
+use portcullis_client::pb::peer::v1::leader_request::Request as LeaderRequest;
 use portcullis_client::pb::peer::v1::peer_server::Peer;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
@@ -13,13 +14,15 @@ use super::caller::{Callee, check_sender};
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
 use super::request::NodeRequest;
-use crate::net::NodeKey;
-use crate::raft::{Member, decode, encode};
+use crate::net::{NodeKey, PeerRank};
+use crate::raft::{decode, encode};
 
 /// No forwarded request can run for longer.
 const MAX_FORWARD_TIMEOUT: Duration = Duration::from_secs(900);
 /// Chunks of a snapshot that wait to be written.
 const MAX_WAITING_CHUNKS: usize = 4;
+/// A transfer without a chunk for this time is broken. The node accepts the next one only after that.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(20);
 
 type RpcResult<T> = Result<Response<T>, Status>;
 
@@ -60,7 +63,14 @@ impl Peer for Cluster {
         let leader = self.inner.raft.leader();
         let result = if leader == Some(self.inner.node_id) {
             let timeout = Duration::from_millis(sent.timeout_ms).min(MAX_FORWARD_TIMEOUT);
-            let result = self.inner.lead(request, timeout).await;
+            let caller = sent.caller.unwrap_or_default().from_id;
+            if matches!(request, LeaderRequest::ReadIndex(_) | LeaderRequest::ReadFreshness(_)) {
+                self.inner.note_confirmation(caller);
+            }
+            let result = match self.inner.check_learner_request(caller, &request) {
+                Ok(()) => self.inner.lead(request, timeout).await,
+                Err(refusal) => Err(refusal),
+            };
             self.inner.raft.announce_commits();
             result
         } else {
@@ -104,6 +114,12 @@ impl Peer for Cluster {
         Ok(Response::new(pb::RevokeSecretResponse { has_secret }))
     }
 
+    async fn list_members(&self, request: Request<pb::ListMembersRequest>) -> RpcResult<pb::ListMembersResponse> {
+        let (key, sent) = with_key(request)?;
+        self.inner.check_caller(key, sent.caller.as_ref())?;
+        Ok(Response::new(self.inner.list_members()))
+    }
+
     async fn report(&self, request: Request<pb::ReportRequest>) -> RpcResult<pb::ReportResponse> {
         let (key, sent) = with_key(request)?;
         self.inner.check_caller(key, sent.caller.as_ref())?;
@@ -131,11 +147,12 @@ fn with_key<T>(request: Request<T>) -> Result<(NodeKey, T), Status> {
 
 impl Cluster {
     /// Refuses a key that belongs to no member. Strangers can cause this at will, so it is not logged here.
-    pub fn check_key(&self, key: NodeKey) -> Result<(), Status> {
+    pub fn check_key(&self, key: NodeKey) -> Result<PeerRank, Status> {
         if let Some((id, _)) = self.inner.owner_of(key)
             && !self.inner.store.is_retired(id)
         {
-            return Ok(());
+            let is_voter = self.inner.raft.is_voter(id);
+            return Ok(if is_voter { PeerRank::Voter } else { PeerRank::Learner });
         }
         if self.cluster_id().is_none() {
             return Err(Status::unavailable("it belongs to no cluster yet"));
@@ -157,16 +174,6 @@ impl Inner {
             id: self.node_id,
             incarnation: self.incarnation,
         }
-    }
-
-    /// The member that has this key.
-    fn owner_of(&self, key: NodeKey) -> Option<(u64, Member)> {
-        if let Some(owner) = self.raft.member_with_key(key) {
-            return Some(owner);
-        }
-        let introduced = self.introduced.load();
-        let (id, member) = introduced.iter().find(|(_, member)| member.keys.contains(&key))?;
-        Some((*id, member.clone()))
     }
 
     /// Refuses a caller that is not the member it claims to be, and a call that is meant for another node.
@@ -198,10 +205,11 @@ async fn pass_on(first: Bytes, mut chunks: Streaming<pb::SnapshotChunk>, sender:
             return;
         }
         next = tokio::select! {
-            chunk = chunks.message() => match chunk {
-                Ok(Some(chunk)) => Ok(chunk.data),
-                Ok(None) => return,
-                Err(status) => Err(status.message().to_owned()),
+            chunk = tokio::time::timeout(CHUNK_TIMEOUT, chunks.message()) => match chunk {
+                Ok(Ok(Some(chunk))) => Ok(chunk.data),
+                Ok(Ok(None)) => return,
+                Ok(Err(status)) => Err(status.message().to_owned()),
+                Err(_) => Err("the leader has stopped sending".to_owned()),
             },
             () = sender.closed() => return,
         };

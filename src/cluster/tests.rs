@@ -140,7 +140,9 @@ fn root() -> TokenAuthor {
 }
 
 fn token_by(cluster: &Cluster, author: TokenAuthor) -> super::join_secrets::JoinSecret {
-    let token = cluster.create_join_token(author, 10 * PATIENCE).unwrap();
+    let token = cluster
+        .create_join_token(author, super::TokenUse::AnyNode, 10 * PATIENCE)
+        .unwrap();
     super::join_secrets::parse_token(portcullis_model::auth::Secret::new(token)).unwrap()
 }
 
@@ -334,7 +336,7 @@ async fn a_node_can_be_added_promoted_and_removed_for_good() {
     until_ok(async || four.cluster.inner.ask_to_join(address, &token).await).await;
     assert!(!cluster.membership().voters.contains(&4));
     until_ready(&four.cluster).await;
-    until_ok(async || cluster.promote_node(4).await).await;
+    until_ok(async || cluster.promote_node(&WriteOptions::by("root"), 4).await).await;
     wait_until("node 4 does not vote", || cluster.membership().voters.contains(&4)).await;
     let leader = until_ok(async || cluster.transfer_leadership(Some(4)).await).await;
     assert_eq!(leader, 4);
@@ -357,6 +359,27 @@ async fn a_node_can_be_added_promoted_and_removed_for_good() {
         .await
         .unwrap_err();
     assert!(refused.to_string().contains("was removed"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_cluster_refuses_a_further_member_by_name() {
+    let nodes = formed(1).await;
+    let absent = |id: u8| {
+        let member = raft::Member {
+            peer_address: format!("127.0.0.{id}:1"),
+            keys: vec![crate::net::NodeKey([id; 32])],
+            ..raft::Member::default()
+        };
+        member.message(id.into())
+    };
+    for id in 2..=32 {
+        until_ok(async || nodes[0].cluster.add_node(absent(id)).await).await;
+    }
+    let error = nodes[0].cluster.add_node(absent(33)).await.unwrap_err().to_string();
+    assert!(
+        error.contains("node 33") && error.contains("at most 32 members"),
+        "{error}"
+    );
 }
 
 fn peer_node(node: &TestNode) -> crate::wire::PeerNode {

@@ -38,6 +38,8 @@ pub struct NodeSettings {
     pub data_dir: PathBuf,
     /// With less free disk space the node accepts no writes.
     pub min_free_bytes: u64,
+    /// How long a node behind a load balancer goes on answering after it was told to stop.
+    pub drain_ms: u64,
 }
 
 impl Default for NodeSettings {
@@ -46,6 +48,7 @@ impl Default for NodeSettings {
             id: 0,
             data_dir: PathBuf::from("/var/lib/portcullis"),
             min_free_bytes: 256 << 20,
+            drain_ms: 5000,
         }
     }
 }
@@ -58,6 +61,7 @@ impl Settings {
             ("http.allow_plain_text", self.http.allow_plain_text),
             ("adapters.allow_plain_text", self.adapters.allow_plain_text),
             ("audit.on_failure", self.audit.drops_events()),
+            ("hash.cache_saved", self.hash.cache_saved),
         ];
         keys.into_iter()
             .filter(|(_, is_weak)| *is_weak)

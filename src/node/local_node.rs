@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use portcullis_backends::Reconciler;
 use portcullis_client::pb::peer::v1::AuditStatus;
+use portcullis_client::pb::peer::v1::UndecidedRequests;
 use portcullis_cluster::{
     Hashing, ImportReport, NodeRequest, NodeResponse, NodeServices, TypedRequest as _, blocking_io,
 };
@@ -55,6 +56,7 @@ impl LocalNode {
                 let result = test_login(&self.reconciler, guesses, &self.store, &request.login, TEST_TIMEOUT).await?;
                 request.respond(result)
             }
+            NodeRequest::ReadCopies(read) => read.respond(self.caches.copies_for(&self.store, &read.request)),
             NodeRequest::ReadCaches(request) => request.respond(self.caches.pages(request.cursor)),
             NodeRequest::ReadLogins(request) => request.respond(self.caches.login_page(&self.store, &request.cursor)?),
             NodeRequest::AddLogins(request) => {
@@ -76,9 +78,10 @@ impl LocalNode {
                 self.await_revision(request.revision).await?;
                 request.respond(())
             }
-            NodeRequest::RotateIdentity(_) | NodeRequest::PrepareRootKey(_) | NodeRequest::ReadRootKey(_) => {
-                Err("only the cluster handles keys".to_owned())
-            }
+            NodeRequest::RotateIdentity(_)
+            | NodeRequest::PrepareRootKey(_)
+            | NodeRequest::ReadRootKey(_)
+            | NodeRequest::ReadSilences(_) => Err("only the cluster handles this request".to_owned()),
             NodeRequest::ReadAudit(request) => {
                 let audit = self.audit.clone();
                 let query = request.query.clone();
@@ -126,6 +129,14 @@ impl NodeServices for LocalNode {
 
     fn audit(&self) -> AuditStatus {
         self.audit.status()
+    }
+
+    fn undecided(&self) -> Vec<UndecidedRequests> {
+        self.log.undecided.report(self.clock.instant())
+    }
+
+    fn hashes_per_minute(&self) -> u64 {
+        self.hasher.per_minute()
     }
 
     fn weak_settings(&self) -> Vec<String> {

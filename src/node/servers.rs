@@ -106,6 +106,7 @@ impl Node {
             logins: login.metrics.clone(),
             store: self.store.clone(),
             authorizations: login.authorizations.clone(),
+            undecided: login.log.undecided.clone(),
             remembered: Arc::new(move || caches.counts()),
             guesses: login.caches.guesses.clone(),
             authenticators: login.authenticators.clone(),

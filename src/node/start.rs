@@ -81,6 +81,8 @@ impl Node {
             raft,
             journal,
             store,
+            connections: connections.clone(),
+            drain_time: Duration::from_millis(settings.node.drain_ms),
             shutdown: CancellationToken::new(),
             traces,
             servers: JoinSet::new(),

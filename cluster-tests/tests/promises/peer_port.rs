@@ -65,6 +65,7 @@ async fn only_members_with_their_own_key_may_call() -> Result<()> {
     require_refused(&peers_as(&cluster, 2, &identity).await?, &first).await?;
     for (bytes, expected) in [(0, "is wrong"), (32, "is wrong"), (5000, "too large")] {
         let request = |_| JoinRequest {
+            stays_learner: false,
             newest_version: 1,
             proof: vec![0; bytes].into(),
             ..Default::default()

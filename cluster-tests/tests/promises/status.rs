@@ -129,13 +129,8 @@ async fn a_backend_that_fails_on_one_node_is_reported_as_inconsistent() -> Resul
     let shown = serde_json::to_value(created.settings.unwrap_or_default())?;
     assert_eq!(shown["oauth2"]["client_secret"], "file:idp");
     let found = wait_for_status(&client, HTTP, "an inconsistent status", |found| {
-        found.status() == Status::Inconsistent
-            && found
-                .nodes
-                .iter()
-                .filter(|node| node.status() == Status::Connected)
-                .count()
-                == 2
+        let count = |status| found.nodes.iter().filter(|node| node.status() == status).count();
+        found.status() == Status::Inconsistent && count(Status::Connected) == 2 && count(Status::Connecting) == 0
     })
     .await?;
     let third = node_status(&found, 3)?;

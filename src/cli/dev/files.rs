@@ -178,6 +178,7 @@ impl DevLayout {
             "\
 # Written by `portcullis dev`.
 [node]
+drain_ms = 0
 id = {id}
 data_dir = {data_dir}
 

@@ -15,6 +15,8 @@ pub(super) struct Activity {
     last_end: AtomicU64,
     /// Whether the caller is no member of the cluster. [`ConnectionTrust`] sets this.
     is_stranger: AtomicBool,
+    /// Whether the caller is a member without a vote. [`ConnectionTrust`] sets this too.
+    is_learner: AtomicBool,
 }
 
 impl Default for Activity {
@@ -24,6 +26,7 @@ impl Default for Activity {
             opened: Instant::now(),
             last_end: AtomicU64::new(0),
             is_stranger: AtomicBool::new(false),
+            is_learner: AtomicBool::new(false),
         }
     }
 }
@@ -52,6 +55,10 @@ impl Activity {
         self.idle_time().is_some() && self.last_end.load(Ordering::Relaxed) == 0
     }
 
+    pub(super) fn is_learner(&self) -> bool {
+        self.is_learner.load(Ordering::Relaxed)
+    }
+
     /// Resolves when the connection has been idle for `time`. Polls the clock, so that requests need not wake it.
     pub(super) async fn idle_for(&self, time: Duration) {
         loop {
@@ -66,12 +73,22 @@ impl Activity {
 }
 
 /// An extension of each request on the peer port. The connection of a stranger is closed soon, and at once if the port is full.
+/// That of a learner is closed if the port is full and has no stranger.
 #[derive(Clone, Debug)]
 pub struct ConnectionTrust(pub(super) Arc<Activity>);
 
+/// Who calls on the peer port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeerRank {
+    Stranger,
+    Learner,
+    Voter,
+}
+
 impl ConnectionTrust {
-    pub fn set(&self, is_known: bool) {
-        self.0.is_stranger.store(!is_known, Ordering::Relaxed);
+    pub fn set(&self, rank: PeerRank) {
+        self.0.is_stranger.store(rank == PeerRank::Stranger, Ordering::Relaxed);
+        self.0.is_learner.store(rank == PeerRank::Learner, Ordering::Relaxed);
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -54,6 +55,8 @@ pub struct Connections {
     /// Maximum number of connections on all ports that are not reserved.
     max_shared: usize,
     state: Arc<Mutex<ConnectionTable>>,
+    /// Whether connections of HTTP/1 end after their next response.
+    pub(super) is_reuse_ended: Arc<AtomicBool>,
 }
 
 #[derive(Debug, Default)]
@@ -120,7 +123,14 @@ impl Connections {
         Self {
             max_shared,
             state: Arc::default(),
+            is_reuse_ended: Arc::default(),
         }
+    }
+
+    /// Before a stop: tells each client of HTTP/1 with its next response to connect again. HTTP/1 has no other way to close a
+    /// busy connection without losing a request.
+    pub fn end_reuse(&self) {
+        self.is_reuse_ended.store(true, Ordering::Relaxed);
     }
 
     /// Open connections by port.
@@ -172,7 +182,7 @@ impl Connections {
 
     /// Accepts a connection, unless that would exceed a limit. If only files are missing, it replaces the newest connection
     /// that has been idle for [`MIN_IDLE`]. On a full reserved port, it replaces the oldest connection without a request,
-    /// so that strangers cannot lock the other nodes out.
+    /// so that strangers cannot lock the other nodes out, or else that of a learner, because it can be a voter's.
     pub(super) fn admit(
         &self,
         port: &'static str,
@@ -185,8 +195,10 @@ impl Connections {
             state.record(port, limit, Some(peer));
             let has_room = match limit {
                 ConnectionLimit::Files => state.close_newest_idle(MIN_IDLE),
-                ConnectionLimit::Port => limits.is_reserved && state.close_oldest_unused(port),
-                ConnectionLimit::Address => false,
+                ConnectionLimit::Port => limits.is_reserved && state.close_least_needed(|open| open.port == port),
+                ConnectionLimit::Address => {
+                    limits.is_reserved && state.close_least_needed(|open| open.port == port && open.network == network)
+                }
             };
             if !has_room {
                 return None;
@@ -274,11 +286,12 @@ impl ConnectionTable {
         self.close(id)
     }
 
-    /// Closes the oldest connection of the port that has had no request. Returns whether there was one.
-    fn close_oldest_unused(&mut self, port: &'static str) -> bool {
-        let is_unused = |open: &OpenConnection| open.port == port && open.activity.is_unused();
-        let oldest = self.open.iter().find(|(_, open)| is_unused(open));
-        let id = oldest.map(|(id, _)| *id);
+    /// Closes the oldest of these connections that has had no request, or else the oldest of a learner. Returns whether there was one.
+    fn close_least_needed(&mut self, is_candidate: impl Fn(&OpenConnection) -> bool) -> bool {
+        let candidates = || self.open.iter().filter(|(_, open)| is_candidate(open));
+        let unused = candidates().find(|(_, open)| open.activity.is_unused());
+        let chosen = unused.or_else(|| candidates().find(|(_, open)| open.activity.is_learner()));
+        let id = chosen.map(|(id, _)| *id);
         self.close(id)
     }
 

@@ -9,7 +9,7 @@ mod reload;
 mod tls;
 mod verifier;
 
-pub use self::activity::ConnectionTrust;
+pub use self::activity::{ConnectionTrust, PeerRank};
 pub use self::connections::{CertificateStatus, ConnectionLimits, Connections, LimitedConnections};
 pub use self::http::{
     BodyDeadline, ClientCertificate, ConnectionEnd, HttpSettings, IsTls, Port, PortLimits, PortRoutes, PortTls,

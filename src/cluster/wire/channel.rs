@@ -12,8 +12,8 @@ use super::pb::peer::v1::peer_client;
 use super::peer::PeerNode;
 use crate::net::{NodeKey, PeerTls};
 
-/// After this time without a connection, an election is due anyway.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// A connection takes two round trips, which can wait behind other data on a thin link.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The calls to a node fail at once when it does not answer a ping within interval and timeout.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -23,6 +23,7 @@ const BULK_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(40);
 const STREAM_WINDOW: u32 = 4 << 20;
 const CONNECTION_WINDOW: u32 = 8 << 20;
 const MAX_MESSAGE_BYTES: usize = 8 << 20;
+pub(super) const UNKNOWN_KEY: &str = "it has an unknown key: it has lost its data, or it is another node";
 
 pub(super) type PeerClient = peer_client::PeerClient<Channel>;
 
@@ -30,7 +31,7 @@ pub(super) type PeerClient = peer_client::PeerClient<Channel>;
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Traffic {
     Consensus,
-    /// Snapshots and large batches of log entries.
+    /// Snapshots, large batches of log entries, and large forwarded writes.
     Bulk,
     Other,
 }
@@ -109,9 +110,7 @@ impl Channels {
             async move {
                 match tls.connect(&address).await? {
                     (key, stream) if keys.contains(&key) => Ok(stream),
-                    _ => Err(io::Error::other(
-                        "it has an unknown key: it has lost its data, or it is another node",
-                    )),
+                    _ => Err(io::Error::other(UNKNOWN_KEY)),
                 }
             }
         });

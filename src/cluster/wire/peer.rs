@@ -14,12 +14,12 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status};
 
-use super::channel::{Channels, PeerClient, Traffic};
+use super::channel::{Channels, PeerClient, Traffic, UNKNOWN_KEY};
 use super::pb::peer::v1 as pb;
 use super::pb::peer::v1::{leader_request, leader_response, node_request, node_response};
 use crate::net::{NodeKey, PeerTls};
 
-/// Messages of consensus get the time that they need on a link with this rate: about a quarter of 1 Mbit/s.
+/// Messages of consensus and forwarded writes get the time that they need on a link with this rate: about a quarter of 1 Mbit/s.
 const MIN_BYTES_PER_SECOND: u32 = 32 << 10;
 /// A larger message would delay the heartbeats behind it on a slow link.
 const MAX_SMALL_MESSAGE_BYTES: usize = 32 << 10;
@@ -49,6 +49,18 @@ pub enum PeerError {
     /// The node responded with an error.
     #[error("node {id} answered: {why}")]
     Failed { id: u64, why: String },
+}
+
+impl PeerError {
+    /// Whether the node has not answered at all.
+    pub const fn is_silence(&self) -> bool {
+        matches!(self, Self::Unreachable { .. } | Self::Timeout { .. })
+    }
+
+    /// Whether the node at the address has none of the expected keys.
+    pub fn is_unknown_key(&self) -> bool {
+        matches!(self, Self::Unreachable { why, .. } if why.contains(UNKNOWN_KEY))
+    }
 }
 
 /// Sends the messages of consensus. Tests replace it to simulate failures of the network.
@@ -150,6 +162,14 @@ impl Peers {
         Ok(response.await?.has_secret)
     }
 
+    pub async fn list_members(&self, to: &PeerNode, timeout: Duration) -> Result<pb::ListMembersResponse, PeerError> {
+        let request = pb::ListMembersRequest {
+            caller: self.caller(to),
+        };
+        let mut client = self.client(to, Traffic::Other);
+        receive(to, timeout, client.list_members(with_deadline(request, timeout))).await
+    }
+
     /// Forwards a request to the leader. `None`: the leader runs another version, whose response this one does not know.
     pub async fn forward(
         &self,
@@ -157,12 +177,17 @@ impl Peers {
         request: leader_request::Request,
         timeout: Duration,
     ) -> Result<Option<leader_response::Response>, PeerError> {
+        let bytes = match &request {
+            leader_request::Request::Write(envelope) => envelope.len(),
+            _ => 0,
+        };
         let request = pb::LeaderRequest {
             caller: self.caller(to),
             timeout_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
             request: Some(request),
         };
-        let mut client = self.client(to, Traffic::Other);
+        let timeout = timeout + transfer_time(bytes);
+        let mut client = self.client(to, traffic_for(bytes, Traffic::Other));
         let response = receive(to, timeout, client.forward(with_deadline(request, timeout)));
         Ok(response.await?.response)
     }
@@ -226,14 +251,8 @@ impl Transport for Peers {
         payload: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, PeerError> {
-        let bytes = u32::try_from(payload.len()).unwrap_or(u32::MAX);
-        let transfer_time = Duration::from_secs(bytes.into()) / MIN_BYTES_PER_SECOND;
-        let timeout = timeout + transfer_time;
-        let traffic = if payload.len() > MAX_SMALL_MESSAGE_BYTES {
-            Traffic::Bulk
-        } else {
-            Traffic::Consensus
-        };
+        let timeout = timeout + transfer_time(payload.len());
+        let traffic = traffic_for(payload.len(), Traffic::Consensus);
         let request = pb::RaftRequest {
             caller: self.caller(to),
             kind: message_type,
@@ -272,6 +291,19 @@ impl Transport for Peers {
         Ok(response
             .inspect_err(|error| self.close_if_stuck(Traffic::Bulk, error))?
             .payload)
+    }
+}
+
+fn transfer_time(bytes: usize) -> Duration {
+    Duration::from_secs(bytes as u64) / MIN_BYTES_PER_SECOND
+}
+
+/// The channel for a message of this size, if a small one takes the `usual` channel.
+const fn traffic_for(bytes: usize, usual: Traffic) -> Traffic {
+    if bytes > MAX_SMALL_MESSAGE_BYTES {
+        Traffic::Bulk
+    } else {
+        usual
     }
 }
 

@@ -5,6 +5,8 @@ mod rabbitmq;
 mod rabbitmq_4_restricted;
 mod rabbitmq_move;
 
+mod traefik_balancer;
+
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -96,8 +98,10 @@ async fn check_rabbitmq(server: &Path, port_mapper: PathBuf, has_mqtt_5: bool) -
     Shell::new(&test.cluster, 1)?
         .text("user create follower --attribute rabbitmq_tags=administrator --password-stdin <<< pw")
         .await?;
+    // RabbitMQ keeps an expired client, but the follower disconnects it when it next checks all clients.
+    check_expiry(mqtt, false).await?;
     let _follower = follow(&mut test, "rabbitmq", management, "follower:pw").await?;
-    tokio::try_join!(check_disconnects(&test, mqtt, false), check_expiry(mqtt, false))?;
+    check_disconnects(&test, mqtt, false).await?;
 
     test.stop_nodes().await?;
     assert!(!publish(mqtt, ADA, "other").await?);

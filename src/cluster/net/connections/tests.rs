@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, advance, timeout};
 
 use super::{Activity, ConnectionLimits, ConnectionPermit, Connections, LimitedConnections, MIN_IDLE};
+use crate::net::PeerRank;
 
 const PORT: ConnectionLimits = ConnectionLimits {
     total: 100,
@@ -89,6 +90,31 @@ fn on_a_full_port_for_nodes_a_new_connection_replaces_the_oldest_without_a_reque
     let is_closed = [&node, &old, &new].map(|one| one.closed.is_cancelled());
     assert_eq!(is_closed, [false, true, false]);
     assert_eq!(connections.open(), [("api", 3)]);
+}
+
+#[test]
+fn voters_come_first_on_a_full_port_and_behind_one_gateway() {
+    for (total, per_address) in [(2, 100), (100, 2)] {
+        let connections = Connections::up_to(100);
+        let limits = ConnectionLimits {
+            total,
+            per_address,
+            is_reserved: true,
+        };
+        let member = |rank| {
+            let admitted = connect(&connections, limits, "192.0.2.1")?;
+            drop(admitted.activity.begin());
+            crate::net::ConnectionTrust(Arc::clone(&admitted.activity)).set(rank);
+            Some(admitted)
+        };
+        let [voter, learner, next] =
+            [PeerRank::Voter, PeerRank::Learner, PeerRank::Voter].map(|rank| member(rank).unwrap());
+        assert_eq!(
+            [&voter, &learner, &next].map(|one| one.closed.is_cancelled()),
+            [false, true, false]
+        );
+        assert!(member(PeerRank::Learner).is_none());
+    }
 }
 
 #[tokio::test(start_paused = true)]

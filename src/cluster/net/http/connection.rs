@@ -6,6 +6,7 @@ use std::io::Cursor;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -13,7 +14,8 @@ use axum::extract::ConnectInfo;
 use axum::response::IntoResponse as _;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use http::{HeaderMap, Method, Request, Response, StatusCode};
+use http::header::CONNECTION;
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
@@ -34,6 +36,7 @@ use super::executor::CallExecutor;
 use super::port::PortLimits;
 use super::routes::PortRoutes;
 use crate::net::activity::{Activity, ConnectionTrust};
+use crate::net::connections::Connections;
 use crate::net::peer_tls::NodeKey;
 use crate::net::tls::HTTP_2;
 
@@ -72,6 +75,7 @@ pub(super) struct ConnectionServer {
     http_1: http1::Builder,
     tls: Option<CurrentTls>,
     limits: PortLimits,
+    is_reuse_ended: Arc<AtomicBool>,
     shutdown: CancellationToken,
 }
 
@@ -97,6 +101,7 @@ impl ConnectionServer {
         limits: PortLimits,
         tls: Option<CurrentTls>,
         routes: PortRoutes,
+        connections: &Connections,
         shutdown: CancellationToken,
     ) -> Self {
         let mut http_1 = http1::Builder::new();
@@ -106,6 +111,7 @@ impl ConnectionServer {
             http_1,
             tls,
             limits,
+            is_reuse_ended: Arc::clone(&connections.is_reuse_ended),
             shutdown,
         }
     }
@@ -279,6 +285,7 @@ impl ConnectionServer {
     ) -> impl Future<Output = Result<Response<Body>, Infallible>> + use<> {
         let in_progress = client.activity.begin();
         let is_head = request.method() == Method::HEAD;
+        let is_last = request.version() < Version::HTTP_2 && self.is_reuse_ended.load(Ordering::Relaxed);
         self.describe_connection(client, request.extensions_mut());
 
         let mut body_deadline = None;
@@ -314,6 +321,11 @@ impl ConnectionServer {
             };
             if body_deadline.is_some_and(|deadline| deadline.is_missed()) {
                 response = (StatusCode::REQUEST_TIMEOUT, "The request took too long to arrive.\n").into_response();
+            }
+            if is_last {
+                response
+                    .headers_mut()
+                    .insert(CONNECTION, HeaderValue::from_static("close"));
             }
             Ok(response.map(|body| {
                 // hyper would send the body of a HEAD response over HTTP/2.

@@ -156,11 +156,12 @@ impl PortLimits {
         max_age: Duration::from_secs(3600),
     };
 
-    /// The limits for the other nodes of the cluster, which send large messages.
+    /// The limits for the other nodes of the cluster, which send large messages. Each of 32 members opens up to three
+    /// connections, and all can be behind one gateway.
     pub const PEER: Self = Self {
         connections: ConnectionLimits {
             total: 128,
-            per_address: 64,
+            per_address: 96,
             is_reserved: true,
         },
         max_streams: 256,
@@ -250,7 +251,7 @@ impl Port {
             }
         }
 
-        let server = ConnectionServer::new(self.limits, tls, self.routes, shutdown.clone());
+        let server = ConnectionServer::new(self.limits, tls, self.routes, &connections, shutdown.clone());
         let mut over_limit = self.routes_over_limit.map(|routes| OverLimit::new(&server, routes));
         let limits = self.limits.connections;
         let listener = self.listener;
