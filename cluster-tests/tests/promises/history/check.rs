@@ -158,6 +158,7 @@ mod tests {
             "missing" => Call::Get(None),
             decision => Call::Login(Login {
                 password: number(3),
+                is_topic: false,
                 is_allowed: decision == "allow",
                 revision: number(4),
                 staleness: (words.len() > 5).then(|| Duration::from_secs(number(5))),

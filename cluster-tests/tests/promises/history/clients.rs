@@ -40,6 +40,8 @@ pub(super) struct Recording {
     last_write: WriteId,
     /// By user, in the order of their start.
     writes: BTreeMap<u64, Vec<WriteId>>,
+    /// The ticket of a login with the password of each write.
+    tickets: BTreeMap<WriteId, String>,
 }
 
 impl Recording {
@@ -51,10 +53,12 @@ impl Recording {
 pub(super) struct Clients {
     shared: Arc<Shared>,
     tasks: JoinSet<()>,
+    interval: Duration,
+    rng: Rng,
 }
 
 struct Shared {
-    nodes: BTreeMap<u64, Client>,
+    nodes: watch::Sender<BTreeMap<u64, Client>>,
     started: Instant,
     is_stopped: AtomicBool,
     recording: watch::Sender<Recording>,
@@ -63,28 +67,43 @@ struct Shared {
 impl Clients {
     /// Each writer begins a write per `interval`. Each node has a reader, which is twice as fast.
     pub(super) async fn start(cluster: &Cluster, interval: Duration, rng: &mut Rng) -> Result<Self> {
-        let mut nodes = BTreeMap::new();
-        for id in cluster.ids() {
-            let connection = Connection {
-                timeout: CALL_TIMEOUT,
-                ..cluster.connection(id)?
-            };
-            nodes.insert(id, Client::connect(&connection).await?);
-        }
         let shared = Arc::new(Shared {
-            nodes,
+            nodes: watch::Sender::default(),
             started: Instant::now(),
             is_stopped: AtomicBool::new(false),
             recording: watch::Sender::new(Recording::default()),
         });
-        let mut tasks = JoinSet::new();
-        for _ in 0..WRITERS {
-            tasks.spawn(Arc::clone(&shared).keep_writing(interval, rng.fork()));
-        }
+        let mut clients = Self {
+            shared,
+            tasks: JoinSet::new(),
+            interval,
+            rng: rng.fork(),
+        };
         for id in cluster.ids() {
-            tasks.spawn(Arc::clone(&shared).keep_reading(id, interval / 2, rng.fork()));
+            clients.add_node(cluster, id).await?;
         }
-        Ok(Self { shared, tasks })
+        for _ in 0..WRITERS {
+            clients
+                .tasks
+                .spawn(Arc::clone(&clients.shared).keep_writing(interval, rng.fork()));
+        }
+        Ok(clients)
+    }
+
+    pub(super) async fn add_node(&mut self, cluster: &Cluster, id: u64) -> Result<()> {
+        let connection = Connection {
+            timeout: CALL_TIMEOUT,
+            ..cluster.connection(id)?
+        };
+        let client = Client::connect(&connection).await?;
+        self.shared.nodes.send_modify(|nodes| drop(nodes.insert(id, client)));
+        let reader = Arc::clone(&self.shared).keep_reading(id, self.interval / 2, self.rng.fork());
+        self.tasks.spawn(reader);
+        Ok(())
+    }
+
+    pub(super) fn remove_node(&self, id: u64) {
+        self.shared.nodes.send_modify(|nodes| drop(nodes.remove(&id)));
     }
 
     /// The time in the history.
@@ -117,7 +136,8 @@ impl Clients {
             ended?;
         }
         let users: Vec<_> = self.look(|recording| recording.writes.keys().copied().collect());
-        for (user, &node) in users.into_iter().zip(shared.nodes.keys().cycle()) {
+        let nodes: Vec<_> = shared.nodes.borrow().keys().copied().collect();
+        for (user, &node) in users.into_iter().zip(nodes.iter().cycle()) {
             let began = self.now();
             let call = wait_for("the last read of a user", async || {
                 Ok(Some(shared.get(node, user).await?))
@@ -170,7 +190,7 @@ impl Shared {
 
     /// One attempt. `None` if another one may get a response.
     async fn write(&self, node: u64, user: u64, id: WriteId, kind: WriteKind) -> Option<Outcome> {
-        match send_write(&self.nodes[&node], user, id, kind).await {
+        match send_write(&self.client(node).ok()?, user, id, kind).await {
             Ok(version) => Some(Outcome::Done(version)),
             Err(status) => match (status.code(), kind == WriteKind::Create) {
                 (Code::AlreadyExists, true) | (Code::NotFound, false) => Some(Outcome::Refused),
@@ -186,8 +206,8 @@ impl Shared {
 
     async fn keep_reading(self: Arc<Self>, node: u64, interval: Duration, mut rng: Rng) {
         let mut ticks = self.ticks(interval);
-        while self.goes_on(&mut ticks).await {
-            let (kind, slot, age) = (rng.u8(..5), rng.u64(..USERS), rng.usize(..4));
+        while self.goes_on(&mut ticks).await && self.client(node).is_ok() {
+            let (kind, slot, age) = (rng.u8(..7), rng.u64(..USERS), rng.usize(..4));
             let (user, password) = {
                 let recording = self.recording.borrow();
                 let user = recording.user(slot);
@@ -195,9 +215,12 @@ impl Shared {
                 (user, newest_first.copied().nth(age).unwrap_or(0))
             };
             let began = self.started.elapsed();
-            let read = match kind {
-                0 => self.get(node, user).await,
-                _ => self.login(node, user, password, kind <= 2).await,
+            let ticket = self.recording.borrow().tickets.get(&password).cloned();
+            let is_local = kind % 2 == 1;
+            let read = match (kind, ticket) {
+                (0, _) => self.get(node, user).await,
+                (5 | 6, Some(ticket)) => self.ask_about_topic(node, user, password, ticket, is_local).await,
+                _ => self.login(node, user, password, is_local).await,
             };
             match read {
                 Ok(call) => self.record(user, node, began, call),
@@ -207,7 +230,7 @@ impl Shared {
     }
 
     async fn get(&self, node: u64, user: u64) -> Result<Call, Status> {
-        match calls::get_user(&self.nodes[&node], &name(user)).await {
+        match calls::get_user(&self.client(node)?, &name(user)).await {
             Ok(found) => Ok(Call::Get(Some(version(&found)))),
             Err(status) if status.code() == Code::NotFound => Ok(Call::Get(None)),
             Err(status) => Err(status),
@@ -219,13 +242,49 @@ impl Shared {
         if !is_local {
             request.set_consistency(v1::Consistency::Linearizable);
         }
-        let response = calls::authenticate(&self.nodes[&node], request).await?;
+        let response = calls::authenticate(&self.client(node)?, request).await?;
+        if !response.ticket.is_empty() {
+            self.recording
+                .send_modify(|recording| drop(recording.tickets.insert(id, response.ticket.clone())));
+        }
         Ok(Call::Login(Login {
             password: id,
+            is_topic: false,
             is_allowed: response.decision() == v1::Decision::Allow,
             revision: response.revision,
             staleness: is_local.then(|| calls::staleness(&response)),
         }))
+    }
+
+    /// The ticket can come from any node.
+    async fn ask_about_topic(
+        &self,
+        node: u64,
+        user: u64,
+        id: WriteId,
+        ticket: String,
+        is_local: bool,
+    ) -> Result<Call, Status> {
+        let access = json!({"action": "PUBLISH", "topic": format!("devices/{}", name(user))});
+        let request = json!({"username": name(user), "clientId": "test", "ticket": ticket, "accesses": [access]});
+        let mut request: v1::AuthorizeRequest = calls::message(request).expect("a request");
+        if !is_local {
+            request.set_consistency(v1::Consistency::Linearizable);
+        }
+        let response = self.client(node)?.login().authorize(request).await?.into_inner();
+        let staleness = response.staleness.and_then(|staleness| staleness.try_into().ok());
+        Ok(Call::Login(Login {
+            password: id,
+            is_topic: true,
+            is_allowed: response.permissions[0].decision() == v1::Decision::Allow,
+            revision: response.revision,
+            staleness: is_local.then(|| staleness.unwrap_or_default()),
+        }))
+    }
+
+    fn client(&self, node: u64) -> Result<Client, Status> {
+        let client = self.nodes.borrow().get(&node).cloned();
+        client.ok_or_else(|| Status::unavailable("the node was removed"))
     }
 
     fn record(&self, user: u64, node: u64, began: Duration, call: Call) {
@@ -250,8 +309,9 @@ impl Shared {
     }
 
     fn next_node(&self, node: u64) -> u64 {
-        let later = self.nodes.keys().filter(|id| **id > node);
-        *later.chain(self.nodes.keys()).next().expect("a cluster has nodes")
+        let nodes = self.nodes.borrow();
+        let later = nodes.keys().filter(|id| **id > node);
+        *later.chain(nodes.keys()).next().expect("a cluster has nodes")
     }
 
     /// All clients tick at the same instants, so that their calls overlap.

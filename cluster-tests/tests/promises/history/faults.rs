@@ -16,7 +16,7 @@ use portcullis_cluster::raft::{decode, encode};
 use portcullis_store::journal::{Journal, JournalContents};
 
 use super::clients::Clients;
-use super::operation::Violation;
+use super::operation::{Call, Operation, Outcome, Violation};
 
 /// For what must happen once all faults have ended.
 pub(super) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
@@ -24,6 +24,8 @@ pub(super) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 const LONGEST_FAULT: Duration = Duration::from_secs(20);
 /// Acknowledged writes before each fault, and during it.
 const WRITES: u64 = 12;
+/// The delay of a slow link in each direction.
+const SLOW_DELAY: Duration = Duration::from_millis(260);
 /// The type of a vote request between nodes.
 const VOTE_MESSAGE: u32 = 2;
 
@@ -41,11 +43,22 @@ pub(super) enum Fault {
     PowerCut,
     /// All nodes lose power at once.
     Blackout,
+    /// Only the link between a follower and the leader is cut.
+    CutLink,
+    /// The node is further from the others than a heartbeat may take.
+    SlowLinks,
+    /// A new node joins and gets a vote, and then the node is removed.
+    Replace,
 }
 
 impl Fault {
-    /// What a long run draws from. Half of it are power cuts.
-    pub(super) const MIX: [Self; 10] = [
+    /// What a long run draws from. A third of it are power cuts.
+    pub(super) const MIX: [Self; 15] = [
+        Self::CutLink,
+        Self::SlowLinks,
+        Self::Replace,
+        Self::Replace,
+        Self::Replace,
         Self::Kill,
         Self::Freeze,
         Self::Isolate,
@@ -65,6 +78,8 @@ pub(super) struct Step {
     pub hits_leader: bool,
     /// With a seed, a power cut leaves a random half of the unsynced blocks.
     pub surviving_blocks: Option<u64>,
+    /// The leader loses power this long after each change of the members has begun.
+    pub interrupts_after: Option<Duration>,
 }
 
 pub(super) struct FaultyCluster {
@@ -72,39 +87,66 @@ pub(super) struct FaultyCluster {
     disks: BTreeMap<u64, SimulatedDisk>,
     /// Users that were created just before a fault. No later write can hide their loss.
     witnesses: Vec<String>,
+    planted_fault: String,
+    /// The node that joins next.
+    pub spare_id: u64,
+    /// Whether all nodes have started since the spare node was reserved, and so reach it through proxies.
+    pub knows_spare: bool,
 }
 
 impl FaultyCluster {
     pub(super) async fn start(program: &Path, planted_fault: Option<&str>) -> Result<Self> {
         // Without a reserve file, which the simulated disk would copy.
         let options = Options::new(program, 3).set("node", "min_free_bytes", 0);
-        let (mut cluster, mut disks) = (options.with_small_snapshots().prepare().await?, BTreeMap::new());
-        for id in cluster.ids() {
-            let node = cluster.node_mut(id)?;
-            let disk = SimulatedDisk::build(node.data_dir())?;
-            for (name, value) in disk.environment() {
-                node.set_environment(name, &value);
-            }
-            node.set_environment("PLANTED_FAULT", Path::new(planted_fault.unwrap_or_default()));
-            disks.insert(id, disk);
+        let mut nodes = Self {
+            cluster: options.with_small_snapshots().with_spare_nodes(1).prepare().await?,
+            disks: BTreeMap::new(),
+            witnesses: Vec::new(),
+            planted_fault: planted_fault.unwrap_or_default().to_owned(),
+            spare_id: 4,
+            knows_spare: true,
+        };
+        for id in nodes.cluster.ids() {
+            nodes.give_disk(id)?;
         }
+        let cluster = &mut nodes.cluster;
         cluster.start_all()?;
         cluster.initialize().await?;
         cluster.ready().await?;
         cluster.create_built_in().await?;
         // Logins try old passwords to find out which write they see.
         cluster_tests::guesses::turn_limits_off(&cluster.client(1).await?).await?;
-        Ok(Self {
-            cluster,
-            disks,
-            witnesses: Vec::new(),
-        })
+        calls::set_rules(&cluster.client(1).await?, "", &["allow publish devices/${username}"]).await?;
+        cluster.agree().await?;
+        Ok(nodes)
+    }
+
+    /// Puts a node that has not started yet on a simulated disk.
+    pub(super) fn give_disk(&mut self, id: u64) -> Result<()> {
+        let node = self.cluster.node_mut(id)?;
+        let disk = SimulatedDisk::build(node.data_dir())?;
+        for (name, value) in disk.environment() {
+            node.set_environment(name, &value);
+        }
+        node.set_environment("PLANTED_FAULT", Path::new(&self.planted_fault));
+        self.disks.insert(id, disk);
+        Ok(())
+    }
+
+    /// Stops a node that was removed.
+    pub(super) async fn forget(&mut self, id: u64) -> Result<()> {
+        self.stop_node(id).await?;
+        self.disks.remove(&id);
+        self.cluster.forget_node(id).await
     }
 
     /// Begins a fault, and ends it when the other nodes have made progress. Returns whether the clients have noticed it.
-    pub(super) async fn inject(&mut self, step: Step, clients: &Clients) -> Result<bool> {
+    pub(super) async fn inject(&mut self, mut step: Step, clients: &mut Clients) -> Result<bool> {
+        if step.fault == Fault::Replace && !self.knows_spare {
+            step.fault = Fault::Blackout;
+        }
         wait_for_writes(clients, WRITES).await?;
-        let node = if step.hits_leader {
+        let node = if step.hits_leader && step.fault != Fault::CutLink {
             self.cluster.leader().await?
         } else {
             self.cluster.follower().await?
@@ -115,18 +157,27 @@ impl FaultyCluster {
         let failures = clients.look(|recording| recording.failures.get(&node).copied());
         eprintln!("{:.4} s: node {node}, {step:?}", clients.now().as_secs_f64());
         self.begin(step, node, clients).await?;
+        if step.fault == Fault::Replace {
+            self.recover().await?;
+            return Ok(true);
+        }
+        let began = clients.now();
 
         let writes = match step.fault {
             Fault::Blackout => 0,
             _ => clients.look(|recording| recording.acknowledged_writes) + WRITES,
         };
         let progress = clients.wait("progress during the fault", LONGEST_FAULT, |recording| {
-            recording.acknowledged_writes >= writes && recording.failures.get(&node).copied() > failures
+            let is_felt = step.fault == Fault::SlowLinks || recording.failures.get(&node).copied() > failures;
+            recording.acknowledged_writes >= writes && is_felt
         });
         if let Err(error) = progress.await {
             eprintln!("{error}");
         }
         let is_noticed = clients.look(|recording| recording.failures.get(&node).copied()) > failures;
+        if step.fault == Fault::Isolate {
+            clients.look(|recording| check_acknowledges_nothing(node, began, &recording.history))?;
+        }
 
         self.cluster.heal();
         self.cluster.start_all()?;
@@ -168,7 +219,7 @@ impl FaultyCluster {
         Ok(())
     }
 
-    async fn begin(&mut self, step: Step, node: u64, clients: &Clients) -> Result<()> {
+    async fn begin(&mut self, step: Step, node: u64, clients: &mut Clients) -> Result<()> {
         let others = self.cluster.others(node);
         match step.fault {
             Fault::Kill => {
@@ -185,12 +236,21 @@ impl FaultyCluster {
             Fault::Blackout => {
                 self.cut_power(&self.cluster.ids(), step.surviving_blocks).await?;
                 self.check_majority_has(clients.look(|recording| recording.revision))?;
+                self.knows_spare = true;
             }
+            Fault::CutLink => {
+                let leader = self.cluster.leader().await?;
+                let other = if leader == node { others[0] } else { leader };
+                self.cluster.proxy(node, other)?.set(proxy::Fault::Silence);
+                self.cluster.proxy(other, node)?.set(proxy::Fault::Silence);
+            }
+            Fault::SlowLinks => self.cluster.isolate(node, proxy::Fault::Delay(SLOW_DELAY)),
+            Fault::Replace => self.replace(node, step, clients).await?,
         }
         Ok(())
     }
 
-    async fn cut_power(&mut self, nodes: &[u64], surviving_blocks: Option<u64>) -> Result<()> {
+    pub(super) async fn cut_power(&mut self, nodes: &[u64], surviving_blocks: Option<u64>) -> Result<()> {
         // Killing takes a moment, in which the other nodes must not go on.
         nodes.iter().try_for_each(|id| self.cluster.node(*id)?.pause())?;
         let mut rng = surviving_blocks.map(Rng::with_seed);
@@ -226,7 +286,7 @@ impl FaultyCluster {
     }
 
     /// Waits until all nodes are ready. A node that has lost entries learns that from the others.
-    async fn recover(&self) -> Result<()> {
+    pub(super) async fn recover(&self) -> Result<()> {
         for id in self.cluster.ids() {
             let status = wait_at_most(&format!("node {id} to recover"), RECOVERY_TIMEOUT, async || {
                 let status = calls::status(&self.cluster.try_client(id).await?).await?;
@@ -275,17 +335,37 @@ impl FaultyCluster {
         Ok(())
     }
 
-    /// Stops the nodes without printing their logs. Fails if one has panicked, except in sled: a node rebuilds a damaged state.
+    /// Stops the nodes without printing their logs.
     pub(super) async fn stop(mut self) -> Result<()> {
         for id in self.cluster.ids() {
-            self.cluster.node_mut(id)?.kill().await?;
-            let log = self.cluster.node(id)?.log();
-            let mut panics = log.lines().filter(|line| line.contains("panicked at"));
-            if let Some(line) = panics.find(|line| !line.contains("/sled-")) {
-                bail!("node {id}: {line}");
-            }
+            self.stop_node(id).await?;
         }
         self.cluster.passed()
+    }
+
+    /// Fails if the node has panicked, except in sled: a node rebuilds a damaged state.
+    async fn stop_node(&mut self, id: u64) -> Result<()> {
+        self.cluster.node_mut(id)?.kill().await?;
+        let log = self.cluster.node(id)?.log();
+        let mut panics = log.lines().filter(|line| line.contains("panicked at"));
+        if let Some(line) = panics.find(|line| !line.contains("/sled-")) {
+            bail!("node {id}: {line}");
+        }
+        Ok(())
+    }
+}
+
+/// One of three voters is no majority. The history alone would show that only if another node had written meanwhile.
+fn check_acknowledges_nothing(isolated: u64, since: Duration, history: &[Operation]) -> Result<(), Violation> {
+    let mut meanwhile = history
+        .iter()
+        .filter(|operation| operation.node == isolated && operation.began > since);
+    match meanwhile.find(|operation| matches!(operation.call, Call::Write(.., Outcome::Done(_)))) {
+        Some(write) => Err(Violation::shown_by(
+            "a node has acknowledged a write without the others",
+            [write],
+        )),
+        None => Ok(()),
     }
 }
 
@@ -294,7 +374,7 @@ fn has_lost_entries(status: &v1::Node) -> bool {
     signs.iter().any(|sign| status.error.contains(sign))
 }
 
-async fn wait_for_writes(clients: &Clients, count: u64) -> Result<()> {
+pub(super) async fn wait_for_writes(clients: &Clients, count: u64) -> Result<()> {
     let wanted = clients.look(|recording| recording.acknowledged_writes) + count;
     let written = clients.wait("acknowledged writes", RECOVERY_TIMEOUT, |recording| {
         recording.acknowledged_writes >= wanted

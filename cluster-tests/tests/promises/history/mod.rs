@@ -1,8 +1,10 @@
-//! What clients see while nodes are killed, frozen, cut off and lose power. `cluster-tests/history` runs the ignored tests.
+//! What clients see while nodes are killed, frozen, cut off, slowed down, replaced and lose power.
+//! `cluster-tests/history` runs the ignored tests.
 
 mod check;
 mod clients;
 mod faults;
+mod members;
 mod model;
 mod operation;
 
@@ -20,17 +22,20 @@ use self::faults::{Fault, FaultyCluster, RECOVERY_TIMEOUT, Step};
 use self::operation::{Call, Operation, Outcome, Violation};
 
 /// The faults with which every run begins, and whether they hit the leader.
-const FIRST_FAULTS: [(Fault, bool); 6] = [
+const FIRST_FAULTS: [(Fault, bool); 9] = [
     (Fault::Blackout, true),
+    (Fault::Replace, true),
     (Fault::Isolate, true),
     (Fault::PowerCut, true),
     (Fault::DropReceived, false),
     (Fault::Freeze, true),
     (Fault::Kill, false),
+    (Fault::CutLink, false),
+    (Fault::SlowLinks, true),
 ];
 
 /// A run proves nothing without some of each of these.
-const REQUIRED: [&str; 8] = [
+const REQUIRED: [&str; 10] = [
     "Create",
     "Change",
     "Disable",
@@ -39,16 +44,19 @@ const REQUIRED: [&str; 8] = [
     "linearizable deny",
     "local allow",
     "local deny",
+    "topic allow",
+    "topic deny",
 ];
 const MIN_OF_EACH: usize = 5;
 
 /// Values of `PLANTED_FAULT`. The preloaded library plants the first, the feature `planted-faults` the others.
-const PLANTED_FAULTS: [&str; 5] = [
+const PLANTED_FAULTS: [&str; 6] = [
     "acknowledge-before-sync",
     "apply-twice",
     "read-without-quorum",
     "skip-replay",
     "lose-one-of-a-group",
+    "remove-all-followers",
 ];
 
 struct Plan {
@@ -79,7 +87,7 @@ impl Plan {
         let mut clients = Clients::start(&nodes.cluster, self.interval, &mut rng).await?;
         let (mut injected, mut noticed) = (0, 0);
         while injected < FIRST_FAULTS.len() || clients.now() < self.duration {
-            noticed += usize::from(nodes.inject(step(injected, &mut rng), &clients).await?);
+            noticed += usize::from(nodes.inject(step(injected, &mut rng), &mut clients).await?);
             injected += 1;
         }
         ensure!(
@@ -114,11 +122,13 @@ fn step(number: usize, rng: &mut Rng) -> Step {
             fault,
             hits_leader,
             surviving_blocks: None,
+            interrupts_after: None,
         },
         None => Step {
             fault: Fault::MIX[rng.usize(..Fault::MIX.len())],
             hits_leader: rng.u8(..3) > 0,
             surviving_blocks: rng.bool().then(|| rng.u64(..)),
+            interrupts_after: rng.bool().then(|| Duration::from_millis(rng.u64(..300))),
         },
     }
 }
@@ -134,6 +144,7 @@ fn counts(history: &[Operation]) -> BTreeMap<String, usize> {
             Call::Get(_) => "Get".to_owned(),
             Call::Login(login) => {
                 let consistency = login.staleness.map_or("linearizable", |_| "local");
+                let consistency = if login.is_topic { "topic" } else { consistency };
                 format!("{consistency} {}", if login.is_allowed { "allow" } else { "deny" })
             }
         };

@@ -41,6 +41,8 @@ pub(super) enum Outcome {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Login {
     pub password: WriteId,
+    /// The call has asked about a topic, with the ticket of a login with that password. It is allowed as long as that login would be.
+    pub is_topic: bool,
     pub is_allowed: bool,
     pub revision: u64,
     /// `None`: the login is linearizable.
