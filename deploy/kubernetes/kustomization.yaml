@@ -2,6 +2,7 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [services.yaml, statefulset.yaml, disruption.yaml]
+configurations: [names.yaml]
 labels:
   - pairs: { app.kubernetes.io/name: portcullis }
     includeSelectors: true

@@ -1,45 +1,77 @@
+# deploy/helm/generate writes this file from the Helm chart.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: portcullis
+  labels:
+    app.kubernetes.io/name: portcullis
 spec:
   serviceName: portcullis-peers
   replicas: 3
   # The first pod is not ready until the others run.
   podManagementPolicy: Parallel
   minReadySeconds: 15
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: portcullis
   template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: portcullis
+      annotations:
+        portcullis/service: "portcullis"
+        portcullis/peers: portcullis-peers
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 15
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      # A node drains, and then needs up to 8 seconds to stop.
+      terminationGracePeriodSeconds: 25
+      # A soft spread rule for machines would be ignored where they have no zone.
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    app.kubernetes.io/name: portcullis
       topologySpreadConstraints:
-        - topologyKey: kubernetes.io/hostname
+        - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
-          whenUnsatisfiable: DoNotSchedule
+          whenUnsatisfiable: ScheduleAnyway
+          nodeTaintsPolicy: Honor
           labelSelector:
-            matchLabels: { app.kubernetes.io/name: portcullis }
+            matchLabels:
+              app.kubernetes.io/name: portcullis
       containers:
         - name: portcullis
-          image: portcullis
+          image: "portcullis:0.4.0"
           args: [serve]
           env:
-            - { name: PORTCULLIS__CLUSTER__INITIAL_NODES__1, value: "portcullis-0.portcullis-peers:7601" }
-            - { name: PORTCULLIS__CLUSTER__INITIAL_NODES__2, value: "portcullis-1.portcullis-peers:7601" }
-            - { name: PORTCULLIS__CLUSTER__INITIAL_NODES__3, value: "portcullis-2.portcullis-peers:7601" }
-            - { name: PORTCULLIS__PEER__ADVERTISE, value: "{hostname}.portcullis-peers:7601" }
-            - { name: PORTCULLIS__API__ADVERTISE, value: "{hostname}.portcullis-peers:7600" }
-            - { name: PORTCULLIS__HTTP__ADVERTISE, value: "portcullis:7602" }
-            - { name: PORTCULLIS__CLUSTER__SECRET_FILE, value: "/run/secrets/portcullis/cluster" }
-            - { name: PORTCULLIS__ADMIN__FIRST_KEY_FILE, value: "/run/secrets/portcullis/admin" }
-            - { name: PORTCULLIS_API_KEY_FILE, value: "/run/secrets/portcullis/admin" }
+            - { name: SERVICE, valueFrom: { fieldRef: { fieldPath: "metadata.annotations['portcullis/service']" } } }
+            - { name: PEERS, valueFrom: { fieldRef: { fieldPath: "metadata.annotations['portcullis/peers']" } } }
+            - { name: NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
+            - { name: PORTCULLIS__CLUSTER__INITIAL_NODES__1, value: "$(SERVICE)-0.$(PEERS):7601" }
+            - { name: PORTCULLIS__CLUSTER__INITIAL_NODES__2, value: "$(SERVICE)-1.$(PEERS):7601" }
+            - { name: PORTCULLIS__CLUSTER__INITIAL_NODES__3, value: "$(SERVICE)-2.$(PEERS):7601" }
+            - { name: PORTCULLIS__CLUSTER__SECRET_FILE, value: /run/secrets/portcullis/cluster }
+            - { name: PORTCULLIS__NODE__DRAIN_MS, value: "10000" }
+            - { name: PORTCULLIS__PEER__ADVERTISE, value: "{hostname}.$(PEERS):7601" }
+            - { name: PORTCULLIS__HTTP__ADVERTISE, value: "$(SERVICE):7602" }
+            - name: PORTCULLIS__HTTP__HOSTS
+              value: '["{hostname}","$(SERVICE)","$(SERVICE).$(NAMESPACE)","$(SERVICE).$(NAMESPACE).svc","$(SERVICE).$(NAMESPACE).svc.cluster.local","{hostname}.$(PEERS)","{hostname}.$(PEERS).$(NAMESPACE)","{hostname}.$(PEERS).$(NAMESPACE).svc","{hostname}.$(PEERS).$(NAMESPACE).svc.cluster.local"]'
+            - { name: PORTCULLIS__ADMIN__FIRST_KEY_FILE, value: /run/secrets/portcullis/admin }
+            - { name: PORTCULLIS_API_KEY_FILE, value: /run/secrets/portcullis/admin }
+            - { name: PORTCULLIS__API__ADVERTISE, value: "{hostname}.$(PEERS):7600" }
             # Passwords cross the pod network in plain text. Set up TLS unless that network is encrypted.
             - { name: PORTCULLIS__API__ALLOW_PLAIN_TEXT, value: "true" }
             - { name: PORTCULLIS__HTTP__ALLOW_PLAIN_TEXT, value: "true" }
@@ -49,13 +81,24 @@ spec:
             - { name: peer, containerPort: 7601 }
             - { name: http, containerPort: 7602 }
             - { name: adapters, containerPort: 7603 }
-          # With `http.tls`, use `exec` with `portcullis health --live` and `portcullis health` instead.
-          startupProbe: { httpGet: { path: /healthz, port: http }, periodSeconds: 2, failureThreshold: 150 }
-          livenessProbe: { httpGet: { path: /healthz, port: http }, timeoutSeconds: 5 }
-          readinessProbe: { httpGet: { path: /readyz, port: http }, periodSeconds: 2, timeoutSeconds: 2 }
+          startupProbe:
+            httpGet: { path: /healthz, port: http, scheme: HTTP }
+            periodSeconds: 2
+            failureThreshold: 150
+          livenessProbe:
+            httpGet: { path: /healthz, port: http, scheme: HTTP }
+            timeoutSeconds: 5
+          # A node drains only if it is asked for /readyz, so do not use `exec` here.
+          readinessProbe:
+            httpGet: { path: /readyz, port: http, scheme: HTTP }
+            periodSeconds: 2
+            timeoutSeconds: 2
           resources:
-            requests: { cpu: 250m, memory: 512Mi }
-            limits: { memory: 1Gi }
+            limits:
+              memory: 1Gi
+            requests:
+              cpu: 250m
+              memory: 512Mi
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
@@ -65,7 +108,13 @@ spec:
             - { name: secrets, mountPath: /run/secrets/portcullis, readOnly: true }
             - { name: tmp, mountPath: /tmp }
       volumes:
-        - { name: secrets, secret: { secretName: portcullis, defaultMode: 0440 } }
+        - name: secrets
+          secret:
+            secretName: "portcullis"
+            defaultMode: 0440
+            items:
+              - { key: cluster, path: cluster }
+              - { key: admin, path: admin }
         - { name: tmp, emptyDir: {} }
   volumeClaimTemplates:
     - metadata: { name: data }

@@ -1,9 +1,12 @@
-# `spec` is a copy of deploy/monitoring/alerts.yaml, because kustomize cannot include it. A test compares both.
+# deploy/helm/generate writes this file from the Helm chart.
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: portcullis
+  labels:
+    app.kubernetes.io/name: portcullis
 spec:
+  # Alert rules for Prometheus. They expect one scrape job per cluster; QuorumLost and NodeDown expect the name `portcullis`.
   groups:
     - name: portcullis
       rules:
@@ -58,6 +61,12 @@ spec:
           labels: { severity: critical }
           annotations:
             summary: "Logins with {{ $labels.authenticator }} are failing. `portcullis status` shows the last error."
+        - alert: PortcullisBrokerUndecided
+          expr: sum by (job, adapter) (rate(portcullis_undecided_total{kind!="login"}[5m])) > 0
+          for: 1m
+          labels: { severity: warning }
+          annotations:
+            summary: "Clients of {{ $labels.adapter }} lose connections or messages without a decision. Run `portcullis doctor`."
         - alert: PortcullisHashingSaturated
           expr: rate(portcullis_hash_jobs_total{result="refused"}[5m]) > 0
           for: 1m
