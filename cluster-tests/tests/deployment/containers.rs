@@ -211,6 +211,16 @@ fn the_compose_example_passes_a_message_through_mosquitto() -> Result<()> {
 }
 
 #[test]
+fn the_kubernetes_chart_refuses_mistakes_and_generates_the_manifests() -> Result<()> {
+    run(". \"$HERE/kubernetes.sh\" chart", "").map(drop)
+}
+
+#[test]
+fn the_kubernetes_control_plane_admits_and_places_the_pods() -> Result<()> {
+    run(". \"$HERE/kubernetes.sh\" control_plane", "").map(drop)
+}
+
+#[test]
 fn the_kubernetes_pods_form_a_cluster() -> Result<()> {
-    run(". \"$HERE/kubernetes.sh\"", "").map(drop)
+    run(". \"$HERE/kubernetes.sh\" pods", "").map(drop)
 }

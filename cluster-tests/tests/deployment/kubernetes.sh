@@ -1,18 +1,18 @@
-# Checks the manifests against the schemas, and runs their pods as containers.
-PATH=$ROOT/target/tests-conda/kubernetes-client/bin:$ROOT/target/tests-python/bin:$PATH
-kubectl kustomize "$ROOT/deploy/kubernetes" >base.yaml
-kubectl kustomize "$ROOT/deploy/kubernetes/overlays/monitoring" >monitoring.yaml
-for version in 1.28 1.31 1.37; do
-  kubernetes-validate --strict --kubernetes-version $version base.yaml | tee validated
-  # An unknown kind passes with a warning.
-  fails grep WARN validated
+# shellcheck shell=bash
+# Runs one suite of the folder `kubernetes`. The arguments are its name, and optionally some of its tests.
+for package in kubernetes-helm kubernetes-client kubernetes-server etcd; do
+  PATH=$ROOT/target/tests-conda/$package/bin:$PATH
 done
-prints "image: portcullis:$("$PORTCULLIS_BINARY" --version | cut -d' ' -f2)$" cat base.yaml
+PATH=$ROOT/target/tests-python/bin:$PATH:/usr/sbin
+suite=(python -B "$HERE/kubernetes/test_$1.py" "${@:2}")
 
-"$ROOT/deploy/package" image
-"$PORTCULLIS_BINARY" secrets create secrets
-docker network create "$NAME"
-python "$ROOT/cluster-tests/tests/deployment/pods.py" >probes
-for probe in $(cat probes); do eventually curl -sf --noproxy '*' "$probe"; done
-docker exec "$NAME-0" portcullis status --wait 60s
-prints DENY docker exec -i "$NAME-2" portcullis login --username ada --password-stdin <<<any
+case $1 in
+  pods) "$ROOT/deploy/package" image ;;
+  control_plane)
+    # The servers reach no network, and end with the suite.
+    suite=(--net --pid --fork --kill-child --mount-proc "${suite[@]}")
+    if [ "$(id -u)" -ne 0 ]; then suite=(--user --map-root-user "${suite[@]}"); fi
+    suite=(unshare "${suite[@]}")
+    ;;
+esac
+"${suite[@]}"

@@ -9,6 +9,8 @@ prints man1/portcullis-cluster-backup.1.gz tar -tf portcullis-*.tar.gz
 prints usr/lib/mosquitto/portcullis.so dpkg --contents portcullis_*.deb
 prints usr/share/doc/portcullis/docs/install.md dpkg --contents portcullis_*.deb
 prints deploy/docker/compose.yaml tar -tf portcullis-*.tar.gz
+tar -xzf portcullis-*.tar.gz
+diff --recursive "$ROOT/deploy/helm/portcullis" portcullis-*/usr/share/doc/portcullis/deploy/helm/portcullis
 cmp unpacked/usr/lib/mosquitto/portcullis.so portcullis-*.plugin-glibc.so
 jq -r '.components[].purl' portcullis-*.components.cdx.json >components
 for component in cargo/sled cargo/rustls deb/debian/libssl3 deb/debian/mosquitto; do grep -q "^pkg:$component@" components; done
