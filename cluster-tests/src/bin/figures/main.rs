@@ -9,6 +9,7 @@ mod brokers;
 mod echo;
 mod etcd;
 mod fleet;
+mod idle;
 mod imports;
 mod ldap;
 mod logins;
@@ -21,9 +22,11 @@ mod pages;
 mod process_figures;
 mod rate;
 mod redis;
+mod regions;
 mod rule_sources;
 mod scale;
 mod scram;
+mod slow_backend;
 mod sql;
 mod storm;
 mod table;
@@ -109,11 +112,21 @@ enum Section {
     /// Logins of 100,000 users with salted SHA-256 hashes, 64 at a time. The reference is simple binds at OpenLDAP.
     Ldap,
     /// 20,000 devices return after their node is killed, 512 at a time. One argon2id hash serves 100 devices.
-    /// Meanwhile 400 attackers guess, each time from another network.
+    /// Meanwhile 400 attackers guess, each time from another network. Then all nodes restart with saved passwords.
     Storm,
+    /// 1,000 devices connect to Mosquitto at once through a backend of 50 or 400 ms, and retry until all are in.
+    /// `PORTCULLIS_TEST_MOSQUITTO` can name another broker than Debian's.
+    SlowBackend,
     /// Topic checks of 100,000 users, with and without tickets. Then the node remembers the logins of `--users`
     /// clients.
     Tickets,
+    /// The traffic and the processor time of three idle voters with up to 15 learners. The bytes are those of both
+    /// directions, without the headers of TCP and IP.
+    Idle,
+    /// Five voters in three regions 150 ms apart, and ten learners on 1 Mbit/s, of which one is down. All have the default
+    /// timing. The reference of a write and of a failover is the same cluster without distance. The section fails if a learner
+    /// refuses a login.
+    Regions,
 }
 
 impl Section {
@@ -133,7 +146,10 @@ impl Section {
             Self::Pages => pages::measure(table, span, users).await,
             Self::Ldap => ldap::measure(table, span, users).await,
             Self::Storm => storm::measure(table, users).await,
+            Self::SlowBackend => slow_backend::measure(table, users).await,
             Self::Tickets => tickets::measure(table, span, users).await,
+            Self::Idle => idle::measure(table, span, users).await,
+            Self::Regions => regions::measure(table, users).await,
             Self::Messages => messages::measure(table, span, users).await,
             Self::Mosquitto => mosquitto::measure(table, span, users).await,
         }
