@@ -53,10 +53,11 @@ class Chart(unittest.TestCase):
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
 
     def test_the_manifests_are_generated_from_the_chart(self):
-        copy = shutil.copytree(MANIFESTS, self.folder / "copy")
-        run(ROOT / "deploy/helm/generate", copy)
+        copy = shutil.copytree(ROOT / "deploy", self.folder / "copy")
+        run(copy / "helm/generate")
         for name, text in files_in(copy).items():
-            self.assertEqual((MANIFESTS / name).read_text(), text, f"{name} is outdated: run deploy/helm/generate")
+            shipped = (ROOT / "deploy" / name).read_text()
+            self.assertEqual(shipped, text, f"{name} is outdated: run deploy/helm/generate")
 
     def test_the_chart_has_the_version_of_the_program(self):
         version = run(os.environ["PORTCULLIS_BINARY"], "--version").split()[1]

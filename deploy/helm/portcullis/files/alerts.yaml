@@ -1,1 +1,99 @@
-../../../monitoring/alerts.yaml
+# Alert rules for Prometheus. They expect one scrape job per cluster; QuorumLost and NodeDown expect the name `portcullis`.
+groups:
+  - name: portcullis
+    rules:
+      - alert: PortcullisQuorumLost
+        expr: max by (job) (portcullis_raft_quorum) == 0 or absent(portcullis_raft_quorum{job="portcullis"})
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "The cluster has no quorum. Logins stop after max_staleness. Start the missing nodes."
+      - alert: PortcullisQuorumAtRisk
+        expr: sum by (job) (portcullis_ready * portcullis_raft_voter) <= floor(max by (job) (portcullis_raft_voters > 1) / 2) + 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The cluster cannot lose another node. Run `portcullis status`."
+      - alert: PortcullisNodeDown
+        expr: up{job="portcullis"} == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} does not answer. Start or replace it."
+      - alert: PortcullisNodeNotReady
+        expr: portcullis_ready == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} answers no logins. `portcullis health` says why."
+      - alert: PortcullisStaleAnswers
+        expr: portcullis_staleness_seconds > 60
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} answers with old data. Check its connections to the other nodes."
+      - alert: PortcullisDenialSpike
+        expr: >-
+          sum by (job) (rate(portcullis_decisions_total{decision="deny"}[5m])) / sum by (job) (rate(portcullis_decisions_total[5m]))
+          > 5 * sum by (job) (rate(portcullis_decisions_total{decision="deny"}[1h] offset 10m)) / sum by (job) (rate(portcullis_decisions_total[1h] offset 10m))
+          and sum by (job) (rate(portcullis_decisions_total{decision="deny"}[5m])) > 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The share of denied logins is five times higher than usual. See Recent denials in the dashboard."
+      - alert: PortcullisBackendDown
+        expr: min by (job, chain, authenticator) (portcullis_backend_up unless portcullis_backend_failing == 1) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A node cannot reach {{ $labels.authenticator }}. Run `portcullis status`."
+      - alert: PortcullisBackendFailing
+        expr: max by (job, chain, authenticator) (portcullis_backend_failing) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Logins with {{ $labels.authenticator }} are failing. `portcullis status` shows the last error."
+      - alert: PortcullisBrokerUndecided
+        expr: sum by (job, adapter) (rate(portcullis_undecided_total{kind!="login"}[5m])) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Clients of {{ $labels.adapter }} lose connections or messages without a decision. Run `portcullis doctor`."
+      - alert: PortcullisHashingSaturated
+        expr: rate(portcullis_hash_jobs_total{result="refused"}[5m]) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} asks clients to retry. Add processors or nodes."
+      - alert: PortcullisDiskFull
+        expr: >-
+          portcullis_disk_free_bytes < 1e9
+          or (predict_linear(portcullis_disk_free_bytes[6h], 86400) < 0 and portcullis_uptime_seconds > 6 * 3600)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is almost full, or will be within a day."
+      - alert: PortcullisCertificateExpires
+        expr: (portcullis_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate of the {{ $labels.port }} port of {{ $labels.instance }} expires within 14 days."
+      - alert: PortcullisApiKeyExpires
+        expr: min by (job) (portcullis_api_key_expiry_timestamp_seconds) - time() < 14 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "An API key expires within 14 days. `portcullis status` names it."
+      - alert: PortcullisClockSkew
+        expr: max by (job) (abs(portcullis_clock_offset_seconds)) > 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clocks of the nodes differ by more than a second. Check NTP."
+      - alert: PortcullisBackupMissing
+        expr: time() - max by (job) (portcullis_last_backup_timestamp_seconds) > 26 * 3600
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "There was no backup for 26 hours. Run `portcullis cluster backup`."

@@ -1,8 +1,5 @@
 {{- if .Values.monitoring.enabled -}}
 {{- $alerts := .Files.Get "files/alerts.yaml" }}
-{{- if not (contains "groups:" $alerts) }}
-  {{- fail "files/alerts.yaml has no rules. Replace it with a copy of deploy/monitoring/alerts.yaml." }}
-{{- end }}
 {{- $job := include "portcullis.job" . | printf "job=%q" -}}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
