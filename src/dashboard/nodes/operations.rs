@@ -9,7 +9,7 @@ use portcullis_server::admin::{AdminError, WholeCluster, op};
 use crate::form::FormData;
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
-use crate::ui::{Button, FormErrors, Tone, banner, format, link, node_name};
+use crate::ui::{Button, Field, FormErrors, Tone, banner, checkbox, format, link, node_name};
 use crate::web::flash::Flash;
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
@@ -22,12 +22,16 @@ pub(crate) async fn add_node(session: Session, input: FormData) -> Result<Respon
     } else {
         Err(FormErrors::default())
     };
+    let is_learner = input.has("learner");
+    let learner = Field::new("learner", "Learner").help("It answers logins, but gets no vote until you promote it.");
     let body = match confirmed {
         Ok(()) => {
-            let created = session
-                .admin()
-                .create_join_token(&call, TokenUse::AnyNode, None)
-                .await?;
+            let usage = if is_learner {
+                TokenUse::Learner
+            } else {
+                TokenUse::AnyNode
+            };
+            let created = session.admin().create_join_token(&call, usage, None).await?;
             html! {
                 p { "On the new node, put this token into the file " code { "token" } ". It works once, within 10 minutes." }
                 code { (created.token) }
@@ -37,7 +41,9 @@ pub(crate) async fn add_node(session: Session, input: FormData) -> Result<Respon
         }
         Err(errors) => html! {
             form.form method="post" action="/cluster/join" {
-                (errors.summary()) p { "The new node gets a copy of all users and secrets." } (session.password_confirmation(&errors))
+                (errors.summary()) p { "The new node gets a copy of all users and secrets." }
+                (checkbox(learner, is_learner))
+                (session.password_confirmation(&errors))
                 div.foot { (Button::primary("Create join token").value("sure", "true")) (link("/cluster", "Cancel")) }
             }
         },

@@ -4,7 +4,8 @@ use std::path::Path;
 use std::process::Output;
 
 use anyhow::{Context as _, Result};
-use cluster_tests::calls::{create_operator, create_user, list_nodes};
+use cluster_tests::browser::{PASSWORD, WebClient};
+use cluster_tests::calls::{create_operator, create_user, ensure_account, list_nodes};
 use cluster_tests::other_version::{peer_node, peers_as};
 use cluster_tests::{Cluster, Options, TIMEOUT, node_binary};
 use portcullis::wire::pb::peer::v1::leader_request::Request;
@@ -101,6 +102,36 @@ async fn a_learner_gets_no_admin_key_no_vote_and_no_further_member() -> Result<(
         .map(|node| (node.voter, node.joining && !node.voter))
         .collect();
     assert_eq!(votes, [(true, false), (true, false), (false, false)]);
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_dashboard_gives_a_token_for_a_learner() -> Result<()> {
+    let mut cluster = Cluster::start(node_binary!(), 1).await?;
+    ensure_account(&cluster.client(1).await?, "ada", v1::Role::Admin, PASSWORD).await?;
+    let url = format!("http://{}", cluster.node(1)?.http);
+    let web = WebClient::new(url)?.sign_in("ada", PASSWORD).await?;
+    let submit = async |password| {
+        let fields = [("sure", "true"), ("learner", "on"), ("password", password)];
+        anyhow::Ok(web.post("/cluster/join", &fields).await?.body)
+    };
+    let refused = submit("mistyped").await?;
+    assert!(refused.contains(r#"name="learner" checked"#), "{refused}");
+
+    let page = submit(PASSWORD).await?;
+    let after = |start: &str| {
+        page.split_once(start)
+            .and_then(|(_, rest)| rest.split(['<', ' ']).next())
+    };
+    let token = v1::JoinToken {
+        token: after("minutes.</p><code>").context("the page has no token")?.to_owned(),
+        peer_address: after("--join ").context("the page has no address")?.to_owned(),
+        ttl: None,
+    };
+    cluster.start_empty_node(2, &token).await?;
+    cluster
+        .wait_for_log(2, "only `portcullis cluster promote 2` gives it a vote")
+        .await?;
     cluster.passed()
 }
 
