@@ -486,6 +486,7 @@ bool keep_session(struct plugin *plugin, const struct mosquitto_evt_basic_auth *
 bool start_revocations(struct plugin *plugin);
 void note_login(struct plugin *plugin, struct client *client);
 void suspect_client(struct plugin *plugin, struct client *client);
+bool has_node_without_leases(const struct plugin *plugin);
 bool follow_revocations(struct plugin *plugin);
 void free_revocations(struct plugin *plugin);
 

@@ -79,6 +79,10 @@ void watch_list_ends(struct plugin *plugin) {
     if (!has_failure || now - leases->watching_since < RENEWAL_MS) {
         return;
     }
+    /* After a rollback no list is renewed, but such a node decides the deliveries. */
+    if (has_node_without_leases(plugin)) {
+        return;
+    }
     leases->has_missing_source = false;
     for (struct lease *lease = list_first(&leases->connected); lease; lease = list_next(&lease->by_use)) {
         leases->has_missing_source |= lease->sources != SOURCES_ANSWER;

@@ -34,6 +34,8 @@ struct watch {
     /* Whether its last response has shown that it issues leases, and whether its request fetches some. */
     bool issues_leases;
     bool has_lease_batch;
+    /* Whether its last response came from a release before 0.3.0, which decides each message itself. */
+    bool predates_leases;
     bool has_undecided_report;
     struct suspect batch[MAX_BATCH];
     int batch_length;
@@ -244,6 +246,7 @@ static void end_request(struct plugin *plugin, struct watch *watch, CURLcode err
     }
     watch->is_current = is_list;
     watch->issues_leases = cJSON_HasObjectItem(response, "changes");
+    watch->predates_leases = is_list ? !watch->issues_leases : !error && status == 404;
     if (is_list) {
         watch->transfer.node->last_poll_response = now_ms();
     }
@@ -253,6 +256,15 @@ static void end_request(struct plugin *plugin, struct watch *watch, CURLcode err
     prefer_sound_node(plugin);
     end_batch(plugin, watch, is_list ? response : NULL);
     cJSON_Delete(response);
+}
+
+bool has_node_without_leases(const struct plugin *plugin) {
+    for (int index = 0; index < plugin->nodes.count; index++) {
+        if (plugin->revocations->watches[index].predates_leases) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* Call it from a tick only. Returns whether the next tick should come soon. */
