@@ -3,7 +3,7 @@
 image:
   # The image in your registry, such as registry.example.com/portcullis.
   repository: portcullis
-  # Empty: the version of the chart.
+  # A tag, or a digest that begins with sha256:. Empty: the version of the chart.
   tag: ""
   # Names of the Secrets for a private registry.
   pullSecrets: []
@@ -37,7 +37,7 @@ tls:
     kind: Issuer
     group: cert-manager.io
 
-# Further host names of the cluster. Port 7602 serves them, and cert-manager's certificate has them.
+# Further host names or IPv4 addresses of the cluster. Port 7602 serves them, and cert-manager's certificate has them.
 hosts: []
 # The DNS domain of Kubernetes.
 clusterDomain: cluster.local

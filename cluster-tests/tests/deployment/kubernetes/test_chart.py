@@ -28,6 +28,8 @@ MISTAKES = [
     ({"ingress": {"className": "a"}}, "Set ingress.host"),
     ({"podLabels": {"app.kubernetes.io/name": "a"}}, "Remove it from podLabels"),
     ({"config": {"node": {"drain_ms": 1}}}, "PORTCULLIS__NODE__DRAIN_MS is set twice"),
+    ({"config": {"api": {"listen": "0.0.0.0:9000"}}}, "PORTCULLIS__API__LISTEN must keep the port 7600"),
+    ({"extraEnv": [{"name": "PORTCULLIS__PEER__LISTEN", "value": "[::]:9000"}]}, "must keep the port 7601"),
     ({"backup": {"keySecret": "a"}}, "Set backup.schedules"),
     ({"backup": {"schedules": DAILY, "claim": "a"}}, "Set backup.keySecret"),
     ({"backup": {"schedules": DAILY, "keySecret": "a"}}, "Set backup.claim or backup.upload"),
@@ -77,6 +79,22 @@ class Chart(unittest.TestCase):
         for values, message in MISTAKES:
             with self.subTest(values), self.assertRaisesRegex(CommandError, message):
                 render(values)
+
+    def test_addresses_and_digests_get_their_own_notation(self):
+        digest = "sha256:" + "ab" * 32
+        objects = render(
+            {
+                "hosts": ["auth.example.com", "10.0.0.5"],
+                "tls": {"certManager": {"issuer": "a"}},
+                "image": {"tag": digest},
+                "config": {"api": {"listen": "[::]:7600"}},
+            }
+        )
+        certificate = objects["Certificate/portcullis"]["spec"]
+        self.assertEqual(certificate["dnsNames"][-1], "auth.example.com")
+        self.assertEqual(certificate["ipAddresses"], ["10.0.0.5"])
+        pod = objects["StatefulSet/portcullis"]["spec"]["template"]["spec"]
+        self.assertEqual(pod["containers"][0]["image"], f"portcullis@{digest}")
 
     def test_config_has_the_sections_of_the_node_configuration(self):
         schema = yaml.safe_load((CHART / "values.schema.json").read_text())

@@ -1,7 +1,8 @@
 {{/* What the pods of nodes, backups and restores share. */}}
 
 {{- define "portcullis.image" -}}
-{{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+{{- $tag := .Values.image.tag | default .Chart.AppVersion }}
+{{- print .Values.image.repository (hasPrefix "sha256:" $tag | ternary "@" ":") $tag | quote }}
 {{- end }}
 
 {{- define "portcullis.podSettings" -}}

@@ -20,7 +20,15 @@ spec:
     - {{ $host }}.{{ .Values.clusterDomain }}
     - "{{ $pods }}"
     - "{{ $pods }}.{{ .Values.clusterDomain }}"
+    {{- $addresses := list }}
     {{- range .Values.hosts }}
+    {{- if regexMatch "^[0-9]+(\\.[0-9]+){3}$" . }}
+    {{- $addresses = append $addresses . }}
+    {{- else }}
     - {{ quote . }}
     {{- end }}
+    {{- end }}
+  {{- with $addresses }}
+  ipAddresses: {{ toJson . }}
+  {{- end }}
 {{- end }}

@@ -30,7 +30,13 @@
   {{- if hasKey $variables .name }}
     {{- fail (printf "The variable %s is set twice. Remove it from config or extraEnv, and use the chart's own value." .name) }}
   {{- end }}
-  {{- $_ := set $variables .name true }}
+  {{- $_ := set $variables .name (toString .value) }}
+{{- end }}
+{{- range $section, $port := dict "API" 7600 "PEER" 7601 "HTTP" 7602 "ADAPTERS" 7603 }}
+  {{- $variable := printf "PORTCULLIS__%s__LISTEN" $section }}
+  {{- if and (hasKey $variables $variable) (not (get $variables $variable | hasSuffix (print ":" $port))) }}
+    {{- fail (printf "%s must keep the port %d, which the Services and the probes use." $variable $port) }}
+  {{- end }}
 {{- end }}
 
 {{- with .Values.backup }}
