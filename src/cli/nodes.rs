@@ -88,6 +88,8 @@ Example:
         /// Existing backups still need the old root key, so export it first.
         #[arg(long)]
         compromised: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Switch to the key of `secrets.root_key`, or to a new one for `auto`
     RotateRootKey(Confirmation),
@@ -156,18 +158,21 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
         Backup { file } => super::backup::backup(&client, &file).await?,
         Finalise => global.show(nodes.finalise(FinaliseRequest {}).await?.get_ref(), finalised)?,
         RotateRootKey(confirmation) => {
-            let question = "Existing backups need the present root key, and the nodes delete it.\nHave you saved it?";
-            anyhow::ensure!(
-                confirmation.yes || confirm(question)?,
-                "nothing was changed: run `portcullis cluster export-root-key` first"
-            );
+            confirm_saved_root_key(confirmation)?;
             rotate_root_key(global, RotateRootKeyRequest { compromised: false }).await?;
         }
         ExportRootKey => global.show(
             nodes.export_root_key(ExportRootKeyRequest {}).await?.get_ref(),
             |root| root.key.clone(),
         )?,
-        Remove { id, compromised } => {
+        Remove {
+            id,
+            compromised,
+            confirmation,
+        } => {
+            if compromised {
+                confirm_saved_root_key(confirmation)?;
+            }
             let request = RemoveNodeRequest { id, compromised };
             let response = nodes.remove_node(request).await?.into_inner();
             global.show(&response, |response| membership(response) + &traces_of_node(response))?;
@@ -227,6 +232,15 @@ fn needs_join_token(id: u64, peer_address: &str) -> anyhow::Error {
          portcullis serve --config node.toml --join ADDRESS --join-token-file token\n\
          The first command prints the ADDRESS."
     )
+}
+
+fn confirm_saved_root_key(confirmation: Confirmation) -> anyhow::Result<()> {
+    let question = "Existing backups need the present root key, and the nodes delete it.\nHave you saved it?";
+    anyhow::ensure!(
+        confirmation.yes || confirm(question)?,
+        "nothing was changed: run `portcullis cluster export-root-key` first"
+    );
+    Ok(())
 }
 
 async fn rotate_root_key(global: &GlobalOptions, request: RotateRootKeyRequest) -> anyhow::Result<()> {

@@ -16,6 +16,7 @@ use tokio::process::Command;
 use super::cli::output_of;
 
 const QUESTION: &str = "Continue? [y/N]";
+const PROMPT: &str = "[y/N]";
 
 /// A user with a home folder of their own.
 struct Shell<'a>(&'a Path);
@@ -49,7 +50,7 @@ impl Shell<'_> {
         let text = String::from_utf8(output.stdout)?.replace('\r', "");
         ensure!(output.status.code() == Some(code), "{line}: {}: {text}", output.status);
         // The answer is typed ahead, so its line break does not follow the question.
-        let text = text.replace(QUESTION, &format!("{QUESTION}\n"));
+        let text = text.replace(PROMPT, &format!("{PROMPT}\n"));
         let fits = |line: &str| line.chars().count() <= 80 || !line.trim().contains(' ');
         ensure!(text.lines().all(fits), "{line} is too wide:\n{text}");
         Ok(text)
@@ -309,6 +310,10 @@ async fn reports_fit_the_terminal(shell: &Shell<'_>) -> Result<()> {
 }
 
 async fn harmful_changes_need_a_confirmation(shell: &Shell<'_>) -> Result<()> {
+    let refused = shell.terminal("cluster remove 9 --compromised", "n\n", 1).await?;
+    has(&refused, "export-root-key");
+    has(&refused, "nothing was changed");
+
     let refuse = async |line: &str, consequence: &str| {
         let text = shell.terminal(line, "n\n", 1).await?;
         for part in [consequence, QUESTION, "nothing was changed"] {
