@@ -49,15 +49,22 @@ impl Cluster {
             self.inner.catch_up_with_leader().await?;
         }
         let member = self.inner.raft.member(id).ok_or(ClusterError::NoSuchNode(id))?;
-        if !self.inner.may_vote(id) {
-            let admission = command::AdmitNode {
-                id,
-                incarnation: member.incarnation,
-                may_vote: true,
-            };
-            self.record_admission(options, admission).await?;
+        if self.inner.may_vote(id) {
+            return self.ask_for_vote(id).await;
         }
-        self.ask_for_vote(id).await
+
+        let admission = |may_vote| command::AdmitNode {
+            id,
+            incarnation: member.incarnation,
+            may_vote,
+        };
+        self.record_admission(options, admission(true)).await?;
+        let promotion = self.ask_for_vote(id).await;
+        // With the admission, the learner would get the refused vote later by itself.
+        if matches!(promotion, Err(ClusterError::Refused(_))) {
+            self.record_admission(options, admission(false)).await?;
+        }
+        promotion
     }
 
     /// Makes a learner a voter, if it was admitted as one.

@@ -164,7 +164,11 @@ impl Cluster {
                 && let Err(error) = self.ask_for_vote(inner.node_id).await
                 && logged.as_ref() != Some(&error)
             {
-                tracing::warn!(%error, "node not promoted yet");
+                if inner.may_vote(inner.node_id) {
+                    tracing::warn!(%error, "node not promoted yet");
+                } else {
+                    tracing::info!(why = %error, "node stays a learner");
+                }
                 logged = Some(error);
             }
         }

@@ -84,6 +84,21 @@ async fn a_learner_gets_no_admin_key_no_vote_and_no_further_member() -> Result<(
         assert!(error.contains("a learner"), "{error}");
     }
 
+    // A promotion that is refused leaves no right to a vote behind.
+    cluster.node_mut(2)?.kill().await?;
+    let refused = Shell::new(&cluster, 1)?.run("cluster promote 2").await?;
+    assert!(!refused.status.success(), "{refused:?}");
+    cluster.node_mut(2)?.start()?;
+    cluster.node_ready(2).await?;
+    let response = thief
+        .forward(&peer_node(&cluster, 1)?, change(Change::Promote(2)), TIMEOUT)
+        .await?;
+    let Some(Response::Error(error)) = response else {
+        panic!("{response:?}");
+    };
+    let error = decode::<ClusterError>(&error)?.to_string();
+    assert!(error.contains("has joined as a learner"), "{error}");
+
     // Operators can work through a learner, and can promote it.
     create_user(&cluster.client(2).await?, "ada", "lovelace").await?;
     cluster.add_learner(3).await?;
