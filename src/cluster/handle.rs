@@ -27,6 +27,7 @@ use super::settings::Settings;
 use super::silences::Confirmations;
 use super::{
     freshness, initial_nodes, key_ring, key_rotation, membership, missed_members, readiness, reads, reports, silences,
+    unreached_leader,
 };
 use crate::net::PeerTls;
 use crate::raft;
@@ -202,6 +203,7 @@ fn spawn_tasks(inner: &Arc<Inner>, queue: mpsc::Receiver<WaitingRead>) {
     tokio::spawn(supervise("reports", weak(), reports::keep_reporting));
     tokio::spawn(supervise("readiness", weak(), readiness::keep_checking));
     tokio::spawn(supervise("membership", weak(), membership::keep_completing));
+    tokio::spawn(supervise("unreached-leader", weak(), unreached_leader::keep_watching));
     tokio::spawn(supervise("missed-members", weak(), missed_members::keep_asking));
     tokio::spawn(supervise("removals", weak(), silences::keep_ending_removals));
     tokio::spawn(supervise("initial-nodes", weak(), initial_nodes::keep_probing));

@@ -41,6 +41,7 @@ mod settings;
 mod silences;
 #[cfg(test)]
 mod tests;
+mod unreached_leader;
 pub mod wire;
 
 pub use portcullis_client::pb::peer::v1::{CacheCursor, ImportRepetition, ImportReport, ImportState, NodeReport};

@@ -67,6 +67,10 @@ impl Links {
             .collect()
     }
 
+    pub(super) fn has_taken_last_report(&self, node: u64) -> bool {
+        self.by_node.lock().get(&node).is_some_and(|link| link.failures == 0)
+    }
+
     pub(super) fn unreached(&self) -> Vec<u64> {
         let links = self.by_node.lock();
         let unreached = links.iter().filter(|(_, link)| link.failures >= FAILURES);

@@ -26,6 +26,7 @@ pub(super) struct ReadinessState {
     /// This is set when the node first catches up with a leader after its start.
     pub(super) caught_up: SetOnce<()>,
     is_stopping: AtomicBool,
+    pub(super) has_left_as_unreached_leader: AtomicBool,
     /// Since when a leader has answered each probe of this node.
     answered_since: Mutex<Option<Instant>>,
     /// When a load balancer has last asked whether this node is ready.
@@ -40,6 +41,7 @@ impl ReadinessState {
             is_ready: watch::Sender::new(false),
             caught_up: SetOnce::new(),
             is_stopping: AtomicBool::new(false),
+            has_left_as_unreached_leader: AtomicBool::new(false),
             answered_since: Mutex::default(),
             asked_at: Mutex::default(),
             join_error: ArcSwapOption::empty(),
@@ -162,6 +164,9 @@ impl Inner {
 
     /// Whether the leader answers this node, but has not called it for some time.
     fn is_unreached(&self) -> bool {
+        if self.readiness.has_left_as_unreached_leader.load(Ordering::Relaxed) {
+            return true;
+        }
         let Some(answered_since) = *self.readiness.answered_since.lock() else {
             return false;
         };

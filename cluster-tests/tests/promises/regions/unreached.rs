@@ -1,9 +1,9 @@
 //! A node that can call the others, but cannot be called.
 
 use anyhow::Result;
-use cluster_tests::calls::{create_user, is_allowed, login};
+use cluster_tests::calls::{create_user, is_allowed, login, new_user};
 use cluster_tests::proxy::Fault;
-use cluster_tests::{Options, node_binary};
+use cluster_tests::{Options, node_binary, wait_for};
 
 use super::wait_for_unready;
 use crate::shell::Shell;
@@ -32,5 +32,26 @@ async fn a_node_that_the_leader_cannot_call_says_so_and_is_not_ready() -> Result
 
     cluster.heal();
     cluster.node_ready(2).await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_the_others_cannot_call_hands_over_and_says_why() -> Result<()> {
+    let cluster = Options::new(node_binary!(), 3).start().await?;
+    let leader = cluster.leader().await?;
+    let others = cluster.others(leader);
+    let follower = cluster.client(others[0]).await?;
+    for other in others {
+        cluster.proxy(other, leader)?.set(Fault::Silence);
+    }
+    wait_for_unready(&cluster, leader, "the leader cannot reach it").await?;
+    let user = new_user("ada", "lovelace", "one request");
+    wait_for("a write", async || {
+        Ok(Some(follower.users().create(user.clone()).await?))
+    })
+    .await?;
+
+    cluster.heal();
+    cluster.node_ready(leader).await?;
     cluster.passed()
 }
