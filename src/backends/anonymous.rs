@@ -93,6 +93,10 @@ impl Provider for AnonymousClients {
         Box::pin(ready(Ok(decide(credentials))))
     }
 
+    fn allows_alike_until(&self) -> Option<Timestamp> {
+        Some(Timestamp::NEVER)
+    }
+
     fn health(&self) -> Health {
         Health::connected(self.opened)
     }

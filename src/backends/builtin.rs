@@ -250,6 +250,14 @@ impl Provider for Builtin {
         true
     }
 
+    fn allows_alike_until(&self) -> Option<Timestamp> {
+        Some(Timestamp::NEVER)
+    }
+
+    fn passes_on_alike(&self, reason: Reason) -> bool {
+        reason == Reason::UnknownUser
+    }
+
     fn lookup_name<'a>(&self, credentials: &'a Credentials) -> Option<LookupName<'a>> {
         let kind = match self.source.id_type {
             NameKind::Username => LookupSource::Username,

@@ -295,6 +295,10 @@ impl Provider for Certificates {
         Box::pin(ready(Ok(verdict)))
     }
 
+    fn allows_alike_until(&self) -> Option<Timestamp> {
+        Some(self.trust.next_end(self.context.clock.now()))
+    }
+
     fn health(&self) -> Health {
         Health {
             error: self.trust.warnings(self.context.clock.now()).join("; "),

@@ -153,6 +153,14 @@ impl Provider for ClientInfo {
         Box::pin(ready(self.decide(credentials)))
     }
 
+    fn allows_alike_until(&self) -> Option<Timestamp> {
+        Some(Timestamp::NEVER)
+    }
+
+    fn passes_on_alike(&self, _: Reason) -> bool {
+        true
+    }
+
     fn health(&self) -> Health {
         Health::connected(self.opened)
     }

@@ -376,6 +376,18 @@ impl Provider for Instance {
         }
     }
 
+    /// A file can change without a change of the store.
+    fn allows_alike_until(&self) -> Option<Timestamp> {
+        if *self.secrets.lock() != NamedSecrets::None {
+            return None;
+        }
+        self.provider()?.allows_alike_until()
+    }
+
+    fn passes_on_alike(&self, reason: Reason) -> bool {
+        self.provider().is_some_and(|provider| provider.passes_on_alike(reason))
+    }
+
     /// While the authenticator is not open yet, assumes that it looks up the user name, or else the client ID.
     fn lookup_name<'a>(&self, credentials: &'a Credentials) -> Option<LookupName<'a>> {
         let Some(opened) = self.opened.get() else {

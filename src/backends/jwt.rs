@@ -178,6 +178,16 @@ impl Provider for JwtAuthenticator {
         self.settings.claims.name_proof()
     }
 
+    /// An issuer can withdraw a key of its key set at any time.
+    fn allows_alike_until(&self) -> Option<Timestamp> {
+        let has_fixed_keys = matches!(self.keys, KeySource::Settings(_));
+        (has_fixed_keys && !self.settings.claims.limits_age()).then_some(Timestamp::NEVER)
+    }
+
+    fn passes_on_alike(&self, reason: Reason) -> bool {
+        reason == Reason::TokenMalformed
+    }
+
     fn health(&self) -> Health {
         match &self.keys {
             KeySource::Settings(_) => Health::connected(self.opened),

@@ -74,6 +74,12 @@ impl RevocationLists {
         self.lists.is_empty()
     }
 
+    /// The times at which the lists are overdue, and their grace period is over.
+    pub(super) fn ends(&self) -> impl Iterator<Item = Timestamp> {
+        let dues = self.lists.iter().filter_map(RevocationList::due);
+        dues.map(|due| due.plus(self.grace_period))
+    }
+
     fn for_clients(&self) -> impl Iterator<Item = &RevocationList> {
         self.lists.iter().filter(|list| list.scope.includes_clients())
     }

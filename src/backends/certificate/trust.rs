@@ -92,6 +92,13 @@ impl Trust {
         sent.own.check_dates(now).map_err(Verdict::Deny)
     }
 
+    /// The next time at which a CA expires, or a revocation list admits no more clients.
+    pub(super) fn next_end(&self, now: Timestamp) -> Timestamp {
+        let of_authorities = self.authorities.iter().map(|authority| authority.end);
+        let ends = of_authorities.chain(self.lists.ends());
+        ends.filter(|end| *end >= now).min().unwrap_or(Timestamp::NEVER)
+    }
+
     pub(super) fn authorities(&self) -> Vec<TrustedAuthority> {
         let describe = |authority: &Certificate| TrustedAuthority {
             subject: distinguished_name(authority.x509.subject_name()),

@@ -198,6 +198,11 @@ impl ClaimSettings {
         Err(wrong_value("aud", claims.get("aud"), &self.audience))
     }
 
+    /// Whether a token can become too old before its `exp`.
+    pub(super) const fn limits_age(&self) -> bool {
+        self.max_age.is_some()
+    }
+
     /// Whether a claim must have the namespace of the login.
     pub(super) fn checks_namespace(&self) -> bool {
         self.expected

@@ -100,6 +100,17 @@ pub trait Provider: Send + Sync {
     /// Runs after this authenticator has allowed a login, but not after an explanation. Must not block.
     fn on_allowed(&self, _credentials: &Credentials, _identity: &ClientIdentity) {}
 
+    /// Until when a login that is allowed now would be allowed again, unless the store changes or its own credential ends.
+    /// `None` if only asking again can tell.
+    fn allows_alike_until(&self) -> Option<Timestamp> {
+        None
+    }
+
+    /// Whether a login that was passed on for this reason will be passed on again, unless the store changes.
+    fn passes_on_alike(&self, _reason: Reason) -> bool {
+        false
+    }
+
     /// The name whose password or proof [`Self::authenticate`] would check. Wrong ones count against it. `None` if there is nothing to guess.
     fn lookup_name<'a>(&self, _credentials: &'a Credentials) -> Option<LookupName<'a>> {
         None
