@@ -85,16 +85,24 @@ fn describe(receipt: &Receipt, effect: &str) -> String {
         } else {
             "is silent"
         };
-        // The time is rounded up, because operators rely on it.
-        let until = node.may_accept_until.map(|at| pbjson_types::Timestamp {
-            seconds: at.seconds + 1,
-            nanos: 0,
-        });
-        let until = time(until.as_ref());
+        let until = promised_time(node.may_accept_until);
         text += &format!("\nNode {} {state}. It can still accept until {until}.", node.node);
     }
     for (node, remark) in receipt_remarks(receipt) {
         text += &format!("\nNode {node} {remark}");
     }
+    if receipt.brokers_may_accept_until.is_some() {
+        let until = promised_time(receipt.brokers_may_accept_until);
+        text += &format!("\nA Mosquitto that reaches no node can still accept until {until}.");
+    }
     text
+}
+
+/// The time is rounded up, because operators rely on it.
+fn promised_time(until: Option<pbjson_types::Timestamp>) -> String {
+    let until = until.map(|at| pbjson_types::Timestamp {
+        seconds: at.seconds + 1,
+        nanos: 0,
+    });
+    time(until.as_ref())
 }

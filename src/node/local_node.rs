@@ -77,6 +77,7 @@ impl LocalNode {
             }
             NodeRequest::AwaitRevision(request) => {
                 self.await_revision(request.revision).await?;
+                self.caches.wait_for_brokers(request.revision).await;
                 request.respond(())
             }
             NodeRequest::RotateIdentity(_)

@@ -109,6 +109,7 @@ impl Node {
             store: self.store.clone(),
             authorizations: login.authorizations.clone(),
             undecided: login.log.undecided.clone(),
+            readmissions: login.log.readmissions.clone(),
             remembered: Arc::new(move || caches.counts()),
             guesses: login.caches.guesses.clone(),
             authenticators: login.authenticators.clone(),

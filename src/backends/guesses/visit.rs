@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use portcullis_model::auth::{Timestamp, UserPresence};
+use portcullis_model::auth::{GuessEvent, LookupName, Timestamp, UserPresence, parse_address};
 
 use super::attempt::{Attempt, LinkAnswer, LinkName};
 use super::budget_key::SHARED_ID;
@@ -52,6 +52,22 @@ impl Visit {
 }
 
 impl GuessLimiter {
+    /// The tags by which a client is known after a login with this name: that of its ID, and that of its network.
+    pub fn tags_of_client(&self, chain: &str, name: &LookupName<'_>, client_id: &str, address: &str) -> Vec<u64> {
+        let tag_of = |id| self.tags().client(chain, name, id, parse_address(address));
+        [client_id, ""].into_iter().filter_map(tag_of).collect()
+    }
+
+    /// Keeps a client known whose login a broker has allowed by itself.
+    pub fn keep_known(&self, tags: &[u64]) {
+        let at = self.clock.now();
+        for &client in tags {
+            if needs_renewal(self.known.last_login(client, at), at) {
+                self.record(GuessEvent::Known { client, at });
+            }
+        }
+    }
+
     pub(super) fn visit(
         &self,
         attempt: &Attempt<'_>,

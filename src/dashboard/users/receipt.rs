@@ -3,13 +3,18 @@
 use std::time::Duration;
 
 use portcullis_client::pb::millis;
-use portcullis_model::auth::{UserKind, UserOwner};
+use portcullis_model::auth::{Timestamp, UserKind, UserOwner};
 use portcullis_server::admin::op;
 use portcullis_server::words;
 
 use crate::ui::{format, node_count, node_name};
 use crate::web::flash::Flash;
 use crate::web::request::Session;
+
+/// The time is rounded up, because it is a promise.
+fn promised_time(until: Timestamp) -> String {
+    format::time(until.plus(Duration::from_secs(1)), "%-d %b %T")
+}
 
 impl Session {
     /// A message with the receipt of a change. `effect` continues "3 of 3 nodes". A cluster that is not finalised gives none.
@@ -38,13 +43,17 @@ impl Session {
             } else {
                 "is silent"
             };
-            let until = node.may_accept_until.map(millis).unwrap_or_default();
-            // The time is rounded up, because it is a promise.
-            let until = format::time(until.plus(Duration::from_secs(1)), "%-d %b %T");
+            let until = promised_time(node.may_accept_until.map(millis).unwrap_or_default());
             flash.add_warning(&format!("{name} {state}, and can still accept until {until}."));
         }
         for (node, remark) in words::receipt_remarks(&receipt) {
             flash.add_warning(&format!("{} {remark}", node_name(node)));
+        }
+        if let Some(until) = receipt.brokers_may_accept_until {
+            let until = promised_time(millis(until));
+            flash.add_warning(&format!(
+                "A Mosquitto that reaches no node can still accept until {until}."
+            ));
         }
         flash
     }

@@ -79,10 +79,7 @@ pub struct DeniedLogin {
 impl LoginActivity {
     /// Counts a login. `is_decided` says whether an authenticator has ended the login.
     pub fn count(&mut self, chain: &str, outcome: &LoginOutcome, is_decided: bool) {
-        if !self.chains.contains_key(chain) && self.chains.len() < MAX_CHAINS {
-            self.chains.insert(chain.to_owned(), LoginCounts::default());
-        }
-        let Some([allowed, denied, not_found, failed]) = self.chains.get_mut(chain) else {
+        let Some([allowed, denied, not_found, failed]) = self.counts_of(chain) else {
             return;
         };
         let counter = match outcome {
@@ -93,6 +90,20 @@ impl LoginActivity {
             LoginOutcome::Continue(_) => return,
         };
         *counter += 1;
+    }
+
+    /// Counts a login that a broker has allowed by itself.
+    pub fn count_allowed(&mut self, chain: &str) {
+        if let Some([allowed, ..]) = self.counts_of(chain) {
+            *allowed += 1;
+        }
+    }
+
+    fn counts_of(&mut self, chain: &str) -> Option<&mut LoginCounts> {
+        if !self.chains.contains_key(chain) && self.chains.len() < MAX_CHAINS {
+            self.chains.insert(chain.to_owned(), LoginCounts::default());
+        }
+        self.chains.get_mut(chain)
     }
 
     pub fn add_denial(&mut self, login: DeniedLogin, at: Timestamp, steps: Arc<[LoginStep]>) {

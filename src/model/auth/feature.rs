@@ -76,6 +76,8 @@ pub enum Feature {
     SignInSettings,
     /// EMQX's ACL file is a rule source, the stored rules have a place among the sources, and a source can read as strictly as EMQX.
     EmqxSources,
+    /// The setting `admit_during_outage`.
+    OutageAdmission,
 }
 
 impl Feature {
@@ -120,7 +122,8 @@ impl Feature {
             | Self::IssuerDiscovery
             | Self::KeyHolders
             | Self::SignInSettings
-            | Self::EmqxSources => 4,
+            | Self::EmqxSources
+            | Self::OutageAdmission => 4,
         }
     }
 

@@ -43,6 +43,9 @@ pub struct ClusterSettings {
     /// The addresses in these networks have no limit on wrong passwords. The limits of names still apply.
     #[serde(default, skip_serializing_if = "is_unset", with = "Since::<3>")]
     pub exempt_networks: Vec<IpNet>,
+    /// Mosquitto admits returning devices also while it reaches no node.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<4>")]
+    pub admit_during_outage: bool,
 }
 
 impl ClusterSettings {
@@ -74,6 +77,7 @@ impl Default for ClusterSettings {
             updated_by: String::new(),
             guess_limit: GuessLimit::default(),
             exempt_networks: Vec::new(),
+            admit_during_outage: false,
         }
     }
 }

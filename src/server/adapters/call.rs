@@ -115,6 +115,7 @@ pub(super) struct AdapterCall<'a> {
     pub(super) later: LaterQuestions,
     /// Whether the program is known to give a client the ID that its login returns.
     pub(super) replaces_client_ids: bool,
+    pub(super) wants_readmission: bool,
     pub(super) checks: BrokerChecks,
     pub(super) timeout: Duration,
     pub(super) traceparent: Arc<str>,
@@ -250,6 +251,7 @@ impl AdapterCall<'_> {
             default_chain: Some(self.name),
             later: self.later,
             keeps_client_id: !self.replaces_client_ids,
+            wants_readmission: self.wants_readmission,
             asker: Asker::Broker,
             operator: Arc::clone(&self.broker),
             timeout: self.timeout,

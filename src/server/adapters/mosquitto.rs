@@ -4,6 +4,7 @@ mod leases;
 mod logins;
 mod polls;
 mod query;
+mod readmissions;
 mod unreadable_names;
 
 use std::time::Duration;

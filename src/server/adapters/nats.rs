@@ -118,6 +118,7 @@ impl NatsCallout {
             past_login: PastLogin::default(),
             later: LaterQuestions::None,
             replaces_client_ids: false,
+            wants_readmission: false,
             checks: BrokerChecks::default(),
             timeout: self.timeout,
             traceparent: Arc::default(),

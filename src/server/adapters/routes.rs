@@ -93,6 +93,7 @@ impl Adapters {
             past_login: PastLogin::default(),
             later: later_questions(adapter, is_grpc),
             replaces_client_ids: false,
+            wants_readmission: false,
             checks: BrokerChecks::default(),
             timeout: self.timeout,
             traceparent: header(request.headers(), "traceparent").into(),

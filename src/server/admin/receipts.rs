@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use portcullis_client::pb::timestamp;
 use portcullis_client::pb::v1::{FastClock, Receipt, SilentNode};
+use portcullis_client::pb::{millis, timestamp};
 use portcullis_cluster::request;
 use portcullis_model::auth::Timestamp;
 use portcullis_store::Revoked;
@@ -12,8 +12,10 @@ use super::access::{Call, op};
 use super::diagnosis::nodes::CLOCK_WARNING;
 use super::error::AdminError;
 use super::handle::Admin;
+use crate::login::{OUTAGE_WINDOW, READMISSION_WINDOW};
 
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// A node has two seconds to apply the change, and then waits for its brokers.
+const TIMEOUT: Duration = Duration::from_secs(2).saturating_add(READMISSION_WINDOW);
 /// A removal has the time at which it was proposed. Nodes can be fresh without it until it is committed.
 const COMMIT_MARGIN: Duration = Duration::from_secs(5);
 
@@ -49,8 +51,19 @@ impl Admin {
             }
         }
         self.add_silent_nodes(&mut receipt, &silent).await;
+        self.add_cut_off_brokers(&mut receipt);
         self.check_clocks(&mut receipt);
         Ok(receipt)
+    }
+
+    /// No node can tell whether a broker has lost its line, and a silent node can still answer its polls.
+    fn add_cut_off_brokers(&self, receipt: &mut Receipt) {
+        if !self.store.settings().admit_during_outage {
+            return;
+        }
+        let of_silent_nodes = receipt.silent_nodes.iter().filter_map(|node| node.may_accept_until);
+        let last_poll = of_silent_nodes.map(millis).fold(self.clock.now(), Timestamp::max);
+        receipt.brokers_may_accept_until = Some(timestamp(last_poll.plus(OUTAGE_WINDOW)));
     }
 
     /// Adds these members, and the removed nodes that may not know of their removal.

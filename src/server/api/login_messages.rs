@@ -48,6 +48,7 @@ pub(super) fn login_request(request: v1::AuthenticateRequest, timeout: Duration,
         default_chain: None,
         later: LaterQuestions::ByTicketOrNames,
         keeps_client_id: false,
+        wants_readmission: false,
         asker: Asker::Service,
         is_check: false,
         operator: Default::default(),
@@ -401,6 +402,7 @@ mod tests {
             retry_after: None,
             ticket: String::new(),
             is_tagged: false,
+            readmission: None,
         })
     }
 

@@ -57,6 +57,20 @@ pub const SETTINGS: &[Setting] = &[
         page_help: "How long a node without a quorum still answers logins. From `100ms` to `7d`, such as `5m`.",
     },
     Setting {
+        path: "admit_during_outage",
+        kind: SettingKind::Switch(Accessors {
+            stored: |settings| settings.admit_during_outage,
+            in_change: |change| &mut change.admit_during_outage,
+            sent: |message| message.admit_during_outage,
+            send: |message, value| message.admit_during_outage = Some(value),
+        }),
+        flag: "admit-during-outage",
+        flag_help: "Let Mosquitto admit returning devices while it reaches no node, and so misses revocations",
+        section: SettingSection::Logins,
+        label: "Admit during an outage",
+        page_help: "Mosquitto admits returning devices while it reaches no node. It misses revocations meanwhile.",
+    },
+    Setting {
         path: "session_idle",
         kind: SettingKind::Duration(
             Accessors {

@@ -15,6 +15,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::last_logins::LastLogins;
 
 use super::copies::{ClusterLinks, Peers};
+use super::readmissions::Windows;
 use super::saved::SavedLogins;
 use crate::permissions::LoginMemory;
 use crate::telemetry::RememberedCounts;
@@ -29,6 +30,7 @@ pub struct LoginCaches {
     pub(super) peers: Peers,
     pub(super) saved: SavedLogins,
     pub(super) last_logins: LastLogins,
+    pub(super) readmission_windows: Windows,
     pub(super) passwords: Arc<CredentialCache>,
     /// Identifies this process.
     pub(super) run: Origin,
@@ -49,6 +51,7 @@ impl LoginCaches {
             peers: Peers::default(),
             saved,
             last_logins: LastLogins::default(),
+            readmission_windows: Windows::default(),
             passwords,
             // The lower half of a UUID has its highest bit set, so it is no reserved origin.
             run: Origin(uuid::Uuid::new_v4().as_u64_pair().1),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign};
@@ -55,6 +55,8 @@ pub struct LoginLog {
     activity: Mutex<Activity>,
     pub(super) topics: TopicLog,
     pub undecided: Arc<UndecidedCounts>,
+    /// The logins that brokers have allowed by themselves.
+    pub readmissions: Arc<AtomicU64>,
 }
 
 #[derive(Default)]
@@ -137,6 +139,7 @@ impl LoginLog {
             activity: Mutex::default(),
             topics: TopicLog::new(),
             undecided: Arc::default(),
+            readmissions: Arc::default(),
         }
     }
 
@@ -189,6 +192,10 @@ impl LoginLog {
             let steps = recorded_steps(&decision.steps);
             self.activity.lock().report.add_denial(login, clock.now(), steps);
         }
+    }
+
+    pub(super) fn count_allowed(&self, chain: &str) {
+        self.activity.lock().report.count_allowed(chain);
     }
 
     /// Keeps a refused request among the denials. It does not count as a login of the chain.

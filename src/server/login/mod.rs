@@ -14,6 +14,7 @@ mod log;
 
 mod login_test;
 mod own_queues;
+mod readmissions;
 mod refusals;
 mod request;
 mod revocations;
@@ -29,6 +30,7 @@ pub(crate) use self::leases::IssuedLease;
 pub use self::log::{LoggedNames, LoginLog};
 pub use self::login_test::test_login;
 pub(crate) use self::own_queues::QueueUse;
+pub(crate) use self::readmissions::{OUTAGE_WINDOW, Readmission, WINDOW as READMISSION_WINDOW};
 pub(crate) use self::request::check_limits;
 pub use self::request::{CallSpan, LoginRequest};
 pub use self::revocations::{ClientRevocation, RevocationFeed, RevocationNews};

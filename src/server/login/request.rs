@@ -41,6 +41,8 @@ pub struct LoginRequest {
     pub later: LaterQuestions,
     /// The caller of a login cannot give the client the ID that a token or a backend returns.
     pub keeps_client_id: bool,
+    /// The caller can admit a client again that repeats this login.
+    pub wants_readmission: bool,
     pub asker: Asker,
     /// An operator asks about a topic, and no client has tried it. The answer is not counted, logged or listed.
     pub is_check: bool,

@@ -20,6 +20,7 @@ use super::chain::retry_after;
 use super::copies::ClusterLinks;
 use super::decider::{Decider, LoginEnd, LoginStart};
 use super::log::LoginLog;
+use super::readmissions::Readmission;
 use super::request::{CallSpan, LoginRequest, check_accesses, check_limits};
 use crate::permissions::{AllowedLogin, Asker, rules_at_login};
 use crate::telemetry::{AuthorizationCounts, LoginSpan, Traces};
@@ -56,6 +57,7 @@ pub struct LoginResponse {
     pub ticket: String,
     /// The client has sent another name than it has proved. A broker that passes tags on must tag its connection.
     pub is_tagged: bool,
+    pub(crate) readmission: Option<Readmission>,
 }
 
 /// How a login would be decided, for operators.
@@ -221,6 +223,11 @@ impl LoginService {
                     .add(&start.chain.name, &decision.authenticator, user);
             }
         }
+        let mut readmission = None;
+        // Without a ticket, the lease of a login depends on the logins at other brokers.
+        if request.wants_readmission && !added.ticket.is_empty() {
+            readmission = self.readmission(&start.chain, credentials, &decision);
+        }
         Ok(DecidedLogin {
             response: LoginResponse {
                 retry_after: retry_after(credentials, &decision),
@@ -228,6 +235,7 @@ impl LoginService {
                 freshness,
                 ticket: added.ticket,
                 is_tagged: added.is_tagged,
+                readmission,
             },
             detailed_reasons: start.settings.detailed_reasons,
             chain_started,
@@ -384,6 +392,7 @@ mod tests {
             retry_after: None,
             ticket: String::new(),
             is_tagged: false,
+            readmission: None,
             decision: Decision {
                 outcome: LoginOutcome::Deny(reason),
                 authenticator: authenticator.into(),

@@ -41,6 +41,16 @@ impl Tenant<'_> {
         self.client_id_error(client_id, separators)
     }
 
+    /// Whether the first user of another namespace could forbid this client ID.
+    pub(crate) fn can_lose_client_id(self, client_id: &str, chain: &Chain) -> bool {
+        if self.namespace.is_empty() {
+            let rules = self.store.chain_rules(self.chain);
+            return rules.namespace_in_client_id(client_id).is_some();
+        }
+        let mut starts = chain.separators().filter_map(|sign| client_id.split_once(sign));
+        starts.any(|(namespace, _)| namespace != self.namespace)
+    }
+
     /// Why the tenant cannot have this client ID, as the end of a sentence about the ID. `separators` are those of its chain.
     pub(crate) fn client_id_error<'s>(
         self,

@@ -9,6 +9,7 @@ pub(crate) enum Purpose {
     Ticket = 1,
     SavedLogins = 2,
     SavedPasswords = 3,
+    Readmission = 4,
 }
 
 /// All nodes of a cluster have the same key. A restore and a rotation after a compromise each replace it.

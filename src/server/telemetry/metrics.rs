@@ -66,6 +66,7 @@ portcullis_raft_term gauge Raft term.
 portcullis_raft_voter gauge Whether this node votes.
 portcullis_raft_voters gauge Voters of the cluster.
 portcullis_ready gauge Whether this node answers logins.
+portcullis_readmissions_total counter Logins of returning devices that Mosquitto has allowed without a request. The other metrics count them too.
 portcullis_rehashes_total{result} counter Password hashes replaced by stronger ones (done) and postponed to the next login (dropped).
 portcullis_remembered{kind} gauge Verified passwords, logins for later questions about topics (rules), and clients that have logged in before, in the memory of this node.
 portcullis_sealed gauge Whether this node lacks the root key.
@@ -120,6 +121,7 @@ pub struct Sources {
     pub store: Store,
     pub authorizations: Arc<AuthorizationCounts>,
     pub undecided: Arc<UndecidedCounts>,
+    pub readmissions: Arc<AtomicU64>,
     /// Counts verified passwords, and remembered logins.
     pub remembered: Arc<dyn Fn() -> RememberedCounts + Send + Sync>,
     pub guesses: Arc<GuessLimiter>,
@@ -164,6 +166,8 @@ impl Sources {
         self.add_logins(&mut exposition);
         self.add_authorizations(&mut exposition);
         self.add_undecided(&mut exposition);
+        let readmissions = self.readmissions.load(Ordering::Relaxed);
+        exposition.add("portcullis_readmissions_total", &[], readmissions);
         self.add_caches_and_guesses(&mut exposition);
         for authenticator in &self.cluster.authenticators() {
             add_authenticator(&mut exposition, authenticator);

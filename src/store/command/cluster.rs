@@ -37,6 +37,12 @@ pub struct SettingsChange {
         with = "portcullis_model::auth::Since::<3>"
     )]
     pub exempt_networks: Option<Vec<IpNet>>,
+    #[serde(
+        default,
+        skip_serializing_if = "portcullis_model::auth::is_unset",
+        with = "portcullis_model::auth::Since::<4>"
+    )]
+    pub admit_during_outage: Option<bool>,
 }
 
 impl SettingsChange {
@@ -49,16 +55,20 @@ impl SettingsChange {
             session_lifetime: self.session_lifetime.unwrap_or(old.session_lifetime),
             guess_limit: self.guess_limit.applied_to(old.guess_limit),
             exempt_networks: self.exempt_networks.as_ref().unwrap_or(&old.exempt_networks).clone(),
+            admit_during_outage: self.admit_during_outage.unwrap_or(old.admit_during_outage),
             ..old.clone()
         }
     }
 
-    /// Leaves out an empty list of exempt networks while the cluster cannot have any. A program that sends back what it has read
-    /// must not be refused.
+    /// Leaves out the defaults of settings that the cluster cannot have yet. A program that sends back what it has read must not be
+    /// refused.
     #[must_use]
     pub fn for_version(mut self, cluster_version: u32) -> Self {
         if !Feature::ExemptNetworks.is_in(cluster_version) {
             self.exempt_networks.take_if(|networks| networks.is_empty());
+        }
+        if !Feature::OutageAdmission.is_in(cluster_version) {
+            self.admit_during_outage.take_if(|is_on| !*is_on);
         }
         self
     }

@@ -15,10 +15,11 @@ use serde_json::{Map, Value, json};
 
 use super::leases::{self, LeaseFields};
 use super::query::PluginQuery;
+use super::readmissions::{self, ReadmissionFields};
 use super::{client, take_list};
 use crate::adapters::call::{AdapterCall, CallError, CallResult};
 use crate::adapters::messages::{RequestFields, json_response, read_body};
-use crate::login::{LoginRequest, LoginResponse};
+use crate::login::{LoginRequest, LoginResponse, Readmission};
 use crate::permissions::{ExpiryCheck, MissingSource, PastLogin};
 
 /// A login of a released plugin waits this long for the rules of its lease. If they come later, the first message finds them.
@@ -37,6 +38,8 @@ struct AdmissionFields<'a> {
     expires_in_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     lease: Option<LeaseFields>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    readmission: Option<ReadmissionFields>,
     /// The earlier login in the request has admitted the client.
     #[serde(skip_serializing_if = "is_unset")]
     is_confirmation: bool,
@@ -48,6 +51,7 @@ struct Admission {
     proven_username: Option<String>,
     auth_data: Vec<u8>,
     ends_at: Option<Timestamp>,
+    readmission: Option<Readmission>,
     is_confirmation: bool,
 }
 
@@ -87,6 +91,7 @@ pub(super) async fn log_in(call: &mut AdapterCall<'_>, query: PluginQuery, reque
     if let Some(millis) = fields.parsed("timeout_ms")? {
         call.timeout = call.timeout.min(Duration::from_millis(millis));
     }
+    call.wants_readmission = readmissions::is_wanted(&fields)?;
     let login = PluginLogin {
         call,
         fields,
@@ -101,6 +106,7 @@ pub(super) async fn log_in(call: &mut AdapterCall<'_>, query: PluginQuery, reque
         decision,
         freshness,
         ticket,
+        readmission,
         ..
     } = call.exchange(login.credentials(binary_password)?).await?;
     match decision.outcome {
@@ -117,6 +123,7 @@ pub(super) async fn log_in(call: &mut AdapterCall<'_>, query: PluginQuery, reque
                 proven_username: identity.proven_username().map(str::to_owned),
                 ends_at: identity.login_end(),
                 auth_data: identity.auth_data,
+                readmission,
                 is_confirmation: false,
             };
             login.admit(admission).await
@@ -160,6 +167,7 @@ impl PluginLogin<'_> {
             proven_username: (!proven_username.is_empty()).then(|| proven_username.to_owned()),
             auth_data: Vec::new(),
             ends_at: None,
+            readmission: None,
             is_confirmation: true,
         };
         let confirmed = Box::pin(self.call.login.confirm_login(self.connected(&admission)?)).await;
@@ -192,7 +200,7 @@ impl PluginLogin<'_> {
         })
     }
 
-    async fn admit(mut self, admission: Admission) -> CallResult<Response> {
+    async fn admit(mut self, mut admission: Admission) -> CallResult<Response> {
         let login = self.call.login;
         let mut lease = None;
         if leases::is_wanted(&self.fields)? {
@@ -209,6 +217,11 @@ impl PluginLogin<'_> {
                 return self.hold_back(&admission, &source);
             }
         }
+        let login_revision = admission.session.revision.unwrap_or_default();
+        let readmission = match (admission.readmission.take(), &mut lease) {
+            (Some(readmission), Some(issued)) => ReadmissionFields::with_lease(readmission, login_revision, issued),
+            _ => None,
+        };
         Ok(json_response(&AdmissionFields {
             result: "allow",
             auth_data: STANDARD.encode(&admission.auth_data),
@@ -216,6 +229,7 @@ impl PluginLogin<'_> {
             session: admission.session.to_string(),
             expires_in_ms: admission.ends_at.map(|end| end.0.saturating_sub(login.clock.now().0)),
             lease: lease.map(|issued| LeaseFields::new(issued, self.query)),
+            readmission,
             is_confirmation: admission.is_confirmation,
         }))
     }

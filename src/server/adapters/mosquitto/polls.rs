@@ -1,4 +1,4 @@
-//! The polls of the plugin. One request reads revocations, checks suspects, renews leases, and reports what went undecided.
+//! The polls of the plugin. One request reads revocations, checks suspects, renews leases, and brings the reports of the broker.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::leases::{self, LeaseChanges, LeaseFields};
 use super::query::PluginQuery;
+use super::readmissions::{self, WindowFields};
 use super::{client, connected_client, take_list, unreadable_names};
 use crate::adapters::call::{AdapterCall, CallResult};
 use crate::adapters::messages::{RequestFields, json_response, read_body};
@@ -40,6 +41,8 @@ struct PollFields {
     changes: Option<LeaseChanges>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     leases: Vec<Option<LeaseFields>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    readmission_window: Option<WindowFields>,
 }
 
 pub(super) async fn poll(call: &AdapterCall<'_>, query: PluginQuery, request: Request) -> CallResult<Response> {
@@ -50,11 +53,13 @@ pub(super) async fn poll(call: &AdapterCall<'_>, query: PluginQuery, request: Re
         only_chain: call.only_chain.clone(),
         only_namespace: call.only_namespace.clone(),
     };
+    let readmission_window = readmissions::is_wanted(&fields)?.then(|| WindowFields::open(call.login));
     let news = call.login.read_revocations(&mut feed).await?;
     let mut response = PollFields {
         revision: news.revision,
         everybody: news.check_everybody,
         has_more: news.has_more,
+        readmission_window,
         ..PollFields::default()
     };
     for revocation in news.revocations {
@@ -79,8 +84,9 @@ pub(super) async fn poll(call: &AdapterCall<'_>, query: PluginQuery, request: Re
         response.changes = leases::changes(call.login, after, news.revision);
         response.leases = leases::of_clients(call, query, take_list(&mut fields, "leases")?).await?;
     }
-    // This comes last, because the plugin repeats the report of a poll that fails.
+    // These come last, because the plugin repeats the reports of a poll that fails.
     record_undecided(call, &mut fields)?;
+    readmissions::count(call.login, &fields);
     Ok(json_response(&response))
 }
 
