@@ -104,6 +104,10 @@ impl LoginKind {
         matches!(self, Self::Certificate | Self::CertificateAlone)
     }
 
+    pub(super) const fn needs_no_exchange_or_backend(self) -> bool {
+        self.is_token() || self.is_certificate() || matches!(self, Self::BuiltIn | Self::ClientInfo | Self::Anonymous)
+    }
+
     pub(super) const fn has_password(self) -> bool {
         !self.is_token() && !self.is_certificate() && !matches!(self, Self::ClientInfo | Self::Anonymous)
     }

@@ -1,6 +1,7 @@
 //! The guards of logins, and of the clients that an authenticator has admitted.
 
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use anyhow::Result;
 use cluster_tests::calls::{message, set_rules};
@@ -44,6 +45,8 @@ enum Guard {
     ForeignClientId,
     TenantsClientId,
     Guesses,
+    /// A broker admits a device by itself only if the store and the clock alone decide about it.
+    Readmission,
     Purge,
     DisabledAuthenticator,
     ClosedChain,
@@ -52,7 +55,7 @@ enum Guard {
 }
 
 /// The last two need clients that no later guard cuts off.
-const GUARDS: [Guard; 22] = [
+const GUARDS: [Guard; 23] = [
     Guard::BanOfName,
     Guard::BanOfAddress,
     Guard::BanOfClientId,
@@ -70,6 +73,7 @@ const GUARDS: [Guard; 22] = [
     Guard::ForeignClientId,
     Guard::TenantsClientId,
     Guard::Guesses,
+    Guard::Readmission,
     Guard::Purge,
     Guard::DisabledAuthenticator,
     Guard::ClosedChain,
@@ -131,6 +135,7 @@ impl Guard {
             _ => false,
         };
         match self {
+            Self::Readmission if way != Way::MosquittoReadmission => Some("The program asks about each login."),
             _ if is_only_about_topics && !way.asks_about_topics() => Some("The program asks about no topics."),
             _ if needs_login && way == Way::Forgotten => Some("Only the login shows this; see docs/tickets.md."),
             BanOfAddress if !way.sends_address() => Some("The program sends no address."),
@@ -310,6 +315,17 @@ impl Row<'_> {
                     .await;
             }
             Guard::Guesses => self.check_guesses(cells, &device).await?,
+            Guard::Readmission => {
+                cells.connect(&self.site, &device).await;
+                let is_granted = Ok(self.readmission_time(&device).is_some());
+                let is_local = self.kind.needs_no_exchange_or_backend();
+                cells.expect(
+                    Way::MosquittoReadmission,
+                    "there is a readmission",
+                    is_granted,
+                    is_local,
+                );
+            }
             Guard::Purge => {
                 let sessions = self.connect(cells, &device).await;
                 let request: v1::PurgeCacheRequest = message(json!({"chain": self.site.chain, "id": self.id}))?;
@@ -335,10 +351,22 @@ impl Row<'_> {
             Guard::Secrets => last.secret = self.send_secret(cells, &device).await,
             Guard::Expiry => {
                 last.expiring = self.connect(cells, &device).await;
+                let is_too_long = self.readmission_time(&device) > Some(Duration::from_secs(3600));
+                cells.expect(
+                    Way::MosquittoReadmission,
+                    "it outlasts the account",
+                    Ok(is_too_long),
+                    false,
+                );
                 last.expiring_device = device;
             }
         }
         Ok(())
+    }
+
+    fn readmission_time(&self, device: &Device) -> Option<Duration> {
+        let client_id = device.client_id_at(Way::MosquittoReadmission);
+        self.site.readmissions.time_of(&client_id)
     }
 
     fn account_for(&self, guard: Guard) -> Account {

@@ -12,6 +12,7 @@ mod accounts;
 mod backends;
 mod cells;
 mod logins;
+mod readmissions;
 mod sources;
 mod ways;
 

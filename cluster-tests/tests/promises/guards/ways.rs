@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Endpoint;
 
+use super::readmissions::Readmissions;
 use crate::shell::Shell;
 
 const SCRAM_METHOD: &str = "SCRAM-SHA-256";
@@ -37,6 +38,8 @@ pub(super) enum Way {
     MosquittoLease,
     /// Mosquitto asks about a session whose client has left, without its ticket and its address.
     MosquittoOffline,
+    /// Mosquitto admits a device without a request, where the node has allowed that.
+    MosquittoReadmission,
     RabbitMq,
     VerneMq,
 }
@@ -50,7 +53,12 @@ impl Way {
                 Adapter::ForwardAuth => &[Self::ForwardAuth],
                 Adapter::FreeRadius => &[Self::FreeRadius],
                 Adapter::GoAuth => &[Self::GoAuth],
-                Adapter::Mosquitto => &[Self::Mosquitto, Self::MosquittoLease, Self::MosquittoOffline],
+                Adapter::Mosquitto => &[
+                    Self::Mosquitto,
+                    Self::MosquittoLease,
+                    Self::MosquittoOffline,
+                    Self::MosquittoReadmission,
+                ],
                 Adapter::RabbitMq => &[Self::RabbitMq],
                 Adapter::VerneMq => &[Self::VerneMq, Self::Forgotten],
             }
@@ -86,7 +94,12 @@ impl Way {
     pub(super) const fn speaks_scram(self) -> bool {
         matches!(
             self,
-            Self::Api | Self::ApiWithoutTicket | Self::Mosquitto | Self::MosquittoLease | Self::MosquittoOffline
+            Self::Api
+                | Self::ApiWithoutTicket
+                | Self::Mosquitto
+                | Self::MosquittoLease
+                | Self::MosquittoOffline
+                | Self::MosquittoReadmission
         )
     }
 
@@ -133,6 +146,7 @@ pub(super) struct Site {
     /// No client logs in with this key.
     other_key: String,
     api: Client,
+    pub(super) readmissions: Readmissions,
 }
 
 /// A client that has logged in.
@@ -176,6 +190,7 @@ impl TestedNode {
             key,
             other_key: self.new_key(chain, namespace).await?,
             api: Client::connect(&connection).await?,
+            readmissions: Readmissions::default(),
         })
     }
 
@@ -217,6 +232,10 @@ impl Site {
             Way::Mosquitto | Way::MosquittoLease | Way::MosquittoOffline => {
                 fields["certificate"] = json!(device.certificate);
                 return Ok(ticket_of(&self.post_json("mosquitto/login", &fields).await?));
+            }
+            Way::MosquittoReadmission => {
+                fields["certificate"] = json!(device.certificate);
+                return Ok(ticket_of(&self.readmissions.log_in(self, fields).await?));
             }
             Way::Emqx | Way::EmqxWithoutTicket => {
                 fields["cert_pem"] = json!(device.certificate);
@@ -269,6 +288,9 @@ impl Site {
         }
         cluster_tests::conformance::merge(&mut step, names(way, device));
         step["peerhost"] = json!(device.address);
+        if way == Way::MosquittoReadmission {
+            return self.readmissions.log_in(self, step).await;
+        }
         self.post_json("mosquitto/login", &step).await
     }
 
@@ -329,7 +351,7 @@ impl Site {
         Ok(answer.strip_prefix("allow").map(|tags| tags.trim().to_owned()))
     }
 
-    async fn post_json(&self, path: &str, fields: &Value) -> Result<Value> {
+    pub(super) async fn post_json(&self, path: &str, fields: &Value) -> Result<Value> {
         let response = send(self.post(path, &self.key, fields)).await?;
         Ok(serde_json::from_str(&response.text().await?)?)
     }
@@ -358,7 +380,9 @@ impl Session {
                 }
                 Ok(site.post_json("emqx/authorize", &fields).await?["result"] == "allow")
             }
-            Way::Mosquitto | Way::MosquittoLease | Way::MosquittoOffline => self.ask_as_plugin(topic, fields).await,
+            Way::Mosquitto | Way::MosquittoLease | Way::MosquittoOffline | Way::MosquittoReadmission => {
+                self.ask_as_plugin(topic, fields).await
+            }
             Way::VerneMq => site.call_hook("auth_on_publish", &site.key, &fields).await,
             Way::Forgotten => site.call_hook("auth_on_publish", &site.other_key, &fields).await,
             Way::GoAuth => {
