@@ -115,7 +115,7 @@ static void read_expiry(struct plugin *plugin, struct client *client, const cJSO
     if (!cJSON_IsNumber(time_left) || !(time_left->valuedouble >= 0 && time_left->valuedouble < 1e15)) {
         return;
     }
-    client->expires_at = now_ms() + (int64_t)time_left->valuedouble;
+    client->expires_at = time_of_response(response) + (int64_t)time_left->valuedouble;
     plugin->clients.next_expiry = least(plugin->clients.next_expiry, client->expires_at);
     list_append(&plugin->clients.expiring, &client->among_expiring, client);
 }
@@ -132,7 +132,10 @@ void admit_client(struct plugin *plugin, struct client *client, const cJSON *res
         add_text(client->names, "username", text_of(response, "username"));
     }
     add_text(client->names, "session", text_of(response, "session"));
-    note_login(plugin, client);
+    /* The polls have shown that no revocation concerns a readmission. */
+    if (!is_readmission(response)) {
+        note_login(plugin, client);
+    }
     read_expiry(plugin, client, response);
     if (is_first_login) {
         begin_session(plugin, client);

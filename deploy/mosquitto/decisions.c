@@ -181,6 +181,7 @@ static enum answer ask_node(
     /* No revocation announces that a user has expired, or that the nodes have forgotten a login. */
     if (question->client && has_flag(response, "is_cut_off")) {
         suspect_client(plugin, question->client);
+        end_readmission(plugin, question->client->id);
     }
     enum answer answer = read_answer(question, response);
     cJSON_Delete(response);

@@ -117,6 +117,9 @@ void disconnect_client(struct plugin *plugin, struct client *client, enum cause 
     /* Where Mosquitto cannot safely drop a will, the plugin denies it. */
     bool sends_will = !drops_will(cause) || is_websocket || client->is_unproven;
     struct mosquitto *connection = client->connection;
+    if (drops_will(cause)) {
+        end_readmission(plugin, client->id);
+    }
     if (id) {
         note_disconnect(plugin, client);
     }

@@ -200,7 +200,7 @@ void hand_over_lease(struct plugin *plugin, const struct lease *of_connection, b
 
 /* Reading leases */
 
-static int64_t millis_in(const cJSON *fields, const char *name, int64_t otherwise) {
+int64_t millis_in(const cJSON *fields, const char *name, int64_t otherwise) {
     const cJSON *number = cJSON_GetObjectItemCaseSensitive(fields, name);
     if (!cJSON_IsNumber(number)) {
         return otherwise;
@@ -222,6 +222,19 @@ static bool read_buckets(struct lease *lease, const cJSON *fields) {
         lease->buckets[lease->bucket_count++] = (uint16_t)bucket->valueint;
     }
     return true;
+}
+
+/* Whether the polls have reported no change that concerns the lease in a response. */
+bool is_lease_untouched(const struct leases *leases, const cJSON *fields) {
+    const cJSON *revision = cJSON_GetObjectItemCaseSensitive(fields, "revision");
+    const char *epoch = text_of(fields, "epoch");
+    struct lease lease = {0};
+    if (!cJSON_IsNumber(revision) || strlen(epoch) >= EPOCH_BYTES || !read_buckets(&lease, fields)) {
+        return false;
+    }
+    lease.revision = revision->valuedouble;
+    strcpy(lease.epoch, epoch);
+    return !can_lack_change(leases, &lease);
 }
 
 /* Whether a response comes from a node that lags behind the present list. Such a node must not bring earlier rights
@@ -312,9 +325,8 @@ void begin_lease(struct plugin *plugin, struct client *client, const cJSON *resp
         .address = text_of(client->names, "peer_host"),
     };
     free_lease(plugin, client->lease);
-    read_lease(
-        plugin, lease_of_client(plugin, client, names), cJSON_GetObjectItemCaseSensitive(response, "lease"), now_ms()
-    );
+    const cJSON *fields = cJSON_GetObjectItemCaseSensitive(response, "lease");
+    read_lease(plugin, lease_of_client(plugin, client, names), fields, time_of_response(response));
 
     /* The nodes now take these names for this login, whose token can have other rules than the last one. */
     free_lease(plugin, find_offline_lease(plugin->leases, names));

@@ -107,6 +107,8 @@ struct lease *offline_lease(struct plugin *plugin, struct client_names names);
 struct lease *prepare_offline_lease(struct plugin *plugin, struct client_names names);
 void begin_lease(struct plugin *plugin, struct client *client, const cJSON *response);
 void hand_over_lease(struct plugin *plugin, const struct lease *of_connection, bool keeps_session);
+int64_t millis_in(const cJSON *fields, const char *name, int64_t otherwise);
+bool is_lease_untouched(const struct leases *leases, const cJSON *fields);
 bool is_older_lease(const struct lease *lease, const cJSON *fields);
 void read_lease(struct plugin *plugin, struct lease *lease, const cJSON *fields, int64_t asked_at);
 void free_lease(struct plugin *plugin, struct lease *lease);

@@ -2,7 +2,7 @@
  *
  * The broker waits for a login while its budget lasts. After that the request continues in the background, and the
  * login is delayed or abandoned. A delayed client gets its CONNACK later. An abandoned one is refused, but its late
- * answer is kept, so the client's retry is quick. Only a node's response to a connection's own request admits it. */
+ * answer is kept, so the client's retry is quick. A node confirms such an answer before it admits the client. */
 
 #include "logins.h"
 #include "sessions.h"
@@ -160,10 +160,14 @@ static struct login *new_login(struct plugin *plugin, cJSON *request, struct mos
     if (plugin->options.cache_ms) {
         cJSON_AddTrueToObject(request, "wants_lease");
     }
+    if (wants_readmissions(plugin)) {
+        cJSON_AddTrueToObject(request, "wants_readmission");
+    }
     struct login *login = calloc(1, sizeof *login);
     char *body = cJSON_PrintUnformatted(request);
     bool has_key = login && body && make_login_key(plugin, request, body, &login->key);
     if (has_key && add_history(plugin, request, connection, find_late_answer(plugin, &login->key))) {
+        login->has_history = true;
         cJSON_free(body);
         body = cJSON_PrintUnformatted(request);
     }
@@ -226,6 +230,12 @@ int log_in(struct plugin *plugin, cJSON *request, struct mosquitto *connection, 
         return ERR_SERVER_UNAVAILABLE;
     }
     login->may_delay = may_delay;
+    const char *id = names_of(connection).id;
+    *response = readmit(plugin, id, login);
+    if (*response) {
+        free_login(login);
+        return MOSQ_ERR_SUCCESS;
+    }
 
     const cJSON *late_answer = find_late_answer(plugin, &login->key);
     if (late_answer && !is_allowed(late_answer)) {
@@ -240,6 +250,7 @@ int log_in(struct plugin *plugin, cJSON *request, struct mosquitto *connection, 
     }
     /* An exchange has this result in place of an error, because no other node may repeat its last step. */
     if (login->response && strcmp(text_of(login->response, "result"), "undecided")) {
+        keep_readmission(plugin, id, login);
         *response = login->response;
         login->response = NULL;
     } else {
@@ -254,6 +265,9 @@ int log_in(struct plugin *plugin, cJSON *request, struct mosquitto *connection, 
 static void complete_delayed(struct plugin *plugin, struct login *login) {
     struct client *client = find_client(plugin, login->connection);
     bool is_admitted = client && client->login == login->number && is_allowed(login->response);
+    if (login->response) {
+        keep_readmission(plugin, login->client_id, login);
+    }
     /* First, because Mosquitto checks the messages of a resumed session before it returns. */
     if (is_admitted) {
         admit_client(plugin, client, login->response);

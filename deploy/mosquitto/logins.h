@@ -32,6 +32,8 @@ struct login {
     /* A step of SCRAM is never repeated. */
     bool is_exchange;
     bool may_delay;
+    /* The request has more than its key covers: queued topics, or a late answer. */
+    bool has_history;
     int64_t seen_revision;
     int64_t started;
     /* The broker waits until then. */
@@ -95,5 +97,9 @@ void poll_requests(struct plugin *plugin);
 bool has_requests(const struct logins *logins);
 void poll_background(struct plugin *plugin);
 void queue_abandoned(struct logins *logins, struct login *login, enum priority priority);
+
+/* readmissions.c */
+void keep_readmission(struct plugin *plugin, const char *id, const struct login *login);
+cJSON *readmit(struct plugin *plugin, const char *id, const struct login *login);
 
 #endif

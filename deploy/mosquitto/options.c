@@ -92,6 +92,11 @@ static const char *read_option(struct options *options, const char *name, const 
         if (!options->filter_subscriptions && strcmp(value, "false")) {
             return "must be true or false";
         }
+    } else if (!strcmp(name, "readmit")) {
+        options->readmits = !strcmp(value, "true");
+        if (!options->readmits && strcmp(value, "false")) {
+            return "must be true or false";
+        }
     } else {
         return "is unknown or repeated";
     }
@@ -107,6 +112,7 @@ bool read_options(struct options *options, const struct mosquitto_opt *lines, in
         .pause_ms = 1000,
         .cache_ms = 5000,
         .stale_ms = 10000,
+        .readmits = true,
     };
     for (int i = 0; i < count; i++) {
         const char *why = read_option(options, lines[i].key, lines[i].value);

@@ -166,6 +166,7 @@ struct options {
     long stale_ms;
     bool filter_subscriptions;
     bool refuses_shared;
+    bool readmits;
 };
 
 struct nodes {
@@ -298,6 +299,7 @@ struct plugin {
     void *departures;
     struct logins *logins;
     struct late_answers *late_answers;
+    struct readmissions *readmissions;
     struct revocations *revocations;
     struct leases *leases;
     struct decisions *decisions;
@@ -475,6 +477,18 @@ void free_logins(struct plugin *plugin);
 int log_in(struct plugin *plugin, cJSON *request, struct mosquitto *connection, bool may_delay, cJSON **response);
 bool continue_logins(struct plugin *plugin);
 
+/* readmissions.c */
+bool start_readmissions(struct plugin *plugin);
+bool wants_readmissions(const struct plugin *plugin);
+void end_readmission(struct plugin *plugin, const char *id);
+void open_readmission_window(struct plugin *plugin, const cJSON *response, int64_t asked_at);
+bool is_readmission(const cJSON *response);
+int64_t time_of_response(const cJSON *response);
+bool has_full_readmission_report(const struct plugin *plugin);
+bool begin_readmission_report(struct plugin *plugin, cJSON *poll);
+void end_readmission_report(struct plugin *plugin, bool has_arrived);
+void free_readmissions(struct plugin *plugin);
+
 /* reloads.c */
 int begin_reload(struct plugin *plugin);
 void end_reload(struct plugin *plugin);
@@ -487,6 +501,7 @@ bool start_revocations(struct plugin *plugin);
 void note_login(struct plugin *plugin, struct client *client);
 void suspect_client(struct plugin *plugin, struct client *client);
 bool has_node_without_leases(const struct plugin *plugin);
+bool do_all_polls_fail(const struct plugin *plugin);
 bool follow_revocations(struct plugin *plugin);
 void free_revocations(struct plugin *plugin);
 

@@ -108,7 +108,7 @@ int mosquitto_plugin_init(mosquitto_plugin_id_t *id, void **userdata, struct mos
     if (!start_logins(plugin) || !start_revocations(plugin) || !start_leases(plugin) || !start_decisions(plugin)) {
         return MOSQ_ERR_NOMEM;
     }
-    if (!start_late_answers(plugin)) {
+    if (!start_late_answers(plugin) || !start_readmissions(plugin)) {
         return MOSQ_ERR_NOMEM;
     }
     for (size_t i = 0; i < sizeof EVENTS / sizeof *EVENTS; i++) {
@@ -136,6 +136,7 @@ int mosquitto_plugin_cleanup(void *userdata, struct mosquitto_opt *options, int 
     free_clients(plugin);
     free_sessions(plugin);
     free_late_answers(plugin);
+    free_readmissions(plugin);
     free_undecided(plugin);
     forget_departures(plugin);
     free_transfer(&plugin->nodes.topic_transfer);

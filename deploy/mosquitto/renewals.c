@@ -190,6 +190,7 @@ void renew_leases(struct plugin *plugin, const cJSON *response, double seen_revi
     bool is_complete = changes && !cJSON_IsTrue(cJSON_GetObjectItem(response, "has_more"));
     if (is_complete) {
         leases->renewed_at = greatest(leases->renewed_at, asked_at);
+        open_readmission_window(plugin, response, asked_at);
     }
 }
 

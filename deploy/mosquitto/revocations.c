@@ -36,7 +36,10 @@ struct watch {
     bool has_lease_batch;
     /* Whether its last response came from a release before 0.3.0, which decides each message itself. */
     bool predates_leases;
+    /* Whether its last request has shown that it is down or cannot decide. */
+    bool has_failed;
     bool has_undecided_report;
+    bool has_readmission_report;
     struct suspect batch[MAX_BATCH];
     int batch_length;
 };
@@ -170,6 +173,10 @@ static void end_batch(struct plugin *plugin, struct watch *watch, const cJSON *r
         end_undecided_report(plugin, response != NULL);
     }
     watch->has_undecided_report = false;
+    if (watch->has_readmission_report) {
+        end_readmission_report(plugin, response != NULL);
+    }
+    watch->has_readmission_report = false;
 }
 
 /* Leases come from the node that decides the logins, because it has the answers of the rule sources. */
@@ -194,11 +201,15 @@ static void begin_request(struct plugin *plugin, int index) {
     if (plugin->options.cache_ms) {
         cJSON_AddTrueToObject(request, "wants_lease");
     }
+    if (wants_readmissions(plugin)) {
+        cJSON_AddTrueToObject(request, "wants_readmission");
+    }
     watch->has_lease_batch = can_fetch_leases(plugin, index);
     if (watch->has_lease_batch) {
         begin_lease_batch(plugin, request);
     }
     watch->has_undecided_report = watch->is_current && begin_undecided_report(plugin, request);
+    watch->has_readmission_report = watch->is_current && begin_readmission_report(plugin, request);
     watch->is_current = false;
     watch->body = cJSON_PrintUnformatted(request);
     cJSON_Delete(request);
@@ -245,6 +256,7 @@ static void end_request(struct plugin *plugin, struct watch *watch, CURLcode err
         }
     }
     watch->is_current = is_list;
+    watch->has_failed = error || status == 503;
     watch->issues_leases = cJSON_HasObjectItem(response, "changes");
     watch->predates_leases = is_list ? !watch->issues_leases : !error && status == 404;
     if (is_list) {
@@ -265,6 +277,16 @@ bool has_node_without_leases(const struct plugin *plugin) {
         }
     }
     return false;
+}
+
+/* A node that refuses the API key is no outage. */
+bool do_all_polls_fail(const struct plugin *plugin) {
+    for (int index = 0; index < plugin->nodes.count; index++) {
+        if (!plugin->revocations->watches[index].has_failed) {
+            return false;
+        }
+    }
+    return true;
 }
 
 /* Call it from a tick only. Returns whether the next tick should come soon. */
@@ -292,7 +314,7 @@ bool follow_revocations(struct plugin *plugin) {
             newest = index;
         }
     }
-    if (newest >= 0 && state->has_suspects) {
+    if (newest >= 0 && (state->has_suspects || has_full_readmission_report(plugin))) {
         begin_request(plugin, newest);
     }
     int64_t now = now_ms();

@@ -38,6 +38,7 @@ issue below-branch ada -extensions client -cert branch.crt -keyfile device.key
 ca -gencrl -cert branch.crt -keyfile device.key -out branch.crl
 ca -revoke revoked.crt
 ca -gencrl -out list.crl
+ca -gencrl -crlhours 1 -out brief.crl
 ca -revoke branch.crt
 ca -gencrl -out later.crl
 cat ca.crt other-ca.crt >both.crt

@@ -76,7 +76,7 @@ impl Restriction {
 
 impl Operator {
     /// Repeats a command at each node in turn until one has done it. An earlier attempt can have had its effect without a response.
-    async fn run(&self, line: &str) -> Result<()> {
+    pub(super) async fn run(&self, line: &str) -> Result<()> {
         let mut shells = self.shells.iter().cycle();
         wait_at_most(line, RECOVERY, async || {
             let Some(shell) = shells.next() else { return Ok(None) };

@@ -3,6 +3,7 @@
 //! 1. No wrong allow: no message has passed while a restriction of its sender or its receiver was in force.
 //! 2. Nothing lost: each acknowledged message has reached each receiver, unless one of the two was restricted meanwhile.
 //! 3. Everybody is back: after the faults, each device sends and receives a message.
+//! 4. Receipts hold: a returning device has not got in after the receipt of its ban.
 //!
 //! A message is decided between its creation and its arrival. So the checks need no margin for a slow machine.
 
@@ -14,12 +15,14 @@ use cluster_tests::device::MessageEvent;
 
 use super::changes::Restriction;
 use super::members::{Fleet, SentMessage};
+use super::receipts::Receipts;
 
 pub(super) struct History {
     pub(super) messages: Vec<SentMessage>,
     pub(super) restrictions: Vec<Restriction>,
     /// The messages after the end of all faults and restrictions.
     pub(super) last_messages: Vec<SentMessage>,
+    pub(super) receipts: Receipts,
 }
 
 #[derive(Default)]
@@ -27,6 +30,7 @@ pub(super) struct Findings {
     pub(super) wrong_allows: Vec<String>,
     pub(super) losses: Vec<String>,
     pub(super) absences: Vec<String>,
+    pub(super) receipts: Receipts,
     /// How many deliveries the second check has demanded.
     demanded: usize,
 }
@@ -67,7 +71,10 @@ impl History {
     }
 
     pub(super) fn check(&self, fleet: &Fleet) -> Findings {
-        let mut findings = Findings::default();
+        let mut findings = Findings {
+            receipts: self.receipts,
+            ..Findings::default()
+        };
         // A sender's messages arrive in their order. So a message was delivered or lost when a later one has arrived.
         let mut next_arrivals = HashMap::new();
         for delivery in deliveries(&self.messages, fleet).iter().rev() {
@@ -147,7 +154,8 @@ fn deliveries<'a>(messages: &'a [SentMessage], fleet: &Fleet) -> Vec<Delivery<'a
 
 impl Findings {
     pub(super) fn is_empty(&self) -> bool {
-        self.wrong_allows.is_empty() && self.losses.is_empty() && self.absences.is_empty() && self.demanded > 0
+        let has_no_wrong_allow = self.wrong_allows.is_empty() && self.receipts.later_logins == 0;
+        has_no_wrong_allow && self.losses.is_empty() && self.absences.is_empty() && self.demanded > 0
     }
 }
 
@@ -155,11 +163,13 @@ impl fmt::Display for Findings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} wrong allows, {} of {} deliveries lost, {} last messages missing",
+            "{} wrong allows, {} of {} deliveries lost, {} last messages missing, {} logins after {} receipts",
             self.wrong_allows.len(),
             self.losses.len(),
             self.demanded,
-            self.absences.len()
+            self.absences.len(),
+            self.receipts.later_logins,
+            self.receipts.confirmed
         )?;
         for (kind, list) in [
             ("wrong allow", &self.wrong_allows),

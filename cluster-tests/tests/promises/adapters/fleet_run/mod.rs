@@ -8,6 +8,7 @@ mod checks;
 mod faults;
 mod members;
 mod planted;
+mod receipts;
 mod site;
 
 use std::time::{Duration, Instant};
@@ -50,16 +51,19 @@ async fn run(plan: Plan, access: Access) -> Result<Findings> {
 
     let end = Instant::now() + plan.length;
     let operator = site.operator().await?;
-    let (messages, restrictions, faults) = tokio::join!(
+    let broker = site.broker.address();
+    let (messages, restrictions, faults, receipts) = tokio::join!(
         fleet.keep_sending(end, rng.fork()),
         changes::keep_changing(operator.as_ref(), &fleet, end, rng.fork()),
         faults::keep_injecting(&mut site, end, rng.fork()),
+        receipts::keep_banning(operator.as_ref(), broker, end),
     );
     let faults = faults?;
     let mut history = History {
         messages,
         restrictions: restrictions?,
         last_messages: Vec::new(),
+        receipts: receipts?,
     };
 
     let healed_at = Instant::now();

@@ -87,3 +87,15 @@ async fn a_disconnect_that_removes_subscriptions_is_found() -> Result<()> {
     assert!(!fault.findings().await?.absences.is_empty());
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "`cluster-tests/fleet` runs it"]
+async fn a_readmission_that_outlasts_a_ban_is_found() -> Result<()> {
+    let fault = PlantedFault {
+        file: "leases.c",
+        right: "return !can_lack_change(leases, &lease);",
+        wrong: "return leases != NULL;",
+    };
+    assert!(fault.findings().await?.receipts.later_logins > 0);
+    Ok(())
+}

@@ -20,6 +20,7 @@ use tempfile::TempDir;
 
 use super::changes::Operator;
 use super::members::{LoginKind, PASSWORD, RightsOrigin, SERVICES, identities};
+use super::receipts::RETURNER;
 use crate::adapters::fleets::default_plugin_lines;
 use crate::adapters::setup::AdapterTest;
 use crate::adapters::transports::TlsListener;
@@ -117,6 +118,7 @@ impl Service {
         };
         let client = service.test.cluster.client(1).await?;
         create_scram_with_user(&client, "unused", PASSWORD).await?;
+        create_user(&client, RETURNER, PASSWORD).await?;
         service.add_users(&client).await?;
         service.add_authenticators(&client).await?;
         service.add_sources(&client).await?;

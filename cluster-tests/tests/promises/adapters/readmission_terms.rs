@@ -1,0 +1,182 @@
+//! What a node says about readmitting a device: whether, for how long, and what it does with the reports.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use cluster_tests::auth_server::{AuthServer, Reply};
+use cluster_tests::calls::create_authenticator;
+use cluster_tests::clock::ShiftedClock;
+use cluster_tests::guesses::metric;
+use cluster_tests::token_fixtures::{hs256_authenticator, hs256_token};
+use cluster_tests::{Options, TIMEOUT, node_binary, wait_for};
+use jiff::{SignedDuration, Timestamp};
+use serde_json::{Value, json};
+
+use super::setup::AdapterTest;
+use crate::certificates::Certificates;
+use crate::shell::Shell;
+
+const HOUR: Duration = Duration::from_secs(3600);
+const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
+
+impl AdapterTest {
+    async fn post_as_plugin(&self, endpoint: &str, body: &Value) -> Result<Value> {
+        let request = reqwest::Client::new().post(self.url(&format!("/mosquitto/{endpoint}?protocol=2")));
+        let response = request.bearer_auth(&self.key).body(body.to_string()).send().await?;
+        Ok(serde_json::from_str(&response.error_for_status()?.text().await?)?)
+    }
+
+    /// The terms of a login that must be allowed. `more` replaces fields of the superuser's login.
+    async fn readmission(&self, more: Value) -> Result<Value> {
+        let mut login = json!({
+            "username": "root", "password": "pw", "client_id": "one", "peer_host": "192.0.2.1",
+            "wants_lease": true, "wants_readmission": true,
+        });
+        cluster_tests::conformance::merge(&mut login, more);
+        let mut response = self.post_as_plugin("login", &login).await?;
+        assert_eq!(response["result"], "allow", "{login}");
+        Ok(response["readmission"].take())
+    }
+
+    async fn readmission_time(&self, more: Value) -> Result<Option<Duration>> {
+        let terms = self.readmission(more).await?;
+        Ok(terms["for_ms"].as_u64().map(Duration::from_millis))
+    }
+
+    /// Asserts that the time is that of an end which was an hour away a moment ago.
+    async fn assert_ends_in_an_hour(&self, more: Value) -> Result<()> {
+        let time = self.readmission_time(more.clone()).await?.context("no readmission")?;
+        assert!(HOUR / 2 < time && time <= HOUR, "{time:?} for {more}");
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_readmission_ends_with_its_user_token_overlap_or_revocation_list() -> Result<()> {
+    let test = AdapterTest::start().await?;
+    let shell = Shell::new(&test.cluster, 1)?;
+    assert_eq!(test.readmission_time(json!({})).await?, Some(WEEK));
+
+    let in_an_hour = Timestamp::now() + SignedDuration::from_hours(1);
+    let token = hs256_token(&json!({"sub": "a", "exp": in_an_hour.as_second()}));
+    test.assert_ends_in_an_hour(json!({"password": token})).await?;
+    shell
+        .text("authenticator update jwt --set disconnect_after_expire=false")
+        .await?;
+    test.assert_ends_in_an_hour(json!({"password": token})).await?;
+
+    let create = format!("user create brief --expires-at {in_an_hour:.0} --password-stdin <<< pw");
+    shell.text(&create).await?;
+    test.assert_ends_in_an_hour(json!({"username": "brief"})).await?;
+
+    shell
+        .text("user rotate root --overlap 1h --password-stdin <<< new")
+        .await?;
+    test.assert_ends_in_an_hour(json!({})).await?;
+    assert_eq!(test.readmission_time(json!({"password": "new"})).await?, Some(WEEK));
+
+    // The certificate ends in 20 days, and its CA and its list in 30.
+    let files = Certificates::create(&shell).await?;
+    let by_certificate = json!({"username": "", "password": "", "certificate": files.read("ada.crt")?});
+    assert_eq!(test.readmission_time(by_certificate.clone()).await?, Some(WEEK));
+    let settings = json!({"crlfile": files.read("brief.crl")? + files.read("branch.crl")?.as_str()});
+    let update = format!(
+        "authenticator update certificate --set crl_grace_period=0s --set 'crlfile={}'",
+        settings["crlfile"]
+    );
+    shell.text(&update).await?;
+    test.assert_ends_in_an_hour(by_certificate).await?;
+    test.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn there_is_no_readmission_where_no_lease_follows_what_decides() -> Result<()> {
+    let test = AdapterTest::start().await?;
+    let shell = Shell::new(&test.cluster, 1)?;
+    let client = test.cluster.client(1).await?;
+    let is_granted = async |more: Value| anyhow::Ok(test.readmission_time(more).await?.is_some());
+    assert!(!is_granted(json!({"client_id": ""})).await?);
+    assert!(!is_granted(json!({"wants_lease": false})).await?);
+
+    // The first user of `acme` would hide `root`, and would forbid the client ID.
+    assert!(!is_granted(json!({"namespace": "acme"})).await?);
+    shell
+        .text("rules set 'allow all #' --client-id-prefix '${namespace}:'")
+        .await?;
+    assert!(!is_granted(json!({"client_id": "acme:one"})).await?);
+
+    // The service can learn of this user at any time.
+    let service = AuthServer::start(|_| Reply::json(json!({"result": "ignore"}))).await?;
+    let settings = json!({"method": "post", "url": service.url()});
+    let asked = json!({"chain": "asked", "mechanism": "password_based", "backend": "http", "settings": settings});
+    create_authenticator(&client, asked).await?;
+    let mut tokens = hs256_authenticator();
+    tokens["chain"] = json!("asked");
+    create_authenticator(&client, tokens.clone()).await?;
+    let token = hs256_token(&json!({"sub": "a", "iat": Timestamp::now().as_second()}));
+    assert!(is_granted(json!({"password": token})).await?);
+    assert!(!is_granted(json!({"password": token, "listener": "asked"})).await?);
+
+    let secrets = test.cluster.node(1)?.data_dir().join("secrets");
+    std::fs::create_dir_all(&secrets)?;
+    std::fs::write(
+        secrets.join("key"),
+        tokens["settings"]["secret"].as_str().context("no secret")?,
+    )?;
+    tokens["chain"] = json!("file");
+    tokens["settings"]["secret"] = json!("file:key");
+    create_authenticator(&client, tokens).await?;
+    assert!(!is_granted(json!({"password": token, "listener": "file"})).await?);
+
+    shell.text("authenticator update jwt --set max_age=1h").await?;
+    assert!(!is_granted(json!({"password": token})).await?);
+    test.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_readmission_ends_with_the_answer_of_a_rule_source() -> Result<()> {
+    let test = AdapterTest::start().await?;
+    let service = AuthServer::start(|_| Reply::json(json!({"result": "allow"}))).await?;
+    let body = json!({"username": "${username}"});
+    let settings = json!({"method": "post", "url": service.url(), "body": body, "cache": {"ttl": "1h"}});
+    let source = json!({"mechanism": "rules", "backend": "http", "settings": settings});
+    create_authenticator(&test.cluster.client(1).await?, source).await?;
+    let token = hs256_token(&json!({"sub": "a"}));
+    test.assert_ends_in_an_hour(json!({"password": token})).await?;
+    test.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reported_login_counts_and_keeps_its_user_in_use_and_its_client_known() -> Result<()> {
+    let options = Options::new(node_binary!(), 1).set("admin", "last_login_interval_s", 1);
+    let mut test = AdapterTest::start_with(options).await?;
+    let shell = Shell::new(&test.cluster, 1)?;
+    let note = test.readmission(json!({})).await?["note"].take();
+
+    // The node has forgotten the client after 30 days.
+    let later = Timestamp::now() + SignedDuration::from_hours(40 * 24);
+    let node = test.cluster.node_mut(1)?;
+    node.terminate()?;
+    node.exited(TIMEOUT).await?;
+    let _clock = ShiftedClock::set(node, later)?;
+    node.start()?;
+    test.cluster.ready().await?;
+    let report = json!({"readmitted": [note, "forged", 7, note]});
+    test.post_as_plugin("revocations", &report).await?;
+
+    assert_eq!(metric(&test.cluster, 1, "portcullis_readmissions_total").await?, 2.0);
+    let allowed = r#"portcullis_authenticator_results_total{chain="global",authenticator="password_based:built_in_database",result="success"}"#;
+    assert_eq!(metric(&test.cluster, 1, allowed).await?, 2.0);
+    wait_for("the later login", async || {
+        let user = shell.json("user get root").await?;
+        let day: Timestamp = user["lastLogin"].as_str().context("no login")?.parse()?;
+        Ok((day > later - SignedDuration::from_hours(48)).then_some(()))
+    })
+    .await?;
+
+    shell.text("settings set --guess-limit-unknown 1 --yes").await?;
+    let guess = json!({"username": "root", "password": "guess", "client_id": "thief", "peer_host": "198.51.100.1"});
+    assert_eq!(test.post_as_plugin("login", &guess).await?["result"], "deny");
+    assert!(test.readmission(json!({})).await?.is_object());
+    test.passed()
+}
