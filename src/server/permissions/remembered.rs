@@ -1,5 +1,6 @@
 //! Remembers clients for callers that ask without a ticket: by the caller's operator, the namespace and both names.
 
+use std::cell::RefCell;
 use std::time::Duration;
 
 use portcullis_model::auth::encoding::encode_frame;
@@ -130,14 +131,16 @@ pub(super) fn add(
     view: StoreView<'_>,
 ) -> Option<LoginEntry> {
     let NewLogin { operator, client, .. } = login;
-    let key = LoginEntryKey {
-        names: place.tag(),
-        operator: operator_digest(operator),
-        client: number_of_session(client),
-    };
-    let entries = table.find(key.names, None, view.now);
+    let names = place.tag();
+    let entries = table.find(names, None, view.now);
     // The earlier entry can come from a node with a fast clock.
     let latest = entries.iter().map(|entry| entry.written_at).max();
+    let mut earlier_logins = place.clients(entries);
+    let key = LoginEntryKey {
+        names,
+        operator: operator_digest(operator),
+        client: number_among(&earlier_logins, client),
+    };
     let written_at = match latest {
         Some(latest) => view.now.max(latest.plus(Duration::from_millis(1))),
         None => view.now,
@@ -151,7 +154,6 @@ pub(super) fn add(
 
     let mut is_urgent = false;
     let mut is_known = false;
-    let mut earlier_logins = place.clients(entries);
     earlier_logins.retain(|earlier| {
         earlier.entry.key.operator == key.operator
             && (earlier.entry.key == key || can_be_confused(&earlier.client, client))
@@ -243,7 +245,32 @@ fn extend(table: &LoginTable, entry: &LoginEntry, now: Timestamp) {
 
 /// The id of an API key as the keys of entries have it.
 pub(crate) fn operator_digest(operator: &str) -> u64 {
-    u64::from_le_bytes(digest(&[operator.as_bytes()]))
+    thread_local! {
+        /// Successive requests mostly come from the same broker.
+        static LAST: RefCell<Option<(String, u64)>> = const { RefCell::new(None) };
+    }
+    LAST.with_borrow_mut(|last| match last {
+        Some((known, number)) if known == operator => *number,
+        _ => {
+            let number = u64::from_le_bytes(digest(&[operator.as_bytes()]));
+            *last = Some((operator.to_owned(), number));
+            number
+        }
+    })
+}
+
+/// Returns the [`number_of_session`]. Most logins repeat an earlier one, whose key has that number already.
+fn number_among(earlier_logins: &[RememberedClient], client: &Client) -> u64 {
+    let is_repeated = |earlier: &&RememberedClient| {
+        earlier.client.chain == client.chain
+            && earlier.client.authenticator == client.authenticator
+            && earlier.client.namespace == client.namespace
+            && has_same_rights(&earlier.client, client)
+    };
+    match earlier_logins.iter().find(is_repeated) {
+        Some(earlier) => earlier.entry.key.client,
+        None => number_of_session(client),
+    }
 }
 
 /// Separates the logins of one client at several mountpoints, whose connections do not replace each other.
