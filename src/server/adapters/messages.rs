@@ -7,7 +7,7 @@ use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::header::{AUTHORIZATION, AsHeaderName, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use portcullis_cluster::net::{single_response, take_single_message};
 use portcullis_model::auth::{Access, Action, Credentials, RequestedNamespace, Secret};
@@ -132,7 +132,7 @@ pub(super) fn password(text: &str) -> Option<Secret> {
 }
 
 /// The last header of this name; empty if it is missing or not ASCII.
-pub(super) fn header<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
+pub(super) fn header(headers: &HeaderMap, name: impl AsHeaderName) -> &str {
     let last = headers.get_all(name).into_iter().next_back();
     last.and_then(|value| value.to_str().ok()).unwrap_or_default()
 }

@@ -6,7 +6,8 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::FutureExt as _;
-use http::StatusCode;
+use http::header::{AUTHORIZATION, USER_AGENT};
+use http::{HeaderName, StatusCode};
 use percent_encoding::percent_decode_str;
 use portcullis_cluster::net::{
     ClientCertificate, Port, PortLimits, PortRoutes, PortTls, TrustedProxies, client_address,
@@ -26,6 +27,8 @@ use crate::login::{BrokerChecks, LoginRequest, LoginService};
 use crate::permissions::{LaterQuestions, PastLogin};
 
 const PORT_NAME: &str = "adapters";
+static KEY_HEADER: HeaderName = HeaderName::from_static("x-portcullis-key");
+static TRACE_HEADER: HeaderName = HeaderName::from_static("traceparent");
 const GRPC_SERVICES: [(&str, Adapter); 4] = [
     ("envoy.service.auth.v3.Authorization", Adapter::Envoy),
     ("emqx.exhook.v2.HookProvider", Adapter::Emqx),
@@ -96,7 +99,7 @@ impl Adapters {
             wants_readmission: false,
             checks: BrokerChecks::default(),
             timeout: self.timeout,
-            traceparent: header(request.headers(), "traceparent").into(),
+            traceparent: header(request.headers(), &TRACE_HEADER).into(),
             body: OnceLock::new(),
         };
         let response = match adapter {
@@ -118,21 +121,22 @@ impl Adapters {
     /// Path and certificate come first, because the visitors of a proxy can add headers.
     fn caller(&self, adapter: Adapter, path_key: &str, request: &Request) -> Option<Caller> {
         let address = client_address(request.extensions())?;
+        let with_key = |key: &str| self.admin.authenticate_request(key, request.extensions());
         if !path_key.is_empty() {
-            return self.admin.authenticate(path_key, address);
+            return with_key(path_key);
         }
         let certificate = request.extensions().get::<ClientCertificate>();
-        let in_header = |name| self.admin.authenticate(header(request.headers(), name), address);
+        let in_header = |name: &HeaderName| with_key(header(request.headers(), name));
         let caller = certificate.and_then(|certificate| self.admin.authenticate_certificate(certificate.0, address));
-        let caller = caller.or_else(|| in_header("x-portcullis-key"));
+        let caller = caller.or_else(|| in_header(&KEY_HEADER));
         // Behind a proxy, the other headers belong to the visitor.
         if caller.is_some() || adapter == Adapter::ForwardAuth {
             return caller;
         }
-        match authorization(header(request.headers(), "authorization")).ok()?.password {
-            Some(key) => self.admin.authenticate(str::from_utf8(key.expose()).ok()?, address),
+        match authorization(header(request.headers(), AUTHORIZATION)).ok()?.password {
+            Some(key) => with_key(str::from_utf8(key.expose()).ok()?),
             // This is the only header that go-auth lets operators set.
-            None => in_header("user-agent"),
+            None => in_header(&USER_AGENT),
         }
     }
 

@@ -51,7 +51,7 @@ impl Guard {
         let path = request.uri().path();
         let headers = request.headers();
         let address = client_address(request.extensions());
-        let find_caller = |key: &str| self.admin.authenticate(key, address?);
+        let find_caller = |key: &str| self.admin.authenticate_request(key, request.extensions());
         let name = |id: &str| self.admin.event_by(id).actor;
         let policy = admin::Policy::of_method(method(path));
         if path.starts_with("/grpc.health.") {

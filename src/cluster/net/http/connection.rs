@@ -34,6 +34,7 @@ use tonic::Status;
 use super::body::{BodyDeadline, with_deadline};
 use super::executor::CallExecutor;
 use super::forwarded::TrustedProxies;
+use super::last_secret::LastSecret;
 use super::port::PortLimits;
 use super::routes::PortRoutes;
 use crate::net::activity::{Activity, ConnectionTrust};
@@ -93,6 +94,7 @@ struct ConnectionContext {
     address: SocketAddr,
     activity: Arc<Activity>,
     end: ConnectionEnd,
+    last_secret: LastSecret,
     certificate: Option<ClientCertificate>,
     /// The key of the calling node, on the peer port.
     node_key: Option<NodeKey>,
@@ -162,6 +164,7 @@ impl ConnectionServer {
             address,
             activity,
             end: ConnectionEnd::default(),
+            last_secret: LastSecret::default(),
         };
         if let Err(error) = self.accept_tls(stream, &mut client).await {
             tracing::debug!(%address, %error, "connection failed");
@@ -284,6 +287,8 @@ impl ConnectionServer {
         if let Some(key) = client.node_key {
             extensions.insert(key);
             extensions.insert(ConnectionTrust(Arc::clone(&client.activity)));
+        } else {
+            extensions.insert(client.last_secret.clone());
         }
     }
 

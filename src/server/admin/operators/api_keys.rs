@@ -4,11 +4,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use http::Extensions;
+use portcullis_cluster::net::{client_address, secret_digest};
 use portcullis_model::auth::{KeyScope, Timestamp, namespace_error};
 use portcullis_model::fields::Violation;
 use portcullis_store::{OperatorRecord, Role, SecretHash, TypedCommand, command};
 use sha2::{Digest as _, Sha256};
-use subtle::ConstantTimeEq as _;
 
 use crate::admin::access::{Call, Operation, op};
 use crate::admin::error::AdminError;
@@ -78,7 +80,20 @@ impl Admin {
     /// The operator that an API key belongs to, if the key works now and from this address. Reads memory only.
     pub fn authenticate(&self, api_key: &str, address: IpAddr) -> Option<Caller> {
         let (id, secret) = split_key(api_key)?;
-        let hash = SecretHash::from(Sha256::digest(secret));
+        self.holder_of_key(id, Sha256::digest(secret).into(), address)
+    }
+
+    /// Like [`Self::authenticate`], for a key in a request with these extensions.
+    pub fn authenticate_request(&self, api_key: &str, extensions: &Extensions) -> Option<Caller> {
+        let (id, secret) = split_key(api_key)?;
+        self.holder_of_key(
+            id,
+            secret_digest(extensions, secret.as_bytes()),
+            client_address(extensions)?,
+        )
+    }
+
+    fn holder_of_key(&self, id: &str, hash: SecretHash, address: IpAddr) -> Option<Caller> {
         let operator = self
             .store
             .operator(id)
@@ -105,11 +120,11 @@ impl Admin {
     fn has_secret(&self, operator: &OperatorRecord, hash: SecretHash) -> bool {
         if let Some((previous, until)) = operator.previous_secret
             && self.clock.now() < until
-            && bool::from(previous.ct_eq(&hash))
+            && verify_slices_are_equal(&previous, &hash).is_ok()
         {
             return true;
         }
-        operator.secret_hash.ct_eq(&hash).into()
+        verify_slices_are_equal(&operator.secret_hash, &hash).is_ok()
     }
 
     fn caller(&self, operator: &OperatorRecord, secret_hash: SecretHash, address: IpAddr) -> Option<Caller> {

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 /// The public methods of `Admin` that take no call.
 const WITHOUT_CALL: &[&str] = &[
     // They find or check a caller, or record its call.
-    "authenticate authenticate_certificate is_still_valid session call check_node_for require_audit event_by",
+    "authenticate authenticate_request authenticate_certificate is_still_valid session call check_node_for",
+    "require_audit event_by",
     // A password, a token or the cookie of a session allows them, and they affect only its owner.
     "init_cluster setup_is_open set_up sign_in sign_out renew confirm_password is_confirmed change_own_password",
     "end_session end_other_sessions accept_invitation enrolment set_second_factor remove_own_second_factor",
