@@ -1,12 +1,15 @@
 //! EMQX: its HTTP authenticator and its HTTP authorizer.
 
+use std::collections::BTreeMap;
+
 use axum::extract::Request;
-use portcullis_model::auth::{Action, Credentials, LoginOutcome};
-use serde_json::{Map, Value, json};
+use axum::response::Response;
+use portcullis_model::auth::{Action, Credentials, LoginOutcome, Timestamp};
+use serde::Serialize;
 
 use super::call::{AdapterCall, CallError, CallResult, FARTHEST_EXPIRY, HttpResult};
 use super::emqx_placeholders::{EmqxRequest, remove_unfilled};
-use super::messages::{RequestFields, json_response};
+use super::messages::{RequestFields, fixed_json, json_response};
 use crate::permissions::{ExpiryCheck, LaterQuestions};
 
 /// The client attribute in which EMQX keeps the ticket of a connection.
@@ -14,18 +17,30 @@ const TICKET_ATTRIBUTE: &str = "portcullis";
 /// Some versions of EMQX write this text for a placeholder without a value.
 const NO_VALUE: &str = "undefined";
 
+#[derive(Serialize)]
+struct AdmissionFields {
+    result: &'static str,
+    is_superuser: bool,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    client_attrs: BTreeMap<String, String>,
+    /// The unit is seconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expire_at: Option<u64>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    clientid_override: String,
+}
+
 pub(super) async fn serve(mut call: AdapterCall<'_>, endpoint: &str, request: Request) -> HttpResult {
     let result = match endpoint {
         "authenticate" => authenticate(&mut call, request).await,
         "authorize" => authorize(&mut call, request).await,
         _ => return Ok(call.refuse_path()),
     };
-    Ok(json_response(
-        &call.outcome(result)?.unwrap_or_else(|| json!({"result": "deny"})),
-    ))
+    let response = call.outcome(result)?;
+    Ok(response.unwrap_or_else(|| fixed_json(r#"{"result":"deny"}"#)))
 }
 
-async fn authenticate(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Value> {
+async fn authenticate(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Response> {
     let mut sent = RequestFields::read(call, request).await?;
     remove_unfilled(call, &mut sent, EmqxRequest::Login)?;
     if requires_ticket(&sent)? {
@@ -45,26 +60,19 @@ async fn authenticate(call: &mut AdapterCall<'_>, request: Request) -> CallResul
             .insert(TICKET_ATTRIBUTE.to_owned(), response.ticket);
     }
 
-    let mut fields = Map::new();
-    fields.insert("result".to_owned(), json!("allow"));
-    // `authorize` applies the flag and the client's rules. EMQX would keep both for the whole connection, and there a rule for
-    // `status/+` also allows a subscription to `status/#`.
-    fields.insert("is_superuser".to_owned(), json!(false));
-    if !identity.client_attrs.is_empty() {
-        fields.insert("client_attrs".to_owned(), json!(identity.client_attrs));
-    }
-    if let Some(end) = identity.expire_at
-        && end <= call.login.clock.now().plus(FARTHEST_EXPIRY)
-    {
-        fields.insert("expire_at".to_owned(), json!(end.0.div_ceil(1000)));
-    }
-    if !identity.client_id_override.is_empty() {
-        fields.insert("clientid_override".to_owned(), json!(identity.client_id_override));
-    }
-    Ok(fields.into())
+    let is_near = |end: &Timestamp| *end <= call.login.clock.now().plus(FARTHEST_EXPIRY);
+    Ok(json_response(&AdmissionFields {
+        result: "allow",
+        // `authorize` applies the flag and the client's rules. EMQX would keep both for the whole connection, and there a rule for
+        // `status/+` also allows a subscription to `status/#`.
+        is_superuser: false,
+        client_attrs: identity.client_attrs,
+        expire_at: identity.expire_at.filter(is_near).map(|end| end.0.div_ceil(1000)),
+        clientid_override: identity.client_id_override,
+    }))
 }
 
-async fn authorize(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Value> {
+async fn authorize(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Response> {
     let mut fields = RequestFields::read(call, request).await?;
     remove_unfilled(call, &mut fields, EmqxRequest::Topic)?;
     // `access` is the older form of `action`.
@@ -80,7 +88,7 @@ async fn authorize(call: &mut AdapterCall<'_>, request: Request) -> CallResult<V
     call.past_login.requires_ticket = requires_ticket(&fields)?;
     call.checks.expiry = ExpiryCheck::SparesWill;
     call.authorize(client(&fields)?, vec![fields.access(action)?]).await?;
-    Ok(json!({"result": "allow"}))
+    Ok(fixed_json(r#"{"result":"allow"}"#))
 }
 
 /// The operator puts this field into both bodies to declare that every client that has logged in at this broker has a ticket.

@@ -3,11 +3,20 @@
 use axum::extract::Request;
 use axum::response::IntoResponse as _;
 use http::StatusCode;
-use portcullis_model::auth::Credentials;
-use serde_json::{Value, json};
+use portcullis_model::auth::{Credentials, Timestamp};
+use serde::Serialize;
+use serde_json::Value;
 
 use super::call::{AdapterCall, CallResult, GuessDenial, HttpResult};
 use super::messages::{RequestFields, json_response, password};
+
+#[derive(Serialize)]
+struct ReplyAttributes {
+    #[serde(rename = "control:Auth-Type", skip_serializing_if = "Option::is_none")]
+    auth_type: Option<&'static str>,
+    #[serde(rename = "reply:Session-Timeout", skip_serializing_if = "Option::is_none")]
+    session_seconds: Option<u64>,
+}
 
 /// Both endpoints check the password. `authorize` also tells FreeRADIUS to accept the request without a further check.
 pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Request) -> HttpResult {
@@ -29,19 +38,17 @@ pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Reque
     let Some(identity) = call.outcome(result)? else {
         return Ok(StatusCode::UNAUTHORIZED.into_response());
     };
-    let mut attributes = Vec::new();
-    if endpoint == "authorize" {
-        attributes.push(("control:Auth-Type", json!("Accept")));
+    let accepts = endpoint == "authorize";
+    if !accepts && identity.expire_at.is_none() {
+        return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    if let Some(end) = identity.expire_at {
-        let seconds = end.0.saturating_sub(call.login.clock.now().0) / 1000;
-        attributes.push(("reply:Session-Timeout", json!(seconds.clamp(1, u32::MAX.into()))));
-    }
-    Ok(if attributes.is_empty() {
-        StatusCode::NO_CONTENT.into_response()
-    } else {
-        json_response(&Value::from_iter(attributes))
-    })
+    let seconds_until = |end: Timestamp| end.0.saturating_sub(call.login.clock.now().0) / 1000;
+    Ok(json_response(&ReplyAttributes {
+        auth_type: accepts.then_some("Accept"),
+        session_seconds: identity
+            .expire_at
+            .map(|end| seconds_until(end).clamp(1, u32::MAX.into())),
+    }))
 }
 
 async fn credentials(call: &AdapterCall<'_>, request: Request) -> CallResult<Credentials> {

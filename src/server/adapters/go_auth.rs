@@ -9,7 +9,7 @@ use portcullis_model::auth::{Access, Action, Credentials};
 use serde_json::json;
 
 use super::call::{AdapterCall, CallError, CallResult, GuessDenial, HttpResult, denial_text};
-use super::messages::{RequestFields, json_response, password, unary};
+use super::messages::{RequestFields, fixed_json, json_response, password, unary};
 
 /// The plugin sets no deadline for gRPC, and it blocks the broker's only thread.
 const GRPC_TIMEOUT: Duration = Duration::from_secs(1);
@@ -28,7 +28,7 @@ pub(super) async fn serve(call: &AdapterCall<'_>, endpoint: &str, request: Reque
         return Ok("ok".into_response());
     }
     if is_allowed {
-        return Ok(json_response(&json!({"ok": true, "error": ""})));
+        return Ok(fixed_json(r#"{"ok":true,"error":""}"#));
     }
     let body = if is_text {
         denial_text(limit).into_response()

@@ -176,8 +176,19 @@ fn parse_authorization(value: &str) -> Option<HttpCredentials> {
 }
 
 pub(super) fn json_response(body: &impl Serialize) -> Response {
-    // This is faster than `to_string`. No response has a part that JSON cannot express.
-    let mut response = Response::new(serde_json::to_vec(body).unwrap_or_default().into());
+    // Most responses fit this capacity, and none has a part that JSON cannot express.
+    let mut json = Vec::with_capacity(512);
+    let _ = serde_json::to_writer(&mut json, body);
+    with_json_type(json.into())
+}
+
+/// A response whose JSON is always the same.
+pub(super) fn fixed_json(json: &'static str) -> Response {
+    with_json_type(json.into())
+}
+
+fn with_json_type(body: Body) -> Response {
+    let mut response = Response::new(body);
     response
         .headers_mut()
         .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));

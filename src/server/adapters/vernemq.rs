@@ -1,25 +1,25 @@
 //! VerneMQ: its webhooks for logins, messages and subscriptions.
 
 use axum::extract::Request;
+use axum::response::Response;
 use portcullis_model::auth::{Action, Credentials};
 use serde_json::{Value, json};
 
 use super::call::{AdapterCall, CallError, CallResult, FARTHEST_EXPIRY, HttpResult};
-use super::messages::{RequestFields, header, json_response};
+use super::messages::{RequestFields, fixed_json, header, json_response};
 use crate::permissions::ExpiryCheck;
 
 /// The code in SUBACK for a refused subscription.
 const FAILURE_IN_MQTT_3: u8 = 0x80;
+const ALLOWED: &str = r#"{"result":"ok"}"#;
 
 pub(super) async fn serve(mut call: AdapterCall<'_>, request: Request) -> HttpResult {
     let result = decide(&mut call, request).await;
     let response = call.outcome(result)?;
-    Ok(json_response(
-        &response.unwrap_or_else(|| json!({"result": {"error": "not_allowed"}})),
-    ))
+    Ok(response.unwrap_or_else(|| fixed_json(r#"{"result":{"error":"not_allowed"}}"#)))
 }
 
-async fn decide(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Value> {
+async fn decide(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Response> {
     let hook = header(request.headers(), "vernemq-hook").to_owned();
     let fields = RequestFields::read(call, request).await?;
     let client = Credentials {
@@ -41,19 +41,21 @@ async fn decide(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Valu
             ));
         }
     }
-    Ok(json!({"result": "ok"}))
+    Ok(fixed_json(ALLOWED))
 }
 
 /// VerneMQ does not check deliveries, so it must close the connection when the login expires.
-async fn log_in(call: &AdapterCall<'_>, client: Credentials) -> CallResult<Value> {
+async fn log_in(call: &AdapterCall<'_>, client: Credentials) -> CallResult<Response> {
     let identity = call.log_in(client).await?;
     let now = call.login.clock.now();
     match identity.expire_at {
         Some(end) if end <= now.plus(FARTHEST_EXPIRY) => {
             let seconds = end.0.saturating_sub(now.0).div_ceil(1000).max(1);
-            Ok(json!({"result": "ok", "modifiers": {"max_connection_lifetime": seconds}}))
+            Ok(json_response(
+                &json!({"result": "ok", "modifiers": {"max_connection_lifetime": seconds}}),
+            ))
         }
-        _ => Ok(json!({"result": "ok"})),
+        _ => Ok(fixed_json(ALLOWED)),
     }
 }
 
@@ -63,7 +65,7 @@ async fn subscribe(
     client: Credentials,
     mut fields: RequestFields,
     is_mqtt_5: bool,
-) -> CallResult<Value> {
+) -> CallResult<Response> {
     let topics = serde_json::from_value::<Vec<_>>(fields.0.remove("topics").unwrap_or_default());
     let topics = topics.map_err(|_| CallError::malformed("topics", "must be a list of objects"))?;
     let topics: Vec<_> = topics.into_iter().map(RequestFields).collect();
@@ -73,7 +75,7 @@ async fn subscribe(
         .collect::<CallResult<_>>()?;
     let allowed = call.authorize_each(client, accesses).await?;
     if !allowed.contains(&false) {
-        return Ok(json!({"result": "ok"}));
+        return Ok(fixed_json(ALLOWED));
     }
     // VerneMQ before 2.2 takes a reason code of MQTT 5 for a QoS, and makes the subscription.
     if is_mqtt_5 {
@@ -88,5 +90,7 @@ async fn subscribe(
             }
             topic
         });
-    Ok(json!({"result": "ok", "topics": topics.collect::<Value>()}))
+    Ok(json_response(
+        &json!({"result": "ok", "topics": topics.collect::<Value>()}),
+    ))
 }
