@@ -12,19 +12,20 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 use portcullis_cluster::net::{single_response, take_single_message};
 use portcullis_model::auth::{Access, Action, Credentials, RequestedNamespace, Secret};
 use serde::Serialize;
-use serde_json::{Map, Value};
+use serde_json::Value;
 use tonic::server::Grpc;
 use tonic::{Code, Status};
 use tonic_prost::ProstCodec;
 
 use super::call::{AdapterCall, CallError, CallResult};
+use super::field_list::FieldList;
 
 /// The limit is enough for the longest topic or certificate in any encoding.
 const MAX_BODY_BYTES: usize = 1 << 20;
 const INVALID_MESSAGE: &str = "the gRPC message is invalid, has more than 1 MiB, or has text that is not UTF-8";
 
 /// The named values of a request. A missing field, `null` and empty text are the same.
-pub(super) struct RequestFields(pub(super) Map<String, Value>);
+pub(super) struct RequestFields(pub(super) FieldList);
 
 /// The body of a request, or its query if there is no body.
 pub(super) async fn read_body(call: &AdapterCall<'_>, request: Request) -> CallResult<Bytes> {
@@ -52,15 +53,13 @@ impl RequestFields {
                 .map_err(|_| CallError::malformed("body", "is not a JSON object or a form"));
         }
         let pairs = form_urlencoded::parse(text);
-        Ok(Self(
-            pairs.map(|(name, value)| (name.into_owned(), value.into())).collect(),
-        ))
+        let fields = pairs.map(|(name, value)| (name.into_owned(), value.into()));
+        Ok(Self(FieldList::new(fields.collect())))
     }
 
     /// The first of these fields that has a value; empty if none has.
     pub(super) fn text(&self, names: &[&str]) -> CallResult<&str> {
-        // Comparing a few names is faster than hashing each synonym.
-        for (name, value) in self.0.iter().filter(|(name, _)| names.contains(&name.as_str())) {
+        for (name, value) in self.0.iter().filter(|(name, _)| names.contains(name)) {
             match value {
                 Value::String(text) if !text.is_empty() => return Ok(text),
                 Value::String(_) | Value::Null => {}

@@ -5,6 +5,7 @@ mod emqx;
 mod emqx_placeholders;
 mod envoy;
 mod exhook;
+mod field_list;
 mod forward_auth;
 mod freeradius;
 mod go_auth;

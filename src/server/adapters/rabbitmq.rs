@@ -64,7 +64,7 @@ async fn decide(call: &mut AdapterCall<'_>, endpoint: &str, request: Request) ->
 async fn log_in(call: &AdapterCall<'_>, fields: &RequestFields) -> CallResult<String> {
     let mut client = fields.client()?;
     // RabbitMQ leaves the field out only if it has checked the name itself. Any client can send an empty password, or `none`.
-    client.is_named_by_rabbitmq = client.password.is_none() && !fields.0.contains_key("password");
+    client.is_named_by_rabbitmq = client.password.is_none() && fields.0.get("password").is_none();
     let response = call.exchange(client).await?;
     let LoginOutcome::Allow(identity) = response.decision.outcome else {
         return Err(CallError::Denied);

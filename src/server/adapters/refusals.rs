@@ -32,7 +32,7 @@ impl AdapterCall<'_> {
         let Ok(mut fields) = RequestFields::parse(String::from_utf8_lossy(body).as_bytes()) else {
             return Credentials::default();
         };
-        fields.0.retain(|_, value| value.is_string());
+        fields.0.retain_texts();
         if fields.0.get("namespace").is_some_and(is_placeholder) {
             fields.0.remove("namespace");
         }

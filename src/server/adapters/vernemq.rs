@@ -84,7 +84,8 @@ async fn subscribe(
     let topics = topics
         .into_iter()
         .zip(allowed)
-        .map(|(RequestFields(mut topic), is_allowed)| {
+        .map(|(RequestFields(topic), is_allowed)| {
+            let mut topic = topic.into_map();
             if !is_allowed {
                 topic.insert("qos".to_owned(), FAILURE_IN_MQTT_3.into());
             }

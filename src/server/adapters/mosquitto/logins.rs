@@ -11,13 +11,14 @@ use portcullis_model::auth::{
     Action, Credentials, Deadline, LoginOutcome, Patience, Reason, Secret, Timestamp, Waiter, is_unset,
 };
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde_json::json;
 
 use super::leases::{self, LeaseFields};
 use super::query::PluginQuery;
 use super::readmissions::{self, ReadmissionFields};
 use super::{client, take_list};
 use crate::adapters::call::{AdapterCall, CallError, CallResult};
+use crate::adapters::field_list::FieldList;
 use crate::adapters::messages::{RequestFields, json_response, read_body};
 use crate::login::{LoginRequest, LoginResponse, Readmission};
 use crate::permissions::{ExpiryCheck, MissingSource, PastLogin};
@@ -68,7 +69,7 @@ struct BinaryLogin {
     /// `serde_json` does not require UTF-8 for this type.
     password: CString,
     #[serde(flatten)]
-    others: Map<String, Value>,
+    others: FieldList,
 }
 
 /// Returns the fields of a login, and its password if that is not UTF-8.
