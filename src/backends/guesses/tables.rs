@@ -1,6 +1,7 @@
 //! Bounded tables of tags.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasherDefault, Hasher};
 
 use portcullis_model::auth::Timestamp;
 
@@ -29,7 +30,26 @@ impl<T> Shards<T> {
 /// The latest time for each tag. A full table forgets the earliest eighth.
 #[derive(Default)]
 pub(super) struct Times<const MAX: usize> {
-    pub(super) by_tag: HashMap<u64, Timestamp>,
+    pub(super) by_tag: HashMap<u64, Timestamp, BuildHasherDefault<TagHasher>>,
+}
+
+/// A tag is a keyed hash already, so no client can choose where it lands.
+#[derive(Default)]
+pub(super) struct TagHasher(u64);
+
+impl Hasher for TagHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        bytes.iter().for_each(|byte| self.write_u64((*byte).into()));
+    }
+
+    fn write_u64(&mut self, tag: u64) {
+        self.0 = self.0.rotate_left(8) ^ tag;
+    }
+
+    /// The lowest bits have chosen the shard, so they are equal in one table.
+    fn finish(&self) -> u64 {
+        self.0 ^ (self.0 >> 32)
+    }
 }
 
 impl<const MAX: usize> Times<MAX> {
