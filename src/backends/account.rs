@@ -68,7 +68,7 @@ impl StoredPassword {
 
     /// Reads the hash and the salt of an account. `algorithm` is used if the hash does not name its own.
     fn import(hash: &str, fields: &Map<String, Value>, algorithm: &Algorithm) -> Result<Self, ProviderError> {
-        let salt = match fields.get("salt") {
+        let salt = match field(fields, "salt") {
             None | Some(Value::Null) => Vec::new(),
             Some(salt) => salt_bytes(salt).ok_or_else(|| bad_response("`salt` is neither text nor binary"))?,
         };
@@ -111,8 +111,15 @@ pub(super) fn has_bare_hash(fields: &Map<String, Value>) -> bool {
     hash_text(fields).is_some_and(|hash| !hash.is_empty() && !names_algorithm(&hash))
 }
 
+/// A login asks for a dozen fields, and most accounts have three. So a search takes less time than the hash of each name.
+fn field<'a>(fields: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
+    fields
+        .iter()
+        .find_map(|(other, value)| (other == name).then_some(value))
+}
+
 pub(super) fn hash_text(fields: &Map<String, Value>) -> Option<String> {
-    text_or_number(PASSWORD_FIELDS.iter().find_map(|name| fields.get(*name))?)
+    text_or_number(PASSWORD_FIELDS.iter().find_map(|name| field(fields, name))?)
 }
 
 impl Account {
@@ -129,7 +136,7 @@ impl Account {
     pub(super) fn read(fields: &Map<String, Value>, algorithm: &Algorithm) -> Result<Self, ProviderError> {
         let mut given = PASSWORD_FIELDS
             .iter()
-            .filter_map(|name| Some((*name, fields.get(*name)?)));
+            .filter_map(|name| Some((*name, field(fields, name)?)));
         let Some((name, password)) = given.next() else {
             return Err(bad_response("the account has neither `password_hash` nor `password`"));
         };
@@ -140,37 +147,37 @@ impl Account {
             None => return Err(bad_response(format!("`{name}` is not text"))),
         };
         // A time that cannot be converted is passed on as it is, so that the error says what is wrong with it.
-        let seconds = fields.get("expire_at").and_then(whole_seconds).map(Value::from);
+        let seconds = field(fields, "expire_at").and_then(whole_seconds).map(Value::from);
         Ok(Self {
             passwords,
             refusal: None,
-            identity: identity_until(fields, seconds.as_ref().or(fields.get("expire_at")))?,
+            identity: identity_until(fields, seconds.as_ref().or(field(fields, "expire_at")))?,
         })
     }
 }
 
 /// Reads what a client gets with its login.
 pub(super) fn identity(fields: &Map<String, Value>) -> Result<ClientIdentity, ProviderError> {
-    identity_until(fields, fields.get("expire_at"))
+    identity_until(fields, field(fields, "expire_at"))
 }
 
 fn identity_until(fields: &Map<String, Value>, expire_at: Option<&Value>) -> Result<ClientIdentity, ProviderError> {
-    let acl = match fields.get("acl").map(parse_text).transpose()? {
+    let acl = match field(fields, "acl").map(parse_text).transpose()? {
         None | Some(Value::Null) => Vec::new(),
         Some(rules) => acl::rules(&rules).map_err(|why| bad_response(format!("`acl` {why}")))?,
     };
-    let attributes = match fields.get("client_attrs").map(parse_text).transpose()? {
+    let attributes = match field(fields, "client_attrs").map(parse_text).transpose()? {
         None | Some(Value::Null) => Map::new(),
         Some(Value::Object(attributes)) => attributes,
         Some(_) => return Err(bad_response("`client_attrs` is not an object")),
     };
-    let client_id_override = match fields.get("clientid_override") {
+    let client_id_override = match field(fields, "clientid_override") {
         None | Some(Value::Null) => String::new(),
         Some(Value::String(text)) => text.clone(),
         Some(_) => return Err(bad_response("`clientid_override` is not text")),
     };
     let mut identity = ClientIdentity {
-        is_superuser: fields.get("is_superuser").is_some_and(is_true),
+        is_superuser: field(fields, "is_superuser").is_some_and(is_true),
         client_attrs: client_attrs(&attributes),
         denying_groups: denying_groups(&attributes),
         expire_at: expiry(expire_at.unwrap_or(&Value::Null))?,
@@ -179,7 +186,7 @@ fn identity_until(fields: &Map<String, Value>, expire_at: Option<&Value>) -> Res
         ..ClientIdentity::default()
     };
     // The application that owns a record can use this name for something else, such as a list of objects.
-    if let Some(groups) = fields.get(GROUPS_ATTRIBUTE).and_then(NamedGroups::read_field) {
+    if let Some(groups) = field(fields, GROUPS_ATTRIBUTE).and_then(NamedGroups::read_field) {
         groups.add_to(&mut identity);
     }
     Ok(identity)
