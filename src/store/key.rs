@@ -226,8 +226,7 @@ pub(super) fn owner(key: &[u8]) -> Option<&[u8]> {
 
 /// The position of the NUL behind the second name of a key.
 fn second_separator(key: &[u8]) -> Option<usize> {
-    let (position, _) = key.iter().enumerate().filter(|(_, byte)| **byte == 0).nth(1)?;
-    Some(position)
+    memchr::memchr_iter(0, key).nth(1)
 }
 
 /// The first key of a page that follows the name `after`. An empty name means the first page.
