@@ -71,7 +71,7 @@ static FORMATS: &[HashFormat] = &[
     row("$plain$", "plain", None, |rest| digest(digest::parse(Digest::Plain, rest))),
     row("$md5$", "md5", None, |rest| digest(digest::parse(Digest::Md5, rest))),
     row("$sha$", "sha", None, |rest| digest(digest::parse(Digest::Sha, rest))),
-    row(OWN_SHA256, "sha256", None, |rest| digest(digest::parse(Digest::Sha256, rest))),
+    SHA256,
     row("$sha512$", "sha512", None, |rest| digest(digest::parse(Digest::Sha512, rest))),
     row(generated::PREFIX, "generated", None, |rest| digest(digest::parse(Digest::Sha256, rest))),
     row("SCRAM-SHA-256$", "SCRAM-SHA-256", None, |rest| scram("SCRAM-SHA-256", rest)),
@@ -130,6 +130,10 @@ static FORMATS: &[HashFormat] = &[
 /// mosquitto and crypt(3) share the prefix `$6$`, but only mosquitto pads its base64.
 static MOSQUITTO_SHA512: HashFormat = row("$6$", "mosquitto-sha512", SHA2, |rest| {
     digest(digest::parse_mosquitto(rest))
+});
+
+const SHA256: HashFormat = row(OWN_SHA256, "sha256", None, |rest| {
+    digest(digest::parse(Digest::Sha256, rest))
 });
 
 /// Spring Security and LDAP share this prefix.
@@ -204,6 +208,10 @@ pub fn weakness(text: &str) -> Option<&'static str> {
 }
 
 fn format_of(text: &str) -> Option<&'static HashFormat> {
+    // Each login asks for the weakness of its hash, and the search among all notations would take longer than the check of this one.
+    if text.starts_with(OWN_SHA256) {
+        return Some(&SHA256);
+    }
     find(&stored_form(text).ok()?).map(|(format, _)| format)
 }
 
