@@ -18,6 +18,7 @@ mod reader;
 use std::cell::Cell;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+use serde_cbor_2::ser::IoWrite;
 
 use self::reader::Reader;
 
@@ -70,7 +71,8 @@ pub fn encode<T: Serialize>(version: u32, value: &T) -> Result<Vec<u8>, Encoding
     }
     with_version(version, || {
         bytes.push(CBOR);
-        let mut encoder = serde_cbor_2::Serializer::new(&mut bytes).packed_format();
+        // Most items have one byte. The library's own writer for a `Vec` would make two calls for each.
+        let mut encoder = serde_cbor_2::Serializer::new(IoWrite::new(&mut bytes)).packed_format();
         value.serialize(&mut encoder).map_err(invalid)?;
         Ok(bytes)
     })

@@ -12,6 +12,8 @@ const MAX_DEPTH: usize = 128;
 
 /// The first byte of an item holds a number or a length up to this one.
 const MAX_SHORT_NUMBER: u8 = 23;
+const EMPTY_TEXT: u8 = 0x60;
+const MAX_SHORT_TEXT: u8 = EMPTY_TEXT + MAX_SHORT_NUMBER;
 const EMPTY_ARRAY: u8 = 0x80;
 const MAX_SHORT_ARRAY: u8 = EMPTY_ARRAY + MAX_SHORT_NUMBER;
 const EMPTY_MAP: u8 = 0xa0;
@@ -78,6 +80,10 @@ impl<'de> Reader<'de> {
             0..=MAX_SHORT_NUMBER => Item::Unsigned(first.into()),
             EMPTY_ARRAY..=MAX_SHORT_ARRAY => Item::Array(Some((first - EMPTY_ARRAY).into())),
             EMPTY_MAP..=MAX_SHORT_MAP => Item::Map(Some((first - EMPTY_MAP).into())),
+            EMPTY_TEXT..=MAX_SHORT_TEXT => {
+                self.rest = rest;
+                return self.take_text((first - EMPTY_TEXT).into());
+            }
             FALSE => Item::Bool(false),
             TRUE => Item::Bool(true),
             _ => return self.parse_item(),
@@ -102,10 +108,7 @@ impl<'de> Reader<'de> {
                 Item::Negative(-1 - distance)
             }
             Header::Float(number) => Item::Float(number),
-            Header::Text(Some(length)) => {
-                let text = str::from_utf8(self.take(length)?).map_err(|_| ReadError::Syntax)?;
-                Item::Text(text)
-            }
+            Header::Text(Some(length)) => self.take_text(length)?,
             Header::Bytes(Some(length)) => Item::Bytes(self.take(length)?),
             Header::Array(length) => Item::Array(length),
             Header::Map(length) => Item::Map(length),
@@ -115,6 +118,12 @@ impl<'de> Reader<'de> {
             }
         };
         Ok(item)
+    }
+
+    #[inline(never)]
+    fn take_text(&mut self, length: usize) -> Result<Item<'de>, ReadError> {
+        let text = str::from_utf8(self.take(length)?).map_err(|_| ReadError::Syntax)?;
+        Ok(Item::Text(text))
     }
 
     fn take(&mut self, length: usize) -> Result<&'de [u8], ReadError> {
