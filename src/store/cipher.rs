@@ -5,7 +5,7 @@ use aws_lc_rs::hmac;
 use aws_lc_rs::hmac::HMAC_SHA256;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use portcullis_model::auth::{ClusterKey, SEALED_PREFIX, SharedKeys, Timestamp};
+use portcullis_model::auth::{ClusterKey, PasswordRecord, SEALED_PREFIX, SharedKeys, Timestamp};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -95,6 +95,14 @@ impl OpenKeys {
         Some([newest.prefix.as_str(), &encoded].concat())
     }
 
+    /// Like [`Self::encrypt`], without the detour through base64.
+    pub(super) fn encrypt_password(&self, place: &[u8], hash: &PasswordRecord) -> Option<PasswordRecord> {
+        let newest = self.data_keys.first()?;
+        let id = newest.prefix.strip_prefix(SEALED_PREFIX)?;
+        let sealed = newest.cipher.encrypt(place, hash.expose().as_bytes())?;
+        Some(PasswordRecord::from_packed([id.as_bytes(), &sealed].concat().into()))
+    }
+
     pub(super) fn decrypt(&self, place: &[u8], text: &str) -> Option<String> {
         let (encoded, cipher) = self
             .data_keys
@@ -106,7 +114,7 @@ impl OpenKeys {
             .map(str::to_owned)
     }
 
-    /// Like [`Self::decrypt`], for the result of [`PasswordRecord::packed`](portcullis_model::auth::PasswordRecord::packed).
+    /// Like [`Self::decrypt`], for the result of [`PasswordRecord::packed`].
     pub(super) fn decrypt_packed(&self, place: &[u8], packed: &[u8]) -> Option<String> {
         let (sealed, cipher) = self.data_keys.iter().find_map(|DataKey { prefix, cipher }| {
             let id = prefix.as_bytes().get(SEALED_PREFIX.len()..)?;

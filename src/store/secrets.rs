@@ -38,8 +38,12 @@ impl Store {
     /// Encrypts the secrets of a command. `None` if it has some and this node is sealed.
     pub fn encrypt(&self, mut command: Command) -> Option<Command> {
         let keys = self.open_keys();
-        for SecretField { place, text } in command.secrets() {
-            *text = keys.as_ref()?.encrypt(&place, text)?;
+        for SecretField { place, value } in command.secrets() {
+            let keys = keys.as_ref()?;
+            match value {
+                SecretValue::Password(hash) => *hash = keys.encrypt_password(&place, hash)?,
+                SecretValue::Text(text) => *text = keys.encrypt(&place, text)?,
+            }
         }
         Some(command)
     }
@@ -47,8 +51,8 @@ impl Store {
     /// Reverses [`Self::encrypt`].
     pub fn decrypted(&self, mut command: Command) -> Command {
         let decoded = self.view().decoded.load_full();
-        for SecretField { place, text } in command.secrets() {
-            decoded.decrypt(&place, text);
+        for SecretField { place, value } in command.secrets() {
+            decoded.decrypt(&place, value.into_text());
         }
         command
     }
@@ -111,7 +115,9 @@ impl Command {
     /// Empties its password hashes and settings, and returns them in their order.
     pub fn take_secrets(&mut self) -> Vec<Zeroizing<String>> {
         let secrets = self.secrets().into_iter();
-        secrets.map(|secret| std::mem::take(secret.text).into()).collect()
+        secrets
+            .map(|secret| std::mem::take(secret.value.into_text()).into())
+            .collect()
     }
 }
 
@@ -150,28 +156,42 @@ impl Drop for SecretText {
 pub(super) struct SecretField<'a> {
     /// The key of the record. The ciphertext is bound to it.
     place: Vec<u8>,
-    text: &'a mut String,
+    value: SecretValue<'a>,
+}
+
+enum SecretValue<'a> {
+    Password(&'a mut PasswordRecord),
+    Text(&'a mut String),
+}
+
+impl<'a> SecretValue<'a> {
+    fn into_text(self) -> &'a mut String {
+        match self {
+            Self::Password(hash) => hash.expose_mut(),
+            Self::Text(text) => text,
+        }
+    }
 }
 
 impl<'a> SecretField<'a> {
     pub(super) fn password(place: Vec<u8>, password: &'a mut PasswordRecord) -> Self {
         Self {
             place,
-            text: password.expose_mut(),
+            value: SecretValue::Password(password),
         }
     }
 
     pub(super) const fn text(place: Vec<u8>, text: &'a mut SecretText) -> Self {
         Self {
             place,
-            text: text.expose_mut(),
+            value: SecretValue::Text(text.expose_mut()),
         }
     }
 
     pub(super) fn settings(authenticator: &AuthenticatorKey, text: &'a mut String) -> Self {
         Self {
             place: key::authenticator(&authenticator.chain, &authenticator.id),
-            text,
+            value: SecretValue::Text(text),
         }
     }
 }
@@ -238,7 +258,8 @@ fn rewrite<T: Serialize + DeserializeOwned>(
 ) -> Option<Vec<u8>> {
     let mut record = value::decode(bytes).ok()?;
     let mut is_changed = false;
-    for SecretField { place, text } in secrets(&mut record) {
+    for SecretField { place, value } in secrets(&mut record) {
+        let text = value.into_text();
         if let Some(replacement) = new(&place, text) {
             *text = replacement;
             is_changed = true;

@@ -50,6 +50,14 @@ impl PasswordRecord {
         }
     }
 
+    /// An encrypted hash in the form of [`Self::packed`].
+    pub const fn from_packed(packed: Box<[u8]>) -> Self {
+        Self {
+            packed: Some(packed),
+            text: OnceLock::new(),
+        }
+    }
+
     /// Lets the store encrypt and decrypt the hash in place.
     #[expect(clippy::expect_used, reason = "`expose` has set it")]
     pub fn expose_mut(&mut self) -> &mut String {
@@ -134,10 +142,7 @@ impl Visitor<'_> for TextOrPacked {
         if id.is_none_or(|id| str::from_utf8(id).is_err()) {
             return Err(E::custom("an encrypted hash names no key"));
         }
-        Ok(PasswordRecord {
-            packed: Some(bytes.into()),
-            text: OnceLock::new(),
-        })
+        Ok(PasswordRecord::from_packed(bytes.into()))
     }
 }
 
