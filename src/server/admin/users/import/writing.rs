@@ -45,6 +45,20 @@ struct HashedUser {
     sets_password: bool,
 }
 
+/// The record of the user must have its hash already.
+impl From<ImportedUser> for HashedUser {
+    fn from(user: ImportedUser) -> Self {
+        Self {
+            sets_password: matches!(user.source, PasswordSource::File),
+            namespace: user.namespace,
+            user_id: user.user_id,
+            record: user.record,
+            stated: user.stated,
+            plain_password: user.plain_password,
+        }
+    }
+}
+
 impl HashedUser {
     /// The fields with which the row replaces its user, as far as it has them.
     const fn all_fields(&self) -> StatedFields {
@@ -143,6 +157,9 @@ impl ImportTask {
             return Ok((batch, Vec::new()));
         }
         batch.generated = users.iter().filter_map(|user| self.generated_password(user)).collect();
+        if users.iter().all(|user| user.plain_password.is_none()) {
+            return Ok((batch, users.into_iter().map(HashedUser::from).collect()));
+        }
         // Each thread has its next password waiting.
         let at_once = 2 * self.admin.hasher.max_running();
         let users = stream::iter(users).map(|user| self.hash(user)).buffered(at_once);
@@ -183,23 +200,15 @@ impl ImportTask {
         Ok(record)
     }
 
-    async fn hash(&self, user: ImportedUser) -> Result<HashedUser, AdminError> {
-        let mut record = user.record;
+    async fn hash(&self, mut user: ImportedUser) -> Result<HashedUser, AdminError> {
         if let Some(password) = &user.plain_password {
             let replaced = match self.options.on_conflict {
                 OnConflict::Replace => self.stored_user(&user.namespace, &user.user_id),
                 OnConflict::Skip => None,
             };
-            record.password = self.hash_when_free(password, replaced.as_deref()).await?;
+            user.record.password = self.hash_when_free(password, replaced.as_deref()).await?;
         }
-        Ok(HashedUser {
-            sets_password: matches!(user.source, PasswordSource::File),
-            namespace: user.namespace,
-            user_id: user.user_id,
-            record,
-            stated: user.stated,
-            plain_password: user.plain_password,
-        })
+        Ok(user.into())
     }
 
     #[expect(
