@@ -130,6 +130,10 @@ async fn pass_on(caller: Option<Caller>, request: Request<RequestBody>, next: &S
     if head.uri.path() == "/portcullis.v1.Login/Authenticate" {
         return next.authenticate(Request::from_parts(head, body)).await;
     }
+    if head.uri.path() == "/portcullis.v1.Users/Create" {
+        // The call is boxed, so that the future of a login stays small.
+        return Box::pin(next.create_user(Request::from_parts(head, body))).await;
+    }
 
     next.call(Request::from_parts(head, body)).await
 }

@@ -16,10 +16,10 @@ use portcullis_client::pb::v1::login_server::{Login as _, LoginServer};
 use portcullis_client::pb::v1::nodes_server::NodesServer;
 use portcullis_client::pb::v1::operators_server::OperatorsServer;
 use portcullis_client::pb::v1::rule_sets_server::RuleSetsServer;
-use portcullis_client::pb::v1::users_server::UsersServer;
+use portcullis_client::pb::v1::users_server::{Users, UsersServer};
 use portcullis_client::pb::v1::{
-    AuthenticateRequest, audit_server, authenticators_server, bans_server, configuration_server, denials_server,
-    login_server, nodes_server, operators_server, rule_sets_server, users_server,
+    AuthenticateRequest, CreateUserRequest, audit_server, authenticators_server, bans_server, configuration_server,
+    denials_server, login_server, nodes_server, operators_server, rule_sets_server, users_server,
 };
 use portcullis_cluster::Cluster;
 use portcullis_cluster::net::{
@@ -28,7 +28,7 @@ use portcullis_cluster::net::{
 };
 use portcullis_model::auth::BoxFuture;
 use portcullis_model::tasks::supervise;
-use prost::Message as _;
+use prost::Message;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -39,6 +39,7 @@ use tonic_health::server::HealthReporter;
 use tower::Service as _;
 
 use super::Settings;
+use super::convert::RpcResult;
 use super::guard::{Guard, PUBLIC_REQUEST_BYTES};
 use super::login::LoginApi;
 use crate::admin::Admin;
@@ -76,6 +77,7 @@ pub(super) struct Services {
     /// Logins bypass the router, which would add to the cost of each login.
     logins: LoginServer<LoginApi>,
     login_api: Arc<LoginApi>,
+    admin: Admin,
     max_message_bytes: usize,
     others: Router,
 }
@@ -88,12 +90,17 @@ impl Services {
             return Box::pin(self.call(request)).await;
         };
         let request = tonic::Request::from_http(request.map(|_| sent));
-        match self.login_api.authenticate(request).await {
-            Ok(response) => single_response(response.get_ref().encoded_len(), |bytes| {
-                response.get_ref().encode_raw(bytes)
-            }),
-            Err(status) => status.into_http(),
-        }
+        whole_response(self.login_api.authenticate(request).await)
+    }
+
+    /// Serves the most frequent change, `Users.Create`, in one piece.
+    pub(super) async fn create_user(&self, mut request: Request<RequestBody>) -> Response<RequestBody> {
+        let decode = |bytes| CreateUserRequest::decode(bytes).ok();
+        let Some(sent) = take_single_message(&mut request, self.max_message_bytes, decode).await else {
+            return self.call(request).await;
+        };
+        let request = tonic::Request::from_http(request.map(|_| sent));
+        whole_response(Users::create(&self.admin, request).await)
     }
 
     /// Services are always ready. Each call needs its own clone.
@@ -110,6 +117,13 @@ impl Services {
             let response = self.others.clone().call(request);
             response.map(|Ok(response)| response).right_future()
         }
+    }
+}
+
+fn whole_response<T: Message>(result: RpcResult<T>) -> Response<RequestBody> {
+    match result.map(tonic::Response::into_inner) {
+        Ok(message) => single_response(message.encoded_len(), |bytes| message.encode_raw(bytes)),
+        Err(status) => status.into_http(),
     }
 }
 
@@ -177,6 +191,7 @@ pub fn public_server(
             services: Services {
                 logins,
                 login_api,
+                admin,
                 max_message_bytes: max,
                 others,
             },
