@@ -312,7 +312,7 @@ impl Handle {
         self.node.raft.metrics().borrow_watched().current_term
     }
 
-    /// A counter that changes whenever [`Handle::status`] does.
+    /// A counter that changes with the role, the term, the leader and the members in [`Handle::status`].
     pub fn watch(&self) -> watch::Receiver<u64> {
         self.node.status_changes.clone()
     }

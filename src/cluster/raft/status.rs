@@ -9,7 +9,7 @@ use portcullis_client::pb::v1::NodeRole;
 use serde::{Deserialize, Serialize};
 
 use super::membership::has_majority;
-use super::types::{Metrics, revision};
+use super::types::{LogId, Metrics, revision};
 use crate::net::NodeKey;
 use crate::wire::PeerNode;
 
@@ -106,12 +106,7 @@ impl From<&Metrics> for Status {
             revision: revision(stored.log_id().as_ref()),
         };
         Self {
-            role: match metrics.state {
-                ServerState::Follower => NodeRole::Follower,
-                ServerState::Candidate => NodeRole::Candidate,
-                ServerState::Leader => NodeRole::Leader,
-                ServerState::Learner | ServerState::Shutdown => NodeRole::Learner,
-            },
+            role: role_of(metrics),
             term: metrics.current_term,
             leader: metrics.current_leader,
             last_log_index: last_revision(metrics),
@@ -121,6 +116,36 @@ impl From<&Metrics> for Status {
             initialized: !membership.voters.is_empty(),
             membership,
         }
+    }
+}
+
+/// The part of the status that a write does not change.
+#[derive(PartialEq, Eq)]
+pub(super) struct Standing {
+    pub(super) role: NodeRole,
+    pub(super) term: u64,
+    pub(super) leader: Option<u64>,
+    /// The entry with the last change of the members.
+    membership: Option<LogId>,
+}
+
+impl Standing {
+    pub(super) fn of(metrics: &Metrics) -> Self {
+        Self {
+            role: role_of(metrics),
+            term: metrics.current_term,
+            leader: metrics.current_leader,
+            membership: *metrics.membership_config.log_id(),
+        }
+    }
+}
+
+const fn role_of(metrics: &Metrics) -> NodeRole {
+    match metrics.state {
+        ServerState::Follower => NodeRole::Follower,
+        ServerState::Candidate => NodeRole::Candidate,
+        ServerState::Leader => NodeRole::Leader,
+        ServerState::Learner | ServerState::Shutdown => NodeRole::Learner,
     }
 }
 

@@ -15,7 +15,7 @@ use portcullis_store::journal::Journal;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::watch;
 
-use super::status::{Status, entries_behind, has_answered_within};
+use super::status::{Standing, entries_behind, has_answered_within};
 use super::types::Raft;
 
 /// A leader that hangs for longer hands over the leadership, because its heartbeats would prevent the election of a working one.
@@ -147,23 +147,23 @@ fn hand_over(raft: &Raft, to: Option<u64>, why: &'static str, blocked: Duration)
     });
 }
 
-/// Counts the changes of the status, and logs changes of the leader.
+/// Counts the changes of the role, the leader and the members, and logs those of the leader.
 pub(super) fn watch_status(raft: &Raft) -> watch::Receiver<u64> {
     let (changes, receiver) = watch::channel(0);
     tokio::spawn(supervise(
         "raft-status",
         (raft.metrics(), changes),
         |(mut metrics, changes)| async move {
-            let mut last = Status::from(&*metrics.borrow_and_update());
+            let mut last = Standing::of(&metrics.borrow_and_update());
             while metrics.changed().await.is_ok() {
-                let status = Status::from(&*metrics.borrow_and_update());
-                if status == last {
+                let standing = Standing::of(&metrics.borrow_and_update());
+                if standing == last {
                     continue;
                 }
-                if status.leader != last.leader || status.term != last.term {
-                    log_leader(&status);
+                if standing.leader != last.leader || standing.term != last.term {
+                    log_leader(&standing);
                 }
-                last = status;
+                last = standing;
                 changes.send_modify(|count| *count += 1);
             }
         },
@@ -171,10 +171,10 @@ pub(super) fn watch_status(raft: &Raft) -> watch::Receiver<u64> {
     receiver
 }
 
-fn log_leader(status: &Status) {
-    let role = status.role;
-    let term = status.term;
-    match status.leader {
+fn log_leader(standing: &Standing) {
+    let role = standing.role;
+    let term = standing.term;
+    match standing.leader {
         Some(leader) => tracing::info!(leader, term, ?role, "the cluster has a leader"),
         None => tracing::warn!(term, ?role, "the cluster has no leader: writes wait for an election"),
     }
