@@ -144,6 +144,8 @@ static void end_request(struct plugin *plugin, struct slot *slot, CURLcode error
     slot->login->response = read_decision(plugin, &slot->transfer, error);
     slot->login->has_reached_node |= slot->transfer.status != 0;
     if (slot->login->response) {
+        free(slot->login->response_text);
+        slot->login->response_text = strdup(slot->transfer.response);
         end_round(plugin, slot);
     } else {
         ask_next_node(plugin, slot);

@@ -26,6 +26,7 @@ void free_login(struct login *login) {
     abandon(login);
     cJSON_free(login->body);
     cJSON_Delete(login->response);
+    free(login->response_text);
     free(login->client_id);
     free(login);
 }

@@ -46,6 +46,8 @@ struct login {
     /* Whether the round has ended. `response` is then NULL if no node has decided. */
     bool has_ended;
     cJSON *response;
+    /* The response as the node has sent it. Printing it again would take longer than parsing it. */
+    char *response_text;
     /* Of a delayed login. The connection is only a key, because Mosquitto does not report its end. */
     char *client_id;
     bool is_counted;

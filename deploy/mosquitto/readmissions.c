@@ -73,8 +73,7 @@ bool wants_readmissions(const struct plugin *plugin) {
 }
 
 /* Returns NULL if memory is short. */
-static struct readmission *new_readmission(const char *id, const cJSON *response) {
-    char *text = cJSON_PrintUnformatted(response);
+static struct readmission *new_readmission(const char *id, const char *text) {
     size_t bytes = text ? sizeof(struct readmission) + strlen(id) + strlen(text) + 2 : 0;
     struct readmission *readmission = text ? calloc(1, bytes) : NULL;
     if (readmission) {
@@ -82,7 +81,6 @@ static struct readmission *new_readmission(const char *id, const cJSON *response
         readmission->response = strcpy(stpcpy(readmission->text, id) + 1, text);
         readmission->bytes = bytes;
     }
-    cJSON_free(text);
     return readmission;
 }
 
@@ -97,7 +95,7 @@ void keep_readmission(struct plugin *plugin, const char *id, const struct login 
     while (state->bytes > MAX_READMISSION_BYTES) {
         free_readmission(state, list_first(&state->by_use));
     }
-    struct readmission *readmission = new_readmission(id, login->response);
+    struct readmission *readmission = new_readmission(id, login->response_text);
     if (!readmission || !tsearch(readmission, &state->by_id, compare_ids)) {
         free(readmission);
         return;
