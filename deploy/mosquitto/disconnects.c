@@ -160,8 +160,7 @@ static void remove_lost_shares(struct plugin *plugin, struct session *session) {
 }
 
 /* The clients send their will, and their session queues messages. */
-static void find_expired_clients(struct plugin *plugin) {
-    int64_t now = now_ms();
+static void find_expired_clients(struct plugin *plugin, int64_t now) {
     if (now < plugin->clients.next_expiry) {
         return;
     }
@@ -178,8 +177,8 @@ static void find_expired_clients(struct plugin *plugin) {
 }
 
 /* Call it from a tick only. Mosquitto calls the plugin during each disconnect, which can change both lists. */
-void disconnect_due_clients(struct plugin *plugin) {
-    find_expired_clients(plugin);
+void disconnect_due_clients(struct plugin *plugin, int64_t now) {
+    find_expired_clients(plugin, now);
     while (list_first(&plugin->disconnects.due)) {
         struct client *client = list_first(&plugin->disconnects.due);
         disconnect_client(plugin, client, client->due_for);

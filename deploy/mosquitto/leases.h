@@ -118,7 +118,7 @@ void free_leases(struct plugin *plugin);
 int64_t last_confirmation(const struct leases *leases, const struct lease *lease);
 bool is_list_fresh(const struct plugin *plugin, const struct lease *lease, int64_t now);
 int64_t list_end(const struct plugin *plugin, const struct lease *lease);
-void watch_list_ends(struct plugin *plugin);
+void watch_list_ends(struct plugin *plugin, int64_t now);
 void want_lease(struct leases *leases, struct lease *lease);
 bool can_lack_change(const struct leases *leases, const struct lease *lease);
 void renew_leases(struct plugin *plugin, const cJSON *response, double seen_revision, int64_t asked_at);

@@ -74,6 +74,15 @@ static enum verdict match_section(const char *line, const struct message *messag
     return *line == '-' ? DENY : ASK_NODE;
 }
 
+/* The first of the two line feeds behind a section, or NULL. `strstr` would take longer than the match itself. */
+static const char *end_of_section(const char *section) {
+    const char *end = strchr(section, '\n');
+    while (end && end[1] != '\n') {
+        end = strchr(end + 1, '\n');
+    }
+    return end;
+}
+
 enum verdict match_message(const char *list, const struct message *message) {
     if (!*message->topic || strpbrk(message->topic, "+#") || message->qos < 0 || message->qos > 2) {
         return ASK_NODE;
@@ -84,7 +93,7 @@ enum verdict match_message(const char *list, const struct message *message) {
         if (verdict != ALLOW) {
             return verdict;
         }
-        const char *end = strstr(section, "\n\n");
+        const char *end = end_of_section(section);
         if (!end) {
             return ASK_NODE;
         }

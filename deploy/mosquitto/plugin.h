@@ -442,7 +442,7 @@ void claim_client_id(struct client *client);
 void release_client_id(struct client *client);
 void disconnect_client(struct plugin *plugin, struct client *client, enum cause cause);
 void disconnect_soon(struct plugin *plugin, struct client *client, enum cause cause);
-void disconnect_due_clients(struct plugin *plugin);
+void disconnect_due_clients(struct plugin *plugin, int64_t now);
 bool is_disconnecting(const struct plugin *plugin, struct mosquitto *connection);
 bool drops_will(enum cause cause);
 bool keeps_subscription(struct plugin *plugin, const char *filter);
@@ -502,7 +502,7 @@ void note_login(struct plugin *plugin, struct client *client);
 void suspect_client(struct plugin *plugin, struct client *client);
 bool has_node_without_leases(const struct plugin *plugin);
 bool do_all_polls_fail(const struct plugin *plugin);
-bool follow_revocations(struct plugin *plugin);
+bool follow_revocations(struct plugin *plugin, int64_t now);
 void free_revocations(struct plugin *plugin);
 
 /* topics.c */

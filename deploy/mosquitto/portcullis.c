@@ -17,11 +17,13 @@
 static int on_tick(struct plugin *plugin, struct mosquitto_evt_tick *event) {
     end_reload(plugin);
     end_queue_check(plugin);
-    bool is_busy = follow_revocations(plugin);
+    /* A busy Mosquitto ticks after each packet, and on some machines the clock takes a system call. */
+    int64_t now = now_ms();
+    bool is_busy = follow_revocations(plugin, now);
     is_busy |= continue_logins(plugin);
     end_queue_check(plugin);
-    watch_list_ends(plugin);
-    disconnect_due_clients(plugin);
+    watch_list_ends(plugin, now);
+    disconnect_due_clients(plugin, now);
     warn_of_undecided(plugin);
     forget_departures(plugin);
     int next_tick_ms = is_busy ? TICK_MS : IDLE_TICK_MS;

@@ -64,9 +64,8 @@ static bool is_about_to_end(const struct plugin *plugin, const struct lease *lea
 
 /* Mosquitto cannot postpone a delivery, but it queues the messages for a client that is offline. So a subscriber is
  * disconnected before its list ends. Call it from a tick only. */
-void watch_list_ends(struct plugin *plugin) {
+void watch_list_ends(struct plugin *plugin, int64_t now) {
     struct leases *leases = plugin->leases;
-    int64_t now = now_ms();
     if (now - leases->last_watch < WATCH_INTERVAL_MS) {
         return;
     }

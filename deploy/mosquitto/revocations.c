@@ -290,13 +290,12 @@ bool do_all_polls_fail(const struct plugin *plugin) {
 }
 
 /* Call it from a tick only. Returns whether the next tick should come soon. */
-bool follow_revocations(struct plugin *plugin) {
+bool follow_revocations(struct plugin *plugin, int64_t now) {
     struct revocations *state = plugin->revocations;
-    /* A busy broker ticks thousands of times a second. */
-    if (now_ms() - state->last_tick < MIN_TICK_MS) {
+    if (now - state->last_tick < MIN_TICK_MS) {
         return true;
     }
-    state->last_tick = now_ms();
+    state->last_tick = now;
     advance_transfers(state->multi);
     int count;
     for (CURLMsg *message; (message = curl_multi_info_read(state->multi, &count));) {
@@ -317,7 +316,6 @@ bool follow_revocations(struct plugin *plugin) {
     if (newest >= 0 && (state->has_suspects || has_full_readmission_report(plugin))) {
         begin_request(plugin, newest);
     }
-    int64_t now = now_ms();
     int running = 0;
     for (int index = 0; index < plugin->nodes.count; index++) {
         struct watch *watch = &state->watches[index];
