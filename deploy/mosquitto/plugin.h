@@ -315,6 +315,14 @@ static inline int64_t now_ms(void) {
     return now_us() / 1000;
 }
 
+/* Lags `now_ms` by up to 10 ms, but never takes a system call. The exact clock does in many virtual machines, which is
+ * too slow for each message. */
+static inline int64_t coarse_now_ms(void) {
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC_COARSE, &now);
+    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
 static inline int64_t least(int64_t one, int64_t other) {
     return one < other ? one : other;
 }

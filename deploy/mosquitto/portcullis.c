@@ -17,8 +17,8 @@
 static int on_tick(struct plugin *plugin, struct mosquitto_evt_tick *event) {
     end_reload(plugin);
     end_queue_check(plugin);
-    /* A busy Mosquitto ticks after each packet, and on some machines the clock takes a system call. */
-    int64_t now = now_ms();
+    /* A busy Mosquitto ticks after each packet. */
+    int64_t now = coarse_now_ms();
     bool is_busy = follow_revocations(plugin, now);
     is_busy |= continue_logins(plugin);
     end_queue_check(plugin);

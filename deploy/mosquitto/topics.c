@@ -89,7 +89,7 @@ static int decide_about_log_line(struct plugin *plugin, const struct mosquitto_e
 static int decide_for_client(
     struct plugin *plugin, const struct mosquitto_evt_acl_check *event, struct client *client
 ) {
-    int64_t now = now_ms();
+    int64_t now = coarse_now_ms();
     bool has_expired = client && now >= client->expires_at;
     /* The next tick disconnects the client. Mosquitto 2.0.11 has no ticks with `per_listener_settings`. */
     if (has_expired && event->access != MOSQ_ACL_READ) {
