@@ -114,7 +114,7 @@ enum Section {
     /// 10,000 devices connect to Mosquitto and disconnect, 64 at a time: with the client IDs of their last logins, and
     /// with new ones. The reference uses their `password_file`, with the default hash of `mosquitto_passwd`.
     Mosquitto,
-    /// Mosquitto passes messages with QoS 0: 100,000 on one topic; from 500 devices with 20 topics each; 10,000
+    /// Mosquitto passes messages with QoS 0: 100,000 on one topic, with and without a subscriber; from 500 devices with 20 topics each; 10,000
     /// retained ones; 20 to 500 subscribers. Each pass has new topics. The reference uses an `acl_file`.
     Messages,
     /// Logins of 100,000 users with salted SHA-256 hashes, 64 at a time. The reference is simple binds at OpenLDAP.

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use cluster_tests::mqtt::{Connect, Messages, MqttClient};
 use cluster_tests::wait_for;
 use futures_util::future::{try_join, try_join_all};
@@ -21,6 +21,8 @@ const PAYLOAD: &[u8] = br#"{"temperature":21.5}"#;
 #[derive(Clone, Copy)]
 enum Traffic {
     OneTopic,
+    /// Without a subscriber the broker does least, so the plugin weighs most.
+    Unread,
     ManyTopics,
     Retained,
     ManySubscribers,
@@ -59,18 +61,32 @@ pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Re
                 reference.add(&with_files.send(traffic).await?);
             }
             let what = format!("{}, beside Mosquitto's acl_file", traffic.name());
-            table.compare(&what, "1/s", measured.rate(), reference.rate(), "≥ 0.9");
+            table.compare(&what, "1/s", measured.rate(), reference.rate(), traffic.aim());
         }
     }
     brokers.cluster.passed()
 }
 
 impl Traffic {
-    const ALL: [Self; 4] = [Self::OneTopic, Self::ManyTopics, Self::Retained, Self::ManySubscribers];
+    const ALL: [Self; 5] = [
+        Self::OneTopic,
+        Self::Unread,
+        Self::ManyTopics,
+        Self::Retained,
+        Self::ManySubscribers,
+    ];
+
+    const fn aim(self) -> &'static str {
+        match self {
+            Self::OneTopic | Self::Unread => "≥ 0.95",
+            Self::ManyTopics | Self::Retained | Self::ManySubscribers => "≥ 0.9",
+        }
+    }
 
     const fn name(self) -> &'static str {
         match self {
             Self::OneTopic => "messages on one topic",
+            Self::Unread => "messages on one topic without a subscriber",
             Self::ManyTopics => "messages of many devices",
             Self::Retained => "retained messages",
             Self::ManySubscribers => "messages to many subscribers",
@@ -115,20 +131,37 @@ impl Clients {
         self.pass += 1;
         match traffic {
             Traffic::OneTopic => {
-                let topic = format!("devices/{}/live/{}", device_name(0), self.pass);
-                let mut messages = Messages::default();
-                for _ in 0..self.on_one_topic {
-                    messages.add(&topic, PAYLOAD);
-                }
+                let messages = self.on_one_topic_below("live");
                 self.send_to_service(&[messages]).await
             }
             Traffic::ManyTopics => {
                 let messages = self.of_each_device("live", Messages::add);
                 self.send_to_service(&messages).await
             }
+            Traffic::Unread => self.send_unread().await,
             Traffic::Retained => self.read_retained().await,
             Traffic::ManySubscribers => self.send_news().await,
         }
+    }
+
+    /// The messages of the first device.
+    fn on_one_topic_below(&self, level: &str) -> Messages {
+        let topic = format!("devices/{}/{level}/{}", device_name(0), self.pass);
+        let mut messages = Messages::default();
+        for _ in 0..self.on_one_topic {
+            messages.add(&topic, PAYLOAD);
+        }
+        messages
+    }
+
+    /// The broker answers the ping after it has read all messages.
+    async fn send_unread(&mut self) -> Result<Deliveries> {
+        let messages = self.on_one_topic_below("unread");
+        let device = self.devices.first_mut().context("there is no device")?;
+        let started = Instant::now();
+        device.send_all(&messages).await?;
+        device.ping().await?;
+        Ok(Deliveries::since(started, messages.count()))
     }
 
     /// Each device gets one message for each of its topics below `level`.
