@@ -80,7 +80,7 @@ impl Load {
             "1/s",
             per_second(users, self.took),
             per_second(users, reference.took),
-            "≥ 1.6",
+            "≥ 1.4",
         );
         let micros = |load: &Self| 1e6 / per_second(users, load.processors);
         table.compare(

@@ -28,18 +28,27 @@ const ALLOWED_GROWTH: f64 = 1.1;
 enum Work {
     StreamLogin,
     EmqxLogin,
+    /// The node remembers each client since its login through EMQX, so this must come after that.
+    RememberedLogin,
     TopicCheck,
     Creation,
 }
 
 impl Work {
-    const ALL: [Self; 4] = [Self::StreamLogin, Self::EmqxLogin, Self::TopicCheck, Self::Creation];
+    const ALL: [Self; 5] = [
+        Self::StreamLogin,
+        Self::EmqxLogin,
+        Self::RememberedLogin,
+        Self::TopicCheck,
+        Self::Creation,
+    ];
 
     /// Names the committed figure and the profile.
     const fn key(self) -> &'static str {
         match self {
             Self::StreamLogin => "stream-login",
             Self::EmqxLogin => "emqx-login",
+            Self::RememberedLogin => "remembered-login",
             Self::TopicCheck => "topic-check",
             Self::Creation => "creation",
         }
@@ -49,6 +58,7 @@ impl Work {
         match self {
             Self::StreamLogin => "login on a stream",
             Self::EmqxLogin => "login through EMQX's adapter",
+            Self::RememberedLogin => "login on a stream that the node remembers",
             Self::TopicCheck => "topic check with a ticket on a stream",
             Self::Creation => "creation of a user",
         }
@@ -78,7 +88,7 @@ impl Load {
         let at_once = usize::try_from(IN_FLIGHT)?;
         let each = stream::iter(numbers.clone()).map(Ok);
         match work {
-            Work::StreamLogin => self.log_in_on_stream(numbers).await,
+            Work::StreamLogin | Work::RememberedLogin => self.log_in_on_stream(numbers).await,
             Work::EmqxLogin => {
                 each.try_for_each_concurrent(at_once, |number| self.log_in_as_emqx(number))
                     .await

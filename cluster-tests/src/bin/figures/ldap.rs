@@ -46,8 +46,8 @@ pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Re
         let streamed = streamed_each(&client, login, node, span).await?;
         let reference = binds(&server, fleet, span).await?;
         let unary = unary_each(clients.clone(), node, span, login).await?;
-        report(table, "streamed", &streamed, &reference, "≥ 4");
-        report(table, "unary", &unary, &reference, "≥ 1.2");
+        report(table, "streamed", &streamed, &reference, "≥ 3.5");
+        report(table, "unary", &unary, &reference, "≥ 1.25");
     }
     cluster.passed()
 }

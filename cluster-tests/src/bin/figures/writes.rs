@@ -46,7 +46,7 @@ fn report(table: &mut Table, in_flight: u64, measured: &Rate, reference: &Rate) 
         "1/s",
         measured.per_second,
         reference.per_second,
-        if in_flight > 1 { "≥ 1.1" } else { "≥ 0.8" },
+        if in_flight > 1 { "≥ 1.2" } else { "≥ 0.9" },
     );
     for (name, quantile) in [("p50", 0.5), ("p99", 0.99)] {
         let what = format!("  {name} of them");
