@@ -489,6 +489,7 @@ bool continue_logins(struct plugin *plugin);
 bool start_readmissions(struct plugin *plugin);
 bool wants_readmissions(const struct plugin *plugin);
 void end_readmission(struct plugin *plugin, const char *id);
+void note_queue_of_readmission(struct plugin *plugin, const char *id);
 void open_readmission_window(struct plugin *plugin, const cJSON *response, int64_t asked_at);
 bool is_readmission(const cJSON *response);
 int64_t time_of_response(const cJSON *response);

@@ -22,6 +22,8 @@ struct readmission {
     const char *response;
     int64_t answered_at;
     int64_t until;
+    /* The session has queued a message since the login. */
+    bool has_queue;
     struct list_node by_use;
     size_t bytes;
     char text[];
@@ -65,6 +67,13 @@ static void free_readmission(struct readmissions *state, struct readmission *rea
 
 void end_readmission(struct plugin *plugin, const char *id) {
     free_readmission(plugin->readmissions, find_readmission(plugin->readmissions, id));
+}
+
+void note_queue_of_readmission(struct plugin *plugin, const char *id) {
+    struct readmission *readmission = find_readmission(plugin->readmissions, id);
+    if (readmission) {
+        readmission->has_queue = true;
+    }
 }
 
 /* Only polls can confirm a readmission, and only a lease can tell which changes concern it. */
@@ -119,9 +128,13 @@ void open_readmission_window(struct plugin *plugin, const cJSON *response, int64
     state->outage_window_end = asked_at + least(millis_in(window, "outage_ms", 0), lists_last_ms);
 }
 
-static bool is_window_open(const struct plugin *plugin, int64_t now) {
+/* A list can lack a change of the last second. That must not release a whole queue while a node can decide. */
+static bool is_window_open(const struct plugin *plugin, const struct readmission *readmission, int64_t now) {
     const struct readmissions *state = plugin->readmissions;
-    return now < state->window_end || (now < state->outage_window_end && do_all_polls_fail(plugin));
+    if (now < state->window_end && !readmission->has_queue) {
+        return true;
+    }
+    return now < state->outage_window_end && do_all_polls_fail(plugin);
 }
 
 static size_t bytes_of_note(const char *note) {
@@ -151,7 +164,7 @@ cJSON *readmit(struct plugin *plugin, const char *id, const struct login *login)
         return NULL;
     }
     /* A node must first have the answers about the queued topics. */
-    if (login->has_history || !is_window_open(plugin, now)) {
+    if (login->has_history || !is_window_open(plugin, readmission, now)) {
         return NULL;
     }
     cJSON *response = cJSON_Parse(readmission->response);

@@ -69,7 +69,10 @@ async fn no_device_gets_in_after_the_receipt_of_its_revocation() -> Result<()> {
         ("ban add --wait --client-id meter", "ban remove --client-id meter"),
         ("ban add --wait --address 127.0.0.1", "ban remove --address 127.0.0.1"),
         ("user disable meter --wait", "user enable meter"),
-        ("user update meter --wait --password-stdin <<< new", &restore_password),
+        (
+            "user rotate meter --overlap 0s --wait --password-stdin <<< new",
+            &restore_password,
+        ),
         ("user delete meter --wait --yes", &create_again),
     ] {
         site.repeat_until_readmitted(login).await?;
@@ -98,7 +101,7 @@ async fn a_guesser_with_the_client_id_of_a_device_is_locked_out_as_before() -> R
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_readmission_does_not_extend_a_token() -> Result<()> {
-    let site = BrokerTest::with("").await?;
+    let site = BrokerTest::with("log_type notice").await?;
     let started = Timestamp::now();
     let token_for = |seconds: i64| hs256_token(&json!({"sub": "a", "exp": started.as_second() + seconds}));
     let [early, late] = [15, 18].map(token_for);
@@ -151,6 +154,25 @@ async fn during_an_outage_a_device_gets_in_only_with_the_setting() -> Result<()>
     .await?;
     site.broker.stop().await?;
     site.test.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn during_an_outage_a_session_gets_its_queue() -> Result<()> {
+    let mut site = BrokerTest::with("plugin_opt_stale_ms 600000\nplugin_opt_pause_ms 0").await?;
+    site.shell.text("settings set --admit-during-outage true").await?;
+    // A readmission shows that the plugin has polled since that change.
+    site.repeat_until_readmitted(Connect::new("other", PASSWORD)).await?;
+    let app = site.device("app").subscribing_to("data/#").connect().await?;
+    let root = site.root().connect().await?;
+    app.leave().await?;
+    root.publish_all("data/kwh", 0..3).await?;
+
+    site.test.stop_nodes().await?;
+    app.come_back();
+    app.receive_all(0..3).await?;
+    site.test.cluster.start_all()?;
+    site.test.cluster.ready().await?;
+    site.passed().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
