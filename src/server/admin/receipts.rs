@@ -6,7 +6,7 @@ use portcullis_client::pb::v1::{FastClock, Receipt, SilentNode};
 use portcullis_client::pb::{millis, timestamp};
 use portcullis_cluster::request;
 use portcullis_model::auth::Timestamp;
-use portcullis_store::Revoked;
+use portcullis_store::{Revoked, Version, VersionContent, VersionedObject};
 
 use super::access::{Call, op};
 use super::diagnosis::nodes::CLOCK_WARNING;
@@ -56,14 +56,32 @@ impl Admin {
         Ok(receipt)
     }
 
-    /// No node can tell whether a broker has lost its line, and a silent node can still answer its polls.
+    /// Names the time until which a broker that reaches no node can admit devices. No node knows whether there is such a broker.
     fn add_cut_off_brokers(&self, receipt: &mut Receipt) {
-        if !self.store.settings().admit_during_outage {
+        let Some(last_poll) = self.last_poll_with_outage_window(receipt) else {
             return;
+        };
+        let until = last_poll.plus(OUTAGE_WINDOW);
+        if until > self.clock.now() {
+            receipt.brokers_may_accept_until = Some(timestamp(until));
         }
-        let of_silent_nodes = receipt.silent_nodes.iter().filter_map(|node| node.may_accept_until);
-        let last_poll = of_silent_nodes.map(millis).fold(self.clock.now(), Timestamp::max);
-        receipt.brokers_may_accept_until = Some(timestamp(last_poll.plus(OUTAGE_WINDOW)));
+    }
+
+    /// The latest time at which a node that lacks the change can tell a broker to admit devices during an outage.
+    fn last_poll_with_outage_window(&self, receipt: &Receipt) -> Option<Timestamp> {
+        let settings = self.store.settings();
+        if settings.admit_during_outage {
+            // A silent node still answers the polls of its brokers.
+            let of_silent_nodes = receipt.silent_nodes.iter().filter_map(|node| node.may_accept_until);
+            return Some(of_silent_nodes.map(millis).fold(self.clock.now(), Timestamp::max));
+        }
+
+        let is_on = |version: &Version| matches!(&version.content, Some(VersionContent::Settings(old)) if old.admit_during_outage);
+        let newest_first = self.store.versions(&VersionedObject::Settings);
+        let last_on = newest_first.iter().position(is_on)?;
+        let turned_off = newest_first.get(last_on.checked_sub(1)?)?;
+        // A node that has missed that change answers polls until it is too stale.
+        Some(turned_off.at.plus(settings.max_staleness))
     }
 
     /// Adds these members, and the removed nodes that may not know of their removal.

@@ -180,3 +180,19 @@ async fn a_reported_login_counts_and_keeps_its_user_in_use_and_its_client_known(
     assert!(test.readmission(json!({})).await?.is_object());
     test.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_receipt_names_the_brokers_that_can_have_missed_the_end_of_the_setting() -> Result<()> {
+    let test = AdapterTest::start().await?;
+    let shell = Shell::new(&test.cluster, 1)?;
+    shell.text("settings set --detailed-reasons true --yes").await?;
+    let receipt = shell.text("ban add --wait --username one").await?;
+    assert!(!receipt.contains("Mosquitto"), "{receipt}");
+
+    shell.text("settings set --admit-during-outage true").await?;
+    shell.text("settings set --admit-during-outage false").await?;
+    shell.text("settings set --detailed-reasons false --yes").await?;
+    let receipt = shell.text("ban add --wait --username two").await?;
+    assert!(receipt.contains("A Mosquitto that reaches no node"), "{receipt}");
+    test.passed()
+}
