@@ -58,7 +58,7 @@ impl GuessLimiter {
         [client_id, ""].into_iter().filter_map(tag_of).collect()
     }
 
-    /// Keeps a client known whose login a broker has allowed by itself.
+    /// Renews the tags of a known client. A broker has readmitted that client, so no node has seen its login.
     pub fn keep_known(&self, tags: &[u64]) {
         let at = self.clock.now();
         for &client in tags {

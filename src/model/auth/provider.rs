@@ -101,7 +101,7 @@ pub trait Provider: Send + Sync {
     fn on_allowed(&self, _credentials: &Credentials, _identity: &ClientIdentity) {}
 
     /// Until when a login that is allowed now would be allowed again, unless the store changes or its own credential ends.
-    /// `None` if only asking again can tell.
+    /// Returns `None` if the decision also depends on something else, such as a backend or a file.
     fn allows_alike_until(&self) -> Option<Timestamp> {
         None
     }

@@ -6,7 +6,7 @@ use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
-/// With more fields than this, a map finds the repeated names, because comparing all pairs would take too long.
+/// Up to this many fields, each name is compared with the earlier ones. A longer list uses a map to find repeated names.
 const FEW_FIELDS: usize = 16;
 
 /// Each name occurs once, at its first place and with its last value.

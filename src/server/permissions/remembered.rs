@@ -259,7 +259,7 @@ pub(crate) fn operator_digest(operator: &str) -> u64 {
     })
 }
 
-/// Returns the [`number_of_session`]. Most logins repeat an earlier one, whose key has that number already.
+/// Returns the [`number_of_session`] of a client. If an earlier login is equal, the number comes from its key, which saves a hash.
 fn number_among(earlier_logins: &[RememberedClient], client: &Client) -> u64 {
     let is_repeated = |earlier: &&RememberedClient| {
         earlier.client.chain == client.chain

@@ -52,7 +52,7 @@ impl Windows {
         windows.end = end;
     }
 
-    /// The end of the last window whose broker can lack this revision.
+    /// Returns when all windows have ended that were opened by polls with a lower revision.
     fn end_without(&self, revision: u64) -> Instant {
         let windows = self.0.lock();
         if windows.revision < revision {
