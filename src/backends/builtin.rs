@@ -187,7 +187,8 @@ impl Builtin {
         let is_outdated = !checked.is_old
             && !is_generated(checked.encoded)
             && self.passwords.would_strengthen(&checked.stored)
-            && checked.stored.covers(password);
+            && checked.stored.covers(password)
+            && !self.context.users.is_copied(&self.key.chain);
         Ok(Verdict::Allow(Box::new(ClientIdentity {
             rehash_revision: is_outdated.then_some(user.revision),
             ..ClientIdentity::of_user(name, &user, LastLogin::at(now, checked.is_old))

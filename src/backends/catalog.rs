@@ -96,6 +96,12 @@ pub(super) fn settings_of(record: &AuthenticatorRecord) -> Result<Box<dyn Backen
     (backend.read)(&settings)
 }
 
+/// Whether this release knows the type of an authenticator, all its settings and its precondition.
+pub fn is_understood(record: &AuthenticatorRecord) -> bool {
+    let has_known_settings = record.settings == AuthenticatorRecord::WITHHELD || settings_of(record).is_ok();
+    has_known_settings && check_precondition(&record.precondition).is_ok()
+}
+
 /// How the authenticator finds the user of a client, if it has users of its own.
 pub fn user_source(record: &AuthenticatorRecord) -> Option<UserSource> {
     // A login can call this, and the settings of other backends take longer to read.

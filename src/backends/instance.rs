@@ -21,11 +21,12 @@ use tokio::sync::SetOnce;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::backend::{Context, unavailable};
+use super::backend::{Context, Opened, unavailable};
 use super::egress::check_secret_hosts;
 use super::expression::Precondition;
 use super::failures::FailedClients;
 use super::secrets::NamedSecrets;
+use super::site::{ScopeGuard, Withheld};
 use super::tenants::confine;
 use super::{catalog, login_age};
 
@@ -45,6 +46,7 @@ pub(super) struct OpenAuthenticator {
     /// A rule list looks nothing up, so its precondition alone chooses who gets its rules.
     is_conditional_list: bool,
     max_login_age: Option<Duration>,
+    scope: ScopeGuard,
     clock: Arc<dyn Clock>,
     failed: FailedClients,
     hasher: RandomState,
@@ -74,20 +76,18 @@ impl OpenAuthenticator {
             return Err(sealed());
         }
         let precondition = compile_precondition(&record.precondition)?;
-        check_secret_hosts(&context.secret_hosts, &record.settings).map_err(unavailable)?;
-        // Another version of the program can have stored settings that this one refuses.
-        let settings = catalog::settings_of(record).map_err(|violations| {
-            let violations: Vec<_> = violations.iter().map(Violation::to_string).collect();
-            unavailable(violations.join("; "))
-        })?;
         Ok(Self {
-            provider: settings.open(&record.key, context)?,
+            provider: open_provider(record, context)?,
             is_conditional_list: precondition.is_some()
                 && record.is_rule_source()
                 && ["list", portcullis_model::auth::ACL_FILE].contains(&record.backend.as_str()),
             precondition,
             timeout: record.timeout,
             max_login_age: login_age::max_age_of(record),
+            scope: ScopeGuard {
+                key: record.key.clone(),
+                users: Arc::clone(&context.users),
+            },
             clock: Arc::clone(&context.clock),
             failed: FailedClients::new(record.key.clone(), Arc::clone(&context.clock)),
             hasher: RandomState::new(),
@@ -188,8 +188,21 @@ impl OpenAuthenticator {
         if let Some(max_age) = self.max_login_age {
             login_age::limit(&mut verdict, max_age, self.clock.now());
         }
-        confine(verdict, &*self.provider, credentials)
+        confine(self.scope.restrict(verdict, credentials), &*self.provider, credentials)
     }
+}
+
+fn open_provider(record: &AuthenticatorRecord, context: &Context) -> Opened {
+    if record.settings == AuthenticatorRecord::WITHHELD {
+        return Ok(Arc::new(Withheld::new(record, context.clock.now())));
+    }
+    check_secret_hosts(&context.secret_hosts, &record.settings).map_err(unavailable)?;
+    // Another version of the program can have stored settings that this one refuses.
+    let settings = catalog::settings_of(record).map_err(|violations| {
+        let violations: Vec<_> = violations.iter().map(Violation::to_string).collect();
+        unavailable(violations.join("; "))
+    })?;
+    settings.open(&record.key, context)
 }
 
 type OpenResult = Result<OpenAuthenticator, ProviderError>;

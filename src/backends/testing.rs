@@ -27,7 +27,7 @@ use serde_json::Value;
 use super::Context;
 
 /// A cluster without users and keys.
-struct EmptyCluster;
+pub(crate) struct EmptyCluster;
 
 impl UserDirectory for EmptyCluster {
     fn user(&self, _chain: &str, _authenticator: &str, _user_id: &str) -> Option<Arc<UserRecord>> {

@@ -5,7 +5,7 @@ use std::future::pending;
 use portcullis_model::auth::{Deadline, TestClock};
 
 use super::*;
-use crate::testing::key;
+use crate::testing::{EmptyCluster, key};
 
 /// Allows every client, or never answers and then reports a reason. Stores how much time queues and hashes had.
 struct TestProvider {
@@ -48,6 +48,10 @@ fn instance(silent: Option<Reason>, precondition: &str) -> (Arc<Instance>, Arc<T
         timeout: Duration::from_millis(250),
         failed: FailedClients::new(key(), Arc::new(TestClock::at(0))),
         hasher: RandomState::new(),
+        scope: ScopeGuard {
+            key: key(),
+            users: Arc::new(EmptyCluster),
+        },
     };
     (Instance::opened(authenticator, Timestamp(0)), provider)
 }

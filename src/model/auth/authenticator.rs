@@ -73,6 +73,8 @@ pub struct AuthenticatorRecord {
 impl AuthenticatorRecord {
     /// Stands for the settings on a node that does not have the root key. No backend accepts it.
     pub const SEALED: &str = "$sealed$";
+    /// Stands for the settings at a site that does not get their secrets.
+    pub const WITHHELD: &str = "$withheld$";
 
     pub fn is_rule_source(&self) -> bool {
         self.mechanism == RULES_MECHANISM

@@ -78,6 +78,8 @@ pub enum Feature {
     EmqxSources,
     /// The setting `admit_during_outage`.
     OutageAdmission,
+    /// The cluster can have sites, or be one.
+    Sites,
 }
 
 impl Feature {
@@ -123,7 +125,8 @@ impl Feature {
             | Self::KeyHolders
             | Self::SignInSettings
             | Self::EmqxSources
-            | Self::OutageAdmission => 4,
+            | Self::OutageAdmission
+            | Self::Sites => 4,
         }
     }
 

@@ -237,6 +237,15 @@ impl AclRule {
         first == Some(namespace) || first == Some(placeholders::NAMESPACE) && !self.topic.starts_with(EXACT)
     }
 
+    /// Whether this release knows all words of the rule. A later one can have written it.
+    pub fn is_understood(&self) -> bool {
+        let has_unknown_placeholder =
+            !self.topic.starts_with(EXACT) && placeholders::masked(&self.topic).contains("${");
+        !matches!(self.permission, RulePermission::Unknown(_))
+            && !matches!(self.action, RuleAction::Unknown(_))
+            && !has_unknown_placeholder
+    }
+
     /// Checks a rule that an operator has written.
     pub fn check(&self) -> Result<(), String> {
         let filter = self.topic.strip_prefix(EXACT).unwrap_or(&self.topic);

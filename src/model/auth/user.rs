@@ -51,6 +51,16 @@ pub trait UserDirectory: Send + Sync {
         false
     }
 
+    /// Whether this cluster is a site, and has the chain from its centre.
+    fn is_copied(&self, _chain: &str) -> bool {
+        false
+    }
+
+    /// Whether a login can name a user of this authenticator that only the centre has.
+    fn lacks_users(&self, _chain: &str, _authenticator: &str) -> bool {
+        false
+    }
+
     /// The IDs of up to `count` users of an authenticator: an arbitrary choice, but the same on every node. Can take milliseconds.
     fn sample(&self, _chain: &str, _authenticator: &str, _count: usize) -> Vec<String> {
         Vec::new()

@@ -24,6 +24,17 @@ pub fn exact_duration(duration: Duration) -> String {
     }
 }
 
+/// Writes a duration in the largest unit of which it has at least two, and drops the rest.
+pub fn rough_duration(duration: Duration) -> String {
+    let seconds = duration.as_secs();
+    let units = [("d", 86_400), ("h", 3600), ("m", 60)];
+    let (unit, size) = units
+        .into_iter()
+        .find(|(_, size)| seconds >= 2 * size)
+        .unwrap_or(("s", 1));
+    format!("{}{unit}", seconds / size)
+}
+
 /// Reads `5s`, `250ms`, `1.5h`, `1m30s`, `1m 30s` or `2d`. Units go from large to small, and a day has 24 hours.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let span = SpanParser::new().parse_span(text);

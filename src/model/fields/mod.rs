@@ -6,7 +6,7 @@ mod schema;
 mod spelling;
 mod texts;
 
-pub use self::duration::{BoundedDuration, exact_duration, parse_duration};
+pub use self::duration::{BoundedDuration, exact_duration, parse_duration, rough_duration};
 pub use self::object::{
     DependentField, Fields, Violation, as_error, check_dependent, nested, nested_list, read, to_json,
 };

@@ -17,8 +17,9 @@ pub fn shown_address(address: &str) -> &str {
 pub fn shown_path(path: &Path) -> String {
     let text = path.to_string_lossy();
     let is_random = text.len() >= 32 && (text.ends_with('=') || text.bytes().all(|byte| byte.is_ascii_alphanumeric()));
-    let is_key =
-        text.contains("-----BEGIN") || text.contains('\n') || text.starts_with("pck_") || text.starts_with("pcj_");
+    let is_key = text.contains("-----BEGIN")
+        || text.contains('\n')
+        || ["pck_", "pcj_", "pce_"].iter().any(|key| text.starts_with(key));
     if (is_random || is_key) && !path.exists() {
         format!("{HIDDEN} (a secret in place of a file name)")
     } else {
