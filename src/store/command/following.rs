@@ -1,0 +1,176 @@
+//! Lets a site follow a centre, stages the changes of its copy, and ends that.
+
+use portcullis_model::auth::{Feature, NoAuthenticator};
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyResult, Definition, Secrets, SettingsChange, UpdateSettings, switch};
+use crate::history::ChangeSummary;
+use crate::operators::Role;
+use crate::reply::{Refusal, Reply};
+use crate::secrets::{SecretField, SecretText};
+use crate::sites::{CopyMark, CopyState, Following, Position, StagedChange};
+use crate::transaction::{ApplyError, Transaction};
+use crate::{key, value};
+
+/// Sets the centre. A copy that the site has stays in force until the next one is complete.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Follow {
+    pub site: String,
+    pub endpoints: Vec<String>,
+    pub credentials: SecretText,
+    pub replaces_chain: bool,
+}
+
+impl Definition for Follow {
+    const SINCE: u32 = Feature::Sites.version();
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> =
+        Some(|command| vec![SecretField::text(vec![key::FOLLOWING], &mut command.credentials)]);
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        let endpoints = self.endpoints.iter().cloned().map(Some);
+        Some(ChangeSummary::of_cluster("followed centre as site", &self.site).with_detail(endpoints))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        if !tx.keys_with(&[key::SITES])?.is_empty() {
+            return Err(Refusal::invalid("centre", "cannot be followed by a cluster that has sites itself").into());
+        }
+        let old = tx.get::<Following>(&[key::FOLLOWING])?;
+        let mut state = CopyState::default();
+        if let Some(old) = old {
+            state.digest = old.state.digest;
+            state.confirmed_at = old.state.confirmed_at;
+            state.age_ms = old.state.age_ms;
+            // A new key or address is no consent to an older state.
+            if old.site == self.site && !self.replaces_chain {
+                state.epoch = old.state.epoch;
+                state.centre_revision = old.state.centre_revision;
+                state.is_held = old.state.is_held;
+            }
+        } else {
+            let change = SettingsChange {
+                no_authenticator: Some(NoAuthenticator::Deny),
+                ..SettingsChange::default()
+            };
+            UpdateSettings { change }.apply(tx)?;
+        }
+        let following = Following {
+            site: self.site.clone(),
+            endpoints: self.endpoints.clone(),
+            credentials: self.credentials.clone(),
+            replaces_chain: self.replaces_chain,
+            since_revision: tx.index,
+            revision: tx.index,
+            state,
+        };
+        tx.put("centre", vec![key::FOLLOWING], &following)?;
+        Ok(Reply::Done)
+    }
+}
+
+/// Makes the copy the site's own.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unfollow;
+
+impl Definition for Unfollow {
+    const SINCE: u32 = Feature::Sites.version();
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(ChangeSummary::of_cluster("unfollowed centre", ""))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        for table in [key::FOLLOWING, key::COPIED_CHAIN, key::COPY_MARKS, key::STAGED] {
+            remove_table(tx, table)?;
+        }
+        Ok(Reply::Done)
+    }
+}
+
+/// What follows after the changes are staged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CopyStep {
+    Keep,
+    /// All staged changes take effect.
+    Switch,
+    /// The copy is deleted.
+    Erase,
+}
+
+/// The options must expect the revision of [`Following`], because the changes were computed from that state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateCopy {
+    pub changes: Vec<StagedChange>,
+    pub step: CopyStep,
+    pub state: CopyState,
+}
+
+impl Definition for UpdateCopy {
+    const SINCE: u32 = Feature::Sites.version();
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = Some(|command| {
+        let records = command.changes.iter_mut().filter_map(|change| change.new.as_mut());
+        records.flat_map(|new| new.record.secrets()).collect()
+    });
+    // An update can have a ban.
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        match self.step {
+            CopyStep::Keep => None,
+            CopyStep::Switch => {
+                let revision = format!("revision {} of the centre", self.state.centre_revision);
+                Some(ChangeSummary::of_cluster("copied from the centre", "").with_detail([Some(revision)]))
+            }
+            CopyStep::Erase => Some(ChangeSummary::of_cluster("erased copy of the centre", "")),
+        }
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let mut following: Following = tx.require("centre", "", &[key::FOLLOWING])?;
+        tx.check_revision("centre", &following.site, following.revision)?;
+        // The commands that a switch uses must not compare their objects with that revision.
+        tx.if_revision = None;
+        for change in &self.changes {
+            stage(tx, change)?;
+        }
+        match self.step {
+            CopyStep::Keep => {}
+            CopyStep::Switch => {
+                switch::to_staged(tx, following.replaces_chain)?;
+                following.replaces_chain = false;
+            }
+            CopyStep::Erase => {
+                remove_table(tx, key::STAGED)?;
+                switch::to_nothing(tx)?;
+            }
+        }
+        following.state = self.state.clone();
+        following.revision = tx.index;
+        tx.put("centre", vec![key::FOLLOWING], &following)?;
+        Ok(Reply::Done)
+    }
+}
+
+fn stage(tx: &mut Transaction<'_>, change: &StagedChange) -> Result<(), ApplyError> {
+    let position = Position::of(&change.key);
+    let mark: Option<CopyMark> = tx.get(&key::copy_mark(&position))?;
+    let is_in_force = mark.map(|mark| mark.fingerprint) == change.new.as_ref().map(|new| new.fingerprint);
+    if is_in_force {
+        tx.remove(key::staged(&position));
+    } else {
+        tx.set(key::staged(&position), Some(value::encode_for(tx.version, change)?));
+    }
+    Ok(())
+}
+
+fn remove_table(tx: &mut Transaction<'_>, table: u8) -> Result<(), ApplyError> {
+    for key in tx.keys_with(&[table])? {
+        tx.remove(key);
+    }
+    Ok(())
+}
