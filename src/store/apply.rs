@@ -10,6 +10,7 @@ use super::key;
 use super::operators::{AccountRecord, Role};
 use super::reply::{Outcome, Refusal, Reply};
 use super::requests::{RequestIndex, is_other_change};
+use super::sites::check_own_write;
 use super::transaction::{ApplyError, Changes, Transaction};
 use super::view::View;
 
@@ -93,7 +94,9 @@ fn apply_or_refuse(tx: &mut Transaction<'_>, envelope: &Envelope) -> Result<Repl
 fn check_and_apply(tx: &mut Transaction<'_>, envelope: &Envelope) -> Result<Reply, ApplyError> {
     check_author(tx, envelope.required_role)?;
     drop_expired(tx)?;
-    envelope.command.apply(tx)
+    let reply = envelope.command.apply(tx)?;
+    check_own_write(tx, &envelope.command)?;
+    Ok(reply)
 }
 
 /// The node that accepted a write may not have heard of a revocation yet. So the order of the log decides.

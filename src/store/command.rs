@@ -7,6 +7,7 @@ mod cluster;
 mod configuration;
 mod deleted_users;
 mod end_logins;
+mod following;
 mod import;
 mod invitations;
 mod keys;
@@ -23,6 +24,8 @@ mod rules;
 mod second_factor;
 mod sessions;
 mod sign_in;
+mod sites;
+mod switch;
 mod users;
 
 use std::sync::Arc;
@@ -36,6 +39,7 @@ pub use self::bans::{BanKey, NewBan};
 pub use self::cluster::SettingsChange;
 pub use self::configuration::ConfigurationStep;
 pub(super) use self::deleted_users::drop_expired;
+pub use self::following::CopyStep;
 pub(crate) use self::import::was_upgraded_from;
 pub use self::import::{ImportCounts, OnConflict};
 pub use self::keys::RewrittenRecord;
@@ -254,6 +258,14 @@ commands! {
     sign_in::SetProviderDraft -> (),
     provider_accounts::SetProviderAccount -> (),
     provider_accounts::UseProviderSignIn -> (),
+    sites::CreateSite -> (),
+    sites::UpdateSite -> (),
+    sites::RotateSiteKey -> (),
+    sites::AcceptRestore -> (),
+    sites::DeleteSite -> (),
+    following::Follow -> (),
+    following::Unfollow -> (),
+    following::UpdateCopy -> (),
     #[cfg(feature = "next-version")]
     cluster::NextVersionProbe -> (),
 }

@@ -6,7 +6,7 @@ use portcullis_model::auth::{Timestamp, encoding};
 use serde::{Deserialize, Serialize};
 
 use super::actor::Actor;
-use super::command::Command;
+use super::command::{Command, CopyStep};
 use super::operators::Role;
 
 /// Who writes, and under which conditions.
@@ -93,6 +93,14 @@ pub enum Payload {
 }
 
 impl CommittedEntry {
+    /// Whether the entry replaces the copy of a site.
+    pub(super) fn is_switch(&self) -> bool {
+        let Payload::Command(envelope) = &self.payload else {
+            return false;
+        };
+        matches!(&envelope.command, Command::UpdateCopy(update) if update.step != CopyStep::Keep)
+    }
+
     /// Whether applying the entry takes only microseconds.
     pub(super) fn is_quick(&self) -> bool {
         match &self.payload {

@@ -1,10 +1,11 @@
 //! The handle on the applied state of this node.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, Guard};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use portcullis_model::auth::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, ChainRules, ClusterKey, ClusterSettings, KeyRing,
     SharedKeys, UserDirectory, UserOwner, UserRecord,
@@ -60,6 +61,7 @@ struct Inner {
     view: ArcSwap<View>,
     applied: watch::Sender<u64>,
     authenticators: watch::Sender<u64>,
+    is_switching: AtomicBool,
     disk: OnceLock<Disk>,
     /// The folder is dropped last, because its lock protects the database.
     dir: DataDir,
@@ -126,6 +128,7 @@ impl Store {
         let inner = Inner {
             applied: watch::Sender::new(writer.view.applied.load().index),
             authenticators: watch::Sender::new(0),
+            is_switching: AtomicBool::new(false),
             view: ArcSwap::new(Arc::clone(&writer.view)),
             writer: Mutex::new(writer),
             disk: OnceLock::new(),
@@ -155,6 +158,9 @@ impl Store {
     }
 
     fn apply_with(&self, writer: &mut Writer, entries: &[CommittedEntry]) -> Result<Vec<Outcome>, StoreError> {
+        if entries.iter().any(CommittedEntry::is_switch) {
+            self.inner.is_switching.store(true, Ordering::SeqCst);
+        }
         let AppliedRun {
             outcomes,
             authenticators_changed,
@@ -162,8 +168,19 @@ impl Store {
         if authenticators_changed {
             self.inner.authenticators.send_modify(|version| *version += 1);
         }
+        self.inner.is_switching.store(false, Ordering::Release);
         self.inner.applied.send_replace(writer.view.applied.load().index);
         Ok(outcomes)
+    }
+
+    /// Whether a site is replacing its copy, so that readers can see parts of two. [`Self::watch_applied`] reports the end.
+    pub fn is_switching(&self) -> bool {
+        self.inner.is_switching.load(Ordering::Acquire)
+    }
+
+    /// Nothing is applied until the result is dropped. Blocking.
+    pub(super) fn pause_writes(&self) -> MutexGuard<'_, Writer> {
+        self.inner.writer.lock()
     }
 
     /// Begins a snapshot of the present state. `None` while another one is being written. Blocking.
@@ -335,11 +352,28 @@ impl UserDirectory for Store {
     }
 
     fn has_users(&self, chain: &str, owner: &str) -> bool {
-        self.view().blocks.has_table(&key::user(chain, owner, ""))
+        if self.view().blocks.has_table(&key::user(chain, owner, "")) {
+            return true;
+        }
+        // A login must not fall back from a namespace whose users only the centre has.
+        self.partial_copy(chain)
+            .is_some_and(|copy| copy.lists_namespace(UserOwner::from_stored(chain, owner).namespace()))
     }
 
     fn has_namespaces(&self, chain: &str, authenticator: &str) -> bool {
-        self.view().blocks.has_table(&key::namespaces_of(chain, authenticator))
+        if self.view().blocks.has_table(&key::namespaces_of(chain, authenticator)) {
+            return true;
+        }
+        self.lacks_users(chain, authenticator) && self.copied_chain().is_some_and(|copy| !copy.namespaces.is_empty())
+    }
+
+    fn is_copied(&self, chain: &str) -> bool {
+        self.copied_chain().is_some_and(|copy| copy.scope.chain == chain)
+    }
+
+    fn lacks_users(&self, chain: &str, authenticator: &str) -> bool {
+        self.partial_copy(chain)
+            .is_some_and(|copy| copy.lacking_users.iter().any(|id| id == authenticator))
     }
 
     fn sample(&self, chain: &str, authenticator: &str, count: usize) -> Vec<String> {

@@ -2,6 +2,8 @@
 
 use portcullis_model::auth::{AuthenticatorKey, ClientSelector, RuleSetKey, RuleSetKind, UserKey, UserOwner};
 
+use super::sites::Position;
+
 /// How far the log has been applied. The only record that differs between nodes.
 pub(super) const META: u8 = 0;
 pub(super) const USERS: u8 = 1;
@@ -55,7 +57,7 @@ pub(super) const UPGRADED_TO_TICKETS: u8 = 26;
 /// The moment from which the logins at each authenticator are valid.
 pub(super) const VALID_FROM: u8 = 27;
 /// The last deletion of each namespace, by its name.
-const DELETED_NAMESPACES: u8 = 28;
+pub(super) const DELETED_NAMESPACES: u8 = 28;
 /// When each node was removed that has not confirmed its removal, by id.
 pub(super) const UNCONFIRMED_REMOVALS: u8 = 29;
 /// The revision at which `apply` last found each object equal to its files, by the key of its record.
@@ -65,12 +67,57 @@ pub(super) const ADMITTED_NODES: u8 = 31;
 /// The sign-in settings. The table has one further record, the draft of a provider.
 pub(super) const SIGN_IN: u8 = 32;
 pub(super) const PROVIDER_DRAFT: [u8; 2] = [SIGN_IN, 1];
+/// The sites of a centre, by name.
+pub(super) const SITES: u8 = 33;
+/// Deleted sites, by name and by the revision of their deletion.
+pub(super) const DELETED_SITES: u8 = 34;
+/// The centre of a site; one record.
+pub(super) const FOLLOWING: u8 = 35;
+/// What a site knows about its copy as a whole; one record.
+pub(super) const COPIED_CHAIN: u8 = 36;
+/// A mark for each record of the copy, by its position.
+pub(super) const COPY_MARKS: u8 = 37;
+/// The changes of the copy that wait for the switch, by position.
+pub(super) const STAGED: u8 = 38;
 
 /// The kind in the key of a ban of addresses.
 const NETWORK_BAN: &str = "3";
 
 pub(super) fn valid_from(authenticator: &AuthenticatorKey) -> Vec<u8> {
     named(VALID_FROM, &[&authenticator.chain, &authenticator.id])
+}
+
+pub(super) fn site(name: &str) -> Vec<u8> {
+    named(SITES, &[name])
+}
+
+pub(super) fn deleted_sites_named(name: &str) -> Vec<u8> {
+    named(DELETED_SITES, &[name, ""])
+}
+
+pub(super) fn deleted_site(name: &str, revision: u64) -> Vec<u8> {
+    [deleted_sites_named(name), revision.to_be_bytes().to_vec()].concat()
+}
+
+pub(super) fn copy_mark(position: &Position) -> Vec<u8> {
+    [vec![COPY_MARKS], position.to_bytes()].concat()
+}
+
+pub(super) fn staged(position: &Position) -> Vec<u8> {
+    [vec![STAGED], position.to_bytes()].concat()
+}
+
+/// The prefix of the users, authenticators or rule sets of a chain.
+pub(super) fn within_chain(table: u8, chain: &str) -> Vec<u8> {
+    named(table, &[chain, ""])
+}
+
+/// Whether the record is a part of the content of this chain.
+pub(super) fn is_of_chain(key: &[u8], chain: &str) -> bool {
+    let Some((&(USERS | AUTHENTICATORS | CHAINS | CHAIN_RULES | RULE_SETS), names)) = key.split_first() else {
+        return false;
+    };
+    names.split(|byte| *byte == 0).next() == Some(chain.as_bytes())
 }
 
 pub(super) fn deleted_namespace(name: &str) -> Vec<u8> {
@@ -242,7 +289,7 @@ pub(super) fn block_prefix(key: &[u8]) -> Option<&[u8]> {
     match *key.first()? {
         // Each write adds a record to these tables and deletes the oldest one.
         REQUESTS | CHANGES | REVOCATIONS => key.get(..1),
-        BANS => key.get(..1),
+        BANS | COPY_MARKS | STAGED => key.get(..1),
         // One table for each kind, so that a chain without such sets costs one search among the tables.
         RULE_SETS => {
             let position_of_kind = second_separator(key)? + 1;
@@ -276,7 +323,7 @@ pub(super) fn rights_holder(key: &[u8]) -> RightsHolder<'_> {
         Some(
             OPERATORS | RETIRED_NODES | REQUESTS | BOOTSTRAPS | SHARED_KEYS | ACCOUNTS | SESSIONS | SETUP_TOKEN
             | DELETED_USERS | CHANGES | HISTORY | REVOCATIONS | APPLIED | DELETED_RULE_SETS | UNCONFIRMED_REMOVALS
-            | MATCHED | ADMITTED_NODES | SIGN_IN,
+            | MATCHED | ADMITTED_NODES | SIGN_IN | SITES | DELETED_SITES | FOLLOWING | COPY_MARKS | STAGED,
         ) => RightsHolder::NoClient,
         _ => RightsHolder::AnyClient,
     }

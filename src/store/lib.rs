@@ -32,6 +32,7 @@ mod rule_sets;
 mod second_factor;
 mod secrets;
 mod sign_in;
+pub mod sites;
 mod snapshot_file;
 #[cfg(test)]
 mod tests;

@@ -1,11 +1,13 @@
 //! Lists namespaces. A namespace has no record: it exists while something belongs to it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use portcullis_model::auth::{AuthenticatorKey, RuleSetKind, UserDirectory as _, UserName, UserOwner};
 
 use super::handle::Store;
 use super::key;
+use super::sites::CopiedChain;
 
 impl Store {
     /// Each namespace with the number of its users.
@@ -41,9 +43,11 @@ impl Store {
         let view = self.view();
         let has_sets = |kind| view.blocks.has_table(&key::rule_set(chain, namespace, kind, ""));
         let decoded = view.decoded.load();
+        let is_at_centre = |copy: &Arc<CopiedChain>| copy.scope.chain == chain && copy.lists_namespace(namespace);
         databases.any(|id| self.has_users(chain, &UserName { namespace, user_id: "" }.owner(id)))
             || has_sets(RuleSetKind::Namespace)
             || has_sets(RuleSetKind::Group)
+            || decoded.copied_chain.as_ref().is_some_and(is_at_centre)
             || decoded
                 .operators
                 .values()

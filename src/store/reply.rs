@@ -80,6 +80,8 @@ pub enum Refusal {
     UserExists { user_id: String, authenticator: String },
     #[error("operator `{0}` was deleted, has expired or has lost its role")]
     Revoked(String),
+    #[error("{what} is a copy that this site gets from its centre: change it at {centre}")]
+    Copied { what: String, centre: String },
 }
 
 /// Which limit a record exceeds.

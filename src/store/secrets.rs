@@ -18,6 +18,7 @@ use super::history::{Version, VersionContent};
 use super::operators::AccountRecord;
 use super::reply::Reply;
 use super::sign_in::SignInRecord;
+use super::sites::Following;
 use super::{key, value};
 
 /// Limits of the records that one command encrypts again.
@@ -83,7 +84,13 @@ impl Store {
             .iter()
             .flat_map(|(owner, _)| view.blocks.records_from(owner, after));
         let mut others = Vec::new();
-        for table in [key::AUTHENTICATORS, key::ACCOUNTS, key::HISTORY, key::SIGN_IN] {
+        for table in [
+            key::AUTHENTICATORS,
+            key::ACCOUNTS,
+            key::HISTORY,
+            key::SIGN_IN,
+            key::FOLLOWING,
+        ] {
             others.extend(view.keys_with(&[table])?);
         }
         let others = others
@@ -242,6 +249,9 @@ pub(super) fn replace_secret(
         }),
         key::AUTHENTICATORS => rewrite(version, new, bytes, |record| vec![settings(record)]),
         key::SIGN_IN => rewrite(version, new, bytes, of_sign_in),
+        key::FOLLOWING => rewrite(version, new, bytes, |following: &mut Following| {
+            vec![SecretField::text(key.to_vec(), &mut following.credentials)]
+        }),
         _ => rewrite(version, new, bytes, |old: &mut Version| match &mut old.content {
             Some(VersionContent::Authenticator(record)) => vec![settings(record)],
             Some(VersionContent::SignIn(record)) => of_sign_in(record),

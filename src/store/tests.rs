@@ -36,6 +36,7 @@ mod rights_changes;
 mod rotation;
 mod rules;
 mod sessions;
+mod sites;
 mod snapshots;
 mod upgrades;
 

@@ -82,6 +82,11 @@ impl<'a> Transaction<'a> {
         }
     }
 
+    /// The keys of the records that this command has written or deleted so far.
+    pub(super) fn written_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.replaced.iter().map(|(key, _)| key.as_slice())
+    }
+
     pub(super) fn rollback(&mut self) {
         for (key, before) in self.replaced.drain(..).rev() {
             match before {

@@ -2,7 +2,7 @@
 //!
 //! A user has its moment in its own record. Authenticators and deleted namespaces have theirs in tables of their own.
 
-use portcullis_model::auth::{AuthenticatorKey, Feature, Moment, Timestamp, UserRecord};
+use portcullis_model::auth::{AuthenticatorKey, Feature, Moment, RuleSet, Since, Timestamp, UserRecord, is_unset};
 use serde::{Deserialize, Serialize};
 
 use super::command::RetireNode;
@@ -25,6 +25,19 @@ pub struct NamespaceDeletion {
     pub moment: Moment,
     /// The namespace has got a user, a rule or an operator since.
     pub is_created_again: bool,
+    /// Set at a site, where one revision can have the deletion together with earlier and later changes.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<4>")]
+    pub time_at_centre: Option<Timestamp>,
+}
+
+impl NamespaceDeletion {
+    /// Whether the set was last written after this deletion.
+    pub fn precedes(&self, set: &RuleSet) -> bool {
+        match self.time_at_centre {
+            Some(deleted_at) => deleted_at < set.updated_at,
+            None => self.moment.revision < set.revision,
+        }
+    }
 }
 
 impl Store {
@@ -119,6 +132,7 @@ pub(super) fn record_namespace_deletion(tx: &mut Transaction<'_>, namespace: &st
     let deletion = NamespaceDeletion {
         moment: tx.moment(),
         is_created_again: false,
+        time_at_centre: None,
     };
     tx.put("namespace", key::deleted_namespace(namespace), &deletion)
 }

@@ -20,6 +20,7 @@ use super::database::{Database, Writes};
 use super::error::StoreError;
 use super::operators::OperatorRecord;
 use super::rights_changes::RightsChanges;
+use super::sites::{CopiedChain, Following, KeyWatchers};
 use super::transaction::Changes;
 use super::user_index::UserIndex;
 use super::user_list::PrefixCount;
@@ -58,6 +59,7 @@ pub(super) struct View {
     pub users: UserIndex,
     pub bans: BanIndex,
     pub rights_changes: RightsChanges,
+    pub key_watchers: KeyWatchers,
     /// All other records, encoded as in the database.
     records: RwLock<BTreeMap<Vec<u8>, Vec<u8>>>,
     pub decoded: ArcSwap<DecodedRecords>,
@@ -79,6 +81,8 @@ pub(super) struct DecodedRecords {
     pub settings: Arc<ClusterSettings>,
     pub chain_rules: BTreeMap<String, Arc<ChainRules>>,
     pub shared_keys: Option<Arc<SharedKeys>>,
+    pub following: Option<Arc<Following>>,
+    pub copied_chain: Option<Arc<CopiedChain>>,
     /// Without a key ring nothing is encrypted, and the node is not ready.
     has_key_ring: bool,
     pub keys: Option<Arc<OpenKeys>>,
@@ -141,6 +145,7 @@ impl View {
             users: UserIndex::default(),
             bans: BanIndex::default(),
             rights_changes: RightsChanges::default(),
+            key_watchers: KeyWatchers::default(),
             records: RwLock::default(),
             decoded: ArcSwap::default(),
             applied: ArcSwap::default(),
@@ -264,12 +269,15 @@ impl View {
             key::CHAIN_RULES,
             key::CLUSTER_VERSION,
             key::VALID_FROM,
+            key::FOLLOWING,
+            key::COPIED_CHAIN,
         ];
         if authenticators_changed || has_changed(&others) {
             self.decode_records()?;
         }
         // Blocks change after the key ring, because users can have its newest key.
         self.change_blocks(changes, applied, &mut writes)?;
+        self.key_watchers.add(changes);
         self.applied.store(Arc::new(applied.clone()));
         Ok(ViewUpdate {
             writes,
@@ -309,6 +317,8 @@ impl View {
             shared_keys: seeds
                 .zip(keys.as_ref())
                 .map(|(seeds, open)| Arc::new(open.keys.derive(seeds))),
+            following: self.get(&[key::FOLLOWING])?,
+            copied_chain: self.get(&[key::COPIED_CHAIN])?,
             has_key_ring: wrapped.is_some(),
             keys: keys.map(Arc::new),
         };

@@ -202,6 +202,7 @@ impl From<Refusal> for AdminError {
                 actual,
             },
             Refusal::Revoked(_) => Self::Forbidden(refusal.to_string()),
+            Refusal::Copied { .. } => Self::Precondition(refusal.to_string()),
             // The text of a refusal is stored, so the advice is added here.
             Refusal::Invalid { field, why } if limit == Some(RecordLimit::BeforeFinalising) => {
                 let mut why = format!("{why} until the upgrade is finalised: run `portcullis cluster finalise`");

@@ -9,6 +9,7 @@ use crate::history::ChangeSummary;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
 use crate::revocations::{RevocationCause, Revoked};
+use crate::sites::{own_ban, require_no_ban_of_centre, set_own_ban};
 use crate::transaction::Transaction;
 use crate::{key, revocations};
 
@@ -98,7 +99,7 @@ impl Definition for AddBans {
             check_name("value", &subject.to_string())?;
             check_note("reason", reason)?;
             let key = key::ban(&self.namespace, subject);
-            let old = tx.get::<Ban>(&key)?.filter(|old| old.is_active(tx.at));
+            let old = own_ban(tx, &key)?.filter(|old| old.is_active(tx.at));
             let is_taken_over = old.as_ref().is_some_and(|old| self.takes_over(old, *until));
             if self.only_new && old.is_some() && !is_taken_over {
                 return Err(Refusal::already_exists("ban", &subject.to_string()).into());
@@ -120,13 +121,13 @@ impl Definition for AddBans {
                     Some(merged) if !is_taken_over => ban = merged,
                     _ => {
                         if files_of != old.files_of {
-                            tx.put("file_of", key, &Ban { files_of, ..old })?;
+                            set_own_ban(tx, "file_of", key, Some(&Ban { files_of, ..old }))?;
                         }
                         continue;
                     }
                 }
             }
-            tx.put("reason", key, &ban)?;
+            set_own_ban(tx, "reason", key, Some(&ban))?;
             revocations::record(
                 tx,
                 RevocationCause::Banned,
@@ -180,13 +181,16 @@ impl Definition for RemoveBans {
         let mut removed = 0;
         for BanKey { namespace, subject } in &self.bans {
             let key = key::ban(namespace, subject);
-            let Some(ban) = tx.get::<Ban>(&key)? else {
+            if !self.only_expired {
+                require_no_ban_of_centre(tx, &key)?;
+            }
+            let Some(ban) = own_ban(tx, &key)? else {
                 continue;
             };
             // For an operator, an expired ban no longer exists.
             let has_expired = !ban.is_active(tx.at);
             if has_expired == self.only_expired {
-                tx.remove(key);
+                set_own_ban(tx, "value", key, None)?;
                 removed += 1;
             }
         }

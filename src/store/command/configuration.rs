@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::{ApplyResult, Command, Definition, Secrets};
+use super::{ApplyResult, Command, CreateSite, Definition, Secrets, UpdateSite};
 use crate::history::{ChangeSummary, VersionedObject};
 use crate::transaction::Transaction;
 use crate::{Refusal, Reply, Role, key};
@@ -79,15 +79,12 @@ impl Definition for ApplyConfiguration {
     });
 
     fn required_role(&self, _by: &str) -> Option<Role> {
-        let has_settings = self
-            .steps
-            .iter()
-            .any(|step| matches!(step.command, Command::UpdateSettings(_) | Command::UpdateSignIn(_)));
-        if has_settings {
-            super::UpdateSettings::ROLE
-        } else {
-            Self::ROLE
-        }
+        let roles = self.steps.iter().map(|step| match step.command {
+            Command::UpdateSettings(_) | Command::UpdateSignIn(_) => super::UpdateSettings::ROLE,
+            Command::CreateSite(_) | Command::UpdateSite(_) => CreateSite::ROLE,
+            _ => Self::ROLE,
+        });
+        roles.fold(Self::ROLE, Option::max)
     }
 
     fn summary(&self) -> Option<ChangeSummary> {
@@ -111,6 +108,11 @@ impl Definition for ApplyConfiguration {
             if matches!(reply, Reply::AuthenticatorDeleted { users: 1.., .. }) && !self.deletes_users {
                 let why = "is needed, because an authenticator to delete has users";
                 return Err(Refusal::invalid("delete_users", why).into());
+            }
+            if let Command::CreateSite(CreateSite { name, .. }) | Command::UpdateSite(UpdateSite { name, .. }) =
+                &step.command
+            {
+                records.push(key::site(name));
             }
             if let Command::SetRuleSets(command) = &step.command {
                 for set in &command.sets {

@@ -16,6 +16,8 @@ const MAX_OPERATORS: usize = 32;
 pub enum DeclaredObject {
     Versioned(VersionedObject),
     RuleSet(RuleSetKey),
+    /// The name of a site. From cluster version 4 on.
+    Site(String),
 }
 
 impl DeclaredObject {
@@ -23,6 +25,7 @@ impl DeclaredObject {
         let record = match self {
             Self::Versioned(object) => object.key(),
             Self::RuleSet(set) => key::of_rule_set(set),
+            Self::Site(name) => key::site(name),
         };
         key::matched(&record)
     }
