@@ -92,7 +92,7 @@ impl Adapters {
             name: adapter.name(),
             broker: caller.id.into(),
             only_chain: caller.scope.chain,
-            only_namespace: caller.scope.namespace,
+            only_namespace: caller.scope.namespace.or_else(|| self.login.store.site_namespace()),
             past_login: PastLogin::default(),
             later: later_questions(adapter, is_grpc),
             replaces_client_ids: false,

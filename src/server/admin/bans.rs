@@ -260,7 +260,8 @@ impl Admin {
             let expired = spawn_blocking(move || {
                 let mut expired = Vec::new();
                 store.visit_bans(None, "", |_, ban| {
-                    if !ban.is_active(now) {
+                    // The centre of a site removes its own bans.
+                    if !ban.is_active(now) && !store.is_copied_ban(&ban.namespace, &ban.subject) {
                         expired.push(BanKey {
                             namespace: ban.namespace,
                             subject: ban.subject,

@@ -15,6 +15,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::last_logins::LastLogins;
 
 use super::copies::{ClusterLinks, Peers};
+use super::copy_age::CopyAge;
 use super::readmissions::Windows;
 use super::saved::SavedLogins;
 use crate::permissions::LoginMemory;
@@ -26,10 +27,11 @@ const KEY_INTERVAL: Duration = Duration::from_millis(20);
 /// The caches of this node.
 pub struct LoginCaches {
     pub guesses: Arc<GuessLimiter>,
+    pub copy_age: CopyAge,
     pub(crate) memory: LoginMemory,
     pub(super) peers: Peers,
     pub(super) saved: SavedLogins,
-    pub(super) last_logins: LastLogins,
+    pub(crate) last_logins: LastLogins,
     pub(super) readmission_windows: Windows,
     pub(super) passwords: Arc<CredentialCache>,
     /// Identifies this process.
@@ -47,6 +49,7 @@ impl LoginCaches {
     ) -> Self {
         Self {
             guesses,
+            copy_age: CopyAge::default(),
             memory: LoginMemory::default(),
             peers: Peers::default(),
             saved,

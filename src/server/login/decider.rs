@@ -8,6 +8,7 @@ use portcullis_model::auth::{
     Chain, Clock, ClusterSettings, Credentials, Decision, LoginOutcome, Patience, Reason, SourceCall, Waiter,
 };
 use portcullis_store::Store;
+use portcullis_store::sites::SiteScope;
 use tokio::time::Instant;
 
 use super::bans::refusal;
@@ -48,6 +49,35 @@ pub(super) struct LoginEnd {
 impl<'a> Decider<'a> {
     /// The chain that decides for the listener of a request.
     pub(super) fn choose_chain(&self, request: &mut LoginRequest) -> Result<Arc<Chain>, LoginError> {
+        match self.store.copied_chain() {
+            Some(copy) => self.choose_at_site(request, &copy.scope),
+            None => self.chain_of_listener(request),
+        }
+    }
+
+    /// A site limits each caller to its tenant, and uses its copy for the listeners that have no chain.
+    fn choose_at_site(&self, request: &mut LoginRequest, scope: &SiteScope) -> Result<Arc<Chain>, LoginError> {
+        if let Some(tenant) = &scope.namespace {
+            if request.only_namespace.get_or_insert_with(|| tenant.clone()) != tenant {
+                return Err(LoginError::OtherNamespace(tenant.clone()));
+            }
+            request.choose_namespace()?;
+        }
+        let mut chain = self.chain_of_listener(request)?;
+        if chain.links.is_empty() && chain.name != scope.chain {
+            request.credentials.listener.clone_from(&scope.chain);
+            chain = self.chain_of_listener(request)?;
+        }
+        if request.credentials.listener == scope.chain && chain.name != scope.chain {
+            return Err(LoginError::Undecided {
+                reason: Reason::NotReady,
+                message: format!("the chain `{}` has no authenticator at the centre", scope.chain),
+            });
+        }
+        Ok(chain)
+    }
+
+    fn chain_of_listener(&self, request: &mut LoginRequest) -> Result<Arc<Chain>, LoginError> {
         let listener = &mut request.credentials.listener;
         let mut chain = self.authenticators.chain(listener);
         if let Some(only) = &request.only_chain {

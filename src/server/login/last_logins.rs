@@ -47,7 +47,7 @@ struct WaitingLogins {
 type Batch = Vec<WaitingLogin>;
 
 #[derive(Default)]
-pub(super) struct LastLogins {
+pub(crate) struct LastLogins {
     waiting: Mutex<WaitingLogins>,
     has_enough: Notify,
 }
@@ -63,7 +63,7 @@ impl WaitingLogins {
 }
 
 impl LastLogins {
-    pub(super) fn add(&self, chain: &str, authenticator: &str, user: &UserMatch) {
+    pub(crate) fn add(&self, chain: &str, authenticator: &str, user: &UserMatch) {
         let Some(login) = user.new_login else { return };
         let mut waiting = self.waiting.lock();
         let hasher = waiting.by_tag.hasher();

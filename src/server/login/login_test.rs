@@ -6,7 +6,7 @@ use std::time::Duration;
 use portcullis_backends::{GuessLimiter, Reconciler};
 use portcullis_hash::{ScramClient, ScramHash};
 use portcullis_model::auth::{
-    Clock, Credentials, Decision, LoginOutcome, LoginTest, LoginTestResult, LoginTrace, Reason,
+    Clock, Credentials, Decision, LoginOutcome, LoginTest, LoginTestResult, LoginTrace, Reason, RequestedNamespace,
 };
 use portcullis_store::Store;
 use tokio::time::Instant;
@@ -71,6 +71,12 @@ impl TestClient<'_> {
     async fn send(&self, credentials: Credentials) -> Decision {
         let trace = LoginTrace::recording(Arc::clone(self.clock));
         let mut credentials = Credentials { trace, ..credentials };
+        if let Some(name) = self.chain.store.site_namespace() {
+            credentials.namespace = RequestedNamespace {
+                name,
+                is_from_key: true,
+            };
+        }
         self.chain
             .ask(&mut credentials, Instant::now() + self.limit)
             .await

@@ -5,6 +5,7 @@ mod bans;
 mod caches;
 mod chain;
 mod copies;
+mod copy_age;
 mod decider;
 mod denied_topics;
 mod guesses;

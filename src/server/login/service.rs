@@ -154,11 +154,16 @@ impl LoginService {
         requirement: ReadRequirement,
         timeout: Duration,
     ) -> Result<Freshness, LoginError> {
+        if self.store.is_switching() {
+            self.wait_for_switch(timeout).await?;
+        }
         let fresh = self.cluster.before_read(requirement, timeout).await;
-        fresh.map_err(|error| LoginError::Undecided {
+        let freshness = fresh.map_err(|error| LoginError::Undecided {
             reason: error.reason,
             message: error.why,
-        })
+        })?;
+        self.caches.copy_age.check(&self.store, &*self.clock)?;
+        Ok(freshness)
     }
 
     pub(super) const fn links(&self) -> ClusterLinks<'_> {

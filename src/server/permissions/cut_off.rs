@@ -1,6 +1,6 @@
 //! Decides whether a client is cut off, and why. Such a client may use no topic, and its broker should disconnect it.
 
-use portcullis_model::auth::{NoAuthenticator, Reason, UserName, UserRecord};
+use portcullis_model::auth::{NoAuthenticator, Reason, UserDirectory as _, UserName, UserRecord};
 
 use super::client::{BackendRights, Client, Source, StoreView};
 use super::facts::KeptLogin;
@@ -86,7 +86,8 @@ fn has_got_user(client: &Client, view: StoreView<'_>) -> bool {
         let owner = UserName { namespace, user_id }.owner(&client.authenticator);
         view.store.connected_user(&client.chain, &owner, user_id).is_some()
     };
-    exists(&client.namespace, rule_name) || exists("", &client.subject)
+    let can_be_at_centre = view.store.lacks_users(&client.chain, &client.authenticator);
+    can_be_at_centre || exists(&client.namespace, rule_name) || exists("", &client.subject)
 }
 
 /// Whether the client's namespace, or the one that its broker names, was deleted since its login. A namespace that is still deleted also

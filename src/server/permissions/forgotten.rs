@@ -1,6 +1,6 @@
 //! Who a client can be if the node has only its names: it has not logged in here, or its login is forgotten.
 
-use portcullis_model::auth::{Link, NameProof, Reason, UserKind, UserName, namespace_error};
+use portcullis_model::auth::{Link, NameProof, Reason, UserDirectory as _, UserKind, UserName, namespace_error};
 use portcullis_store::Store;
 
 use super::client::{BackendRights, Client, LoginTime, Source};
@@ -21,6 +21,13 @@ pub(super) fn possible_clients(memory: &LoginMemory, question: Question<'_>) -> 
         .map(unproven)
         .collect();
     let has_users = !candidates.is_empty();
+    let lacks_claimed_user = |link: &Link| {
+        let claimed = names_at(link, question).into_iter().next();
+        claimed.is_some_and(|name| existing_user(link, name, question).is_none())
+    };
+    if links().any(|link| can_be_user_of_centre(link, question) && lacks_claimed_user(link)) {
+        return vec![Candidate::refused(question, Reason::LoginForgotten)];
+    }
 
     let removed = removed_users(memory, question);
     if removed.iter().any(|name| is_possible(name.owner.authenticator_id())) {
@@ -53,10 +60,19 @@ pub(super) fn possible_clients(memory: &LoginMemory, question: Question<'_>) -> 
 pub(super) fn vouched_client(memory: &LoginMemory, question: Question<'_>) -> Candidate {
     let links = || question.chain.links.iter();
     // The user of a disabled authenticator is cut off. Without it, the client would get the rules of the chain.
-    let mut enabled_first = links()
+    let enabled_first = links()
         .filter(|link| link.enabled)
         .chain(links().filter(|link| !link.enabled));
-    let user = enabled_first.find_map(|link| located_user(link, question));
+    let mut user = None;
+    for link in enabled_first {
+        user = located_user(link, question);
+        if user.is_some() {
+            break;
+        }
+        if can_be_user_of_centre(link, question) {
+            return Candidate::refused(question, Reason::UnknownUser);
+        }
+    }
     let removed = removed_users(memory, question);
     match user {
         // The last user of a namespace is deleted, and its name now falls back to a user without one.
@@ -70,6 +86,15 @@ pub(super) fn vouched_client(memory: &LoginMemory, question: Question<'_>) -> Ca
         },
         None => Candidate::refused(question, Reason::UnknownUser),
     }
+}
+
+/// Whether this is a site, and the names can mean a user of this authenticator that is outside its scope.
+fn can_be_user_of_centre(link: &Link, question: Question<'_>) -> bool {
+    let view = question.view;
+    let has_name = link
+        .users
+        .is_some_and(|users| !users.id_type.pick(view.sent.names()).is_empty());
+    has_name && view.store.lacks_users(&question.chain.name, &link.id)
 }
 
 /// Whether the name can be that of a certificate without a user, and has another namespace in front than the caller names. Its login
@@ -129,8 +154,13 @@ pub(super) fn located_user(link: &Link, question: Question<'_>) -> Option<Client
     existing_user(link, located, question)
 }
 
-/// The user that the names claim, and the one without a namespace that an earlier login can have fallen back to.
 fn users_at(link: &Link, question: Question<'_>) -> Vec<Client> {
+    let names = names_at(link, question).into_iter();
+    names.filter_map(|name| existing_user(link, name, question)).collect()
+}
+
+/// The user that the names claim, and the one without a namespace that an earlier login can have fallen back to.
+fn names_at<'a>(link: &Link, question: Question<'a>) -> Vec<UserName<'a>> {
     let Some(users) = link.users else {
         return Vec::new();
     };
@@ -149,8 +179,9 @@ fn users_at(link: &Link, question: Question<'_>) -> Vec<Client> {
         user_id: name,
     };
     let may_fall_back = !claimed.namespace.is_empty() && !sent.namespace.is_from_key;
-    let names = std::iter::once(claimed).chain(may_fall_back.then_some(fallback));
-    names.filter_map(|name| existing_user(link, name, question)).collect()
+    std::iter::once(claimed)
+        .chain(may_fall_back.then_some(fallback))
+        .collect()
 }
 
 pub(super) fn existing_user(link: &Link, name: UserName<'_>, question: Question<'_>) -> Option<Client> {

@@ -114,7 +114,7 @@ impl SetFinder<'_> {
             return;
         };
         let deletion = store.namespace_deletion(&self.client.namespace);
-        if deletion.is_none_or(|deletion| deletion.moment.revision < set.revision) {
+        if deletion.is_none_or(|deletion| deletion.precedes(&set)) {
             self.add("", kind, name);
         }
     }
