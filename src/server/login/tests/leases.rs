@@ -16,11 +16,12 @@ pub(super) struct HeldLeases {
 impl HeldLeases {
     pub(super) fn issue(node: &TestNode, connections: &[Connection]) -> Self {
         let mut leases = Vec::new();
-        for Connection { names, session } in connections {
+        for Connection { names, session, .. } in connections {
             for session in [session.clone(), PastLogin::default()] {
                 let lease = node.lease(names, &session);
                 leases.push((
                     Connection {
+                        authenticator: String::new(),
                         names: names.clone(),
                         session,
                     },
@@ -41,7 +42,7 @@ impl HeldLeases {
             return;
         };
         let is_write = node.store.applied().index > self.revision;
-        for (Connection { names, session }, lease) in &self.leases {
+        for (Connection { names, session, .. }, lease) in &self.leases {
             let time = lease.renewable_for.min(lease.expires_in.unwrap_or(lease.renewable_for));
             let has_run_out = self.issued_at.plus(time) <= node.clock.now();
             let is_touched = lease.buckets.iter().any(|bucket| changed.contains(bucket));

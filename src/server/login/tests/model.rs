@@ -6,7 +6,7 @@
 //! The clients log in at three nodes (`members.rs`), whose links are cut, and which pause, crash and are removed. After two quiet
 //! rounds, all running nodes must give one answer.
 //!
-//! `guesses.rs` adds outdated devices and attackers, and compares who gets in.
+//! `guesses.rs` adds outdated devices and attackers, and compares who gets in. `sites.rs` compares a site with its centre.
 //!
 //! `PORTCULLIS_MODEL_RUNS` and `PORTCULLIS_MODEL_SEED` choose more runs, or others.
 
@@ -15,6 +15,8 @@ mod comparison;
 mod guesses;
 mod members;
 mod reference;
+mod site_copy;
+mod sites;
 mod steps;
 mod topics;
 

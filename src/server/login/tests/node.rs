@@ -66,6 +66,8 @@ pub(super) struct Connection {
     pub(super) names: Names,
     /// What the Mosquitto plugin keeps of the login.
     pub(super) session: PastLogin,
+    /// The id of the authenticator that has allowed it.
+    pub(super) authenticator: String,
 }
 
 impl Names {
@@ -229,6 +231,12 @@ impl TestNode {
         }
     }
 
+    /// The name of the chain that decides about a client. `None` if a site refuses to decide.
+    pub(super) fn chain_of(&self, names: &Names) -> Option<String> {
+        let chain = self.decider().choose_chain(&mut names.request()).ok()?;
+        Some(chain.name.clone())
+    }
+
     pub(super) async fn log_in(&self, names: &Names, proof: &Proof) -> Result<Connection, Reason> {
         let mut request = names.request();
         let credentials = &mut request.credentials;
@@ -256,6 +264,7 @@ impl TestNode {
         Ok(Connection {
             names: names.clone(),
             session: PastLogin::parse(&session.to_string()),
+            authenticator: session.authenticator,
         })
     }
 

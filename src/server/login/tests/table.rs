@@ -311,7 +311,7 @@ async fn column(version: u32, event: Event) -> Vec<String> {
     let held = HeldLeases::issue(&node, &connections);
     event.happen(&mut node, &present).await;
     held.check(&node, &format!("{event:?} at version {version}"));
-    let cell = |Connection { names, session }: &Connection| {
+    let cell = |Connection { names, session, .. }: &Connection| {
         let by_names = rights(&node, names, &PastLogin::default());
         let by_session = rights(&node, names, session);
         if by_names == by_session {

@@ -296,23 +296,7 @@ impl<'a> Comparison<'a> {
 
     /// The topics that the product allows.
     fn real_topics(&self, asker: Asker, client: &TrueClient, past: &PastLogin) -> Vec<&'static str> {
-        let permissions = self.node.permissions(asker, &client.names, past);
-        let names = ClientNames {
-            username: &client.names.username,
-            client_id: &client.names.client_id,
-        };
-        let is_allowed = |topic: &&str| {
-            let action = if is_filter(topic) {
-                Action::Subscribe
-            } else {
-                Action::Publish
-            };
-            permissions
-                .decide(&Access::new(action, *topic), names, false)
-                .denial
-                .is_none()
-        };
-        TOPICS.into_iter().filter(is_allowed).collect()
+        allowed_topics(&self.node, asker, &client.names, past)
     }
 
     fn true_topics(&self, client: &TrueClient) -> Vec<&'static str> {
@@ -402,6 +386,26 @@ impl<'a> Comparison<'a> {
         limit.retain(|topic| *topic != "admin");
         limit
     }
+}
+
+pub(super) fn allowed_topics(node: &TestNode, asker: Asker, names: &Names, past: &PastLogin) -> Vec<&'static str> {
+    let permissions = node.permissions(asker, names, past);
+    let names = ClientNames {
+        username: &names.username,
+        client_id: &names.client_id,
+    };
+    let is_allowed = |topic: &&str| {
+        let action = if is_filter(topic) {
+            Action::Subscribe
+        } else {
+            Action::Publish
+        };
+        permissions
+            .decide(&Access::new(action, *topic), names, false)
+            .denial
+            .is_none()
+    };
+    TOPICS.into_iter().filter(is_allowed).collect()
 }
 
 fn is_filter(topic: &str) -> bool {

@@ -32,7 +32,7 @@ const RULE_TOPICS: [Name; 8] = ["a", "b", "c", "acme/x", "zeta/x", "acme/#", "+/
 const NAMESPACES: [Name; 4] = ["", "", "acme", "zeta"];
 const USERS: [Name; 3] = ["ada", "ada", "bob"];
 const SENT_NAMES: [Name; 5] = ["ada", "ada", "bob", "acme:ada", "zeta:ada"];
-const GROUP: Name = "quarantine";
+pub(super) const GROUP: Name = "quarantine";
 const AUTHENTICATORS: [Authenticator; 10] = [
     Authenticator::new("global", "tokens", Mechanism::Token),
     Authenticator::new("global", "passwords", Mechanism::Password),
@@ -327,7 +327,7 @@ impl Dice {
         }
     }
 
-    fn names(&mut self) -> Names {
+    pub(super) fn names(&mut self) -> Names {
         let brokers = [
             ("one", ""),
             ("one", ""),
