@@ -1,0 +1,310 @@
+//! Answers the calls of sites: polls, pages of records, and reports of logins.
+
+use std::time::Duration;
+
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::SiteStanding;
+use portcullis_cluster::ReadRequirement;
+use portcullis_model::auth::{LastLogin, Timestamp, UserMatch, UserOwner};
+use portcullis_model::text::{first_chars, non_empty, printable};
+use portcullis_store::sites::{MAX_CHUNK_BITS, PageRequest, ScopeSummary, SiteContact, SiteRecord};
+use tokio::time::{Instant, timeout_at};
+
+use super::tokens::SiteCaller;
+use crate::admin::error::{AdminError, UnavailableReason};
+use crate::admin::handle::Admin;
+
+/// Proxies often end a request after a minute.
+pub(super) const MAX_WAIT: Duration = Duration::from_secs(55);
+pub(super) const MAX_PAGE_BYTES: usize = 1 << 20;
+pub(super) const MAX_REPORTED_LOGINS: usize = 1000;
+/// A site calls again within this time after a poll, unless its line is down.
+const NEXT_CALL: Duration = Duration::from_secs(20);
+/// A site needs time to receive a page, and to switch to a large copy.
+const NEXT_CALL_AFTER_PAGE: Duration = Duration::from_secs(60);
+/// A position has the key of a record, whose names have up to 1 KiB each.
+const MAX_POSITION_BYTES: usize = 4 << 10;
+const MAX_PROBLEM_CHARS: usize = 200;
+const MAX_RELEASE_CHARS: usize = 32;
+const MAX_CLUSTER_ID_CHARS: usize = 64;
+
+/// A site whose call this node may answer.
+struct Admitted {
+    site: SiteRecord,
+    standing: SiteStanding,
+    staleness: Duration,
+}
+
+/// Records the end of a poll, also if its connection closes.
+struct RunningPoll<'a> {
+    admin: &'a Admin,
+    site: SiteRecord,
+    seen_at: Timestamp,
+    /// The scope has changed during the poll.
+    is_outdated: bool,
+}
+
+impl Drop for RunningPoll<'_> {
+    fn drop(&mut self) {
+        let now = self.admin.clock.now();
+        self.admin.site_contacts.end(&self.site, self.seen_at, |contact| {
+            contact.expected_until = now.plus(NEXT_CALL);
+            contact.is_up_to_date &= !self.is_outdated;
+        });
+    }
+}
+
+impl Admitted {
+    fn state(&self, scope: ScopeSummary) -> pb::ScopeState {
+        let mut state = pb::ScopeState {
+            standing: self.standing.into(),
+            epoch: self.site.epoch,
+            ..pb::ScopeState::default()
+        };
+        if self.standing == SiteStanding::Served {
+            state.revision = scope.revision;
+            state.digest = scope.digest;
+            state.records = scope.records;
+            state.staleness_ms = millis(self.staleness);
+            state.chain.clone_from(&self.site.terms.scope.chain);
+        }
+        state
+    }
+}
+
+pub(super) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+impl Admin {
+    /// Returns when the scope of a site differs from its copy, or when its wait is over.
+    pub async fn answer_poll(
+        &self,
+        caller: &SiteCaller,
+        request: pb::PollSiteRequest,
+    ) -> Result<pb::PollSiteResponse, AdminError> {
+        let started = Instant::now();
+        let position = request.position.unwrap_or_default();
+        let mut admitted = self.admit_site(caller, position).await?;
+        let _call = self.site_feed.begin_call(&admitted.site.name)?;
+        let applied = self.store.applied().index;
+        let mut scope = self.scope_of(&admitted).await?;
+        if request.is_test {
+            let scope = Some(admitted.state(scope));
+            return Ok(pb::PollSiteResponse { scope, waited_ms: 0 });
+        }
+
+        let wait = Duration::from_millis(request.wait_ms).min(MAX_WAIT);
+        let mut poll = self.begin_poll(caller, &request, &admitted, scope, wait);
+        let has_news = match admitted.standing {
+            SiteStanding::Served => ![request.digest, request.refused_digest].contains(&Some(scope.digest)),
+            SiteStanding::Held => false,
+            SiteStanding::Deleted | SiteStanding::Unspecified => true,
+        };
+        if !has_news && !wait.is_zero() {
+            self.wait_for_news(&admitted, scope, applied, started + wait).await?;
+            let before = scope.digest;
+            admitted = self.admit_site(caller, position).await?;
+            scope = self.scope_of(&admitted).await?;
+            poll.is_outdated = scope.digest != before;
+        }
+        Ok(pb::PollSiteResponse {
+            scope: Some(admitted.state(scope)),
+            waited_ms: millis(started.elapsed()),
+        })
+    }
+
+    /// `applied` is a revision from before `admitted` was compared with the index.
+    async fn wait_for_news(
+        &self,
+        admitted: &Admitted,
+        scope: ScopeSummary,
+        applied: u64,
+        deadline: Instant,
+    ) -> Result<(), AdminError> {
+        let changed = self.site_feed.wait_for_change(admitted.site.clone(), scope.digest);
+        // The task that wakes sites can have handled a change before this site was among them.
+        let has_missed_change = self.store.site(&admitted.site.name).as_ref() != Some(&admitted.site)
+            || self.store.applied().index != applied && self.scope_of(admitted).await?.digest != scope.digest;
+        if has_missed_change {
+            return Ok(());
+        }
+        let mut ready = self.cluster.watch_ready();
+        tokio::select! {
+            _ = timeout_at(deadline, changed) => Ok(()),
+            // A node that stops must not wait for its polls.
+            _ = ready.wait_for(|is_ready| !is_ready) => {
+                Err(AdminError::unavailable(UnavailableReason::NotReady, "this node is not ready"))
+            }
+        }
+    }
+
+    fn begin_poll(
+        &self,
+        caller: &SiteCaller,
+        request: &pb::PollSiteRequest,
+        admitted: &Admitted,
+        scope: ScopeSummary,
+        wait: Duration,
+    ) -> RunningPoll<'_> {
+        let now = self.clock.now();
+        let site = admitted.site.clone();
+        let position = request.position.unwrap_or_default();
+        let is_served = admitted.standing == SiteStanding::Served;
+        let digest = request.digest.filter(|_| !request.is_pending);
+        let has_comparable_revision = is_served && digest.is_some() && position.epoch == site.epoch;
+        let shown = |text: &str, limit| first_chars(&printable(text), limit);
+        let seen_at = self.site_contacts.begin(&site, now, |contact| {
+            contact.expected_until = now.plus(wait + NEXT_CALL);
+            contact.digest = digest;
+            contact.revision = if has_comparable_revision { position.revision } else { 0 };
+            contact.is_up_to_date = is_served && request.digest == Some(scope.digest);
+            let age = if contact.is_up_to_date { 0 } else { request.age_ms };
+            contact.confirmed_at = request.digest.map(|_| Timestamp(now.0.saturating_sub(age)));
+            contact.max_offline_ms = request.max_offline_ms;
+            contact.is_held = admitted.standing == SiteStanding::Held;
+            contact.has_erased_copy = site.is_deleted && request.has_erased_copy;
+            contact.problem = non_empty(shown(&request.problem, MAX_PROBLEM_CHARS));
+            contact.address = caller.address.to_canonical().to_string();
+            contact.release = shown(&request.release, MAX_RELEASE_CHARS);
+            contact.set_cluster(shown(&request.cluster_id, MAX_CLUSTER_ID_CHARS));
+        });
+        RunningPoll {
+            admin: self,
+            site,
+            seen_at,
+            is_outdated: false,
+        }
+    }
+
+    /// Returns the chunks of a site's scope whose digests differ from those that it sends.
+    pub async fn answer_fetch(
+        &self,
+        caller: &SiteCaller,
+        request: pb::FetchRecordsRequest,
+    ) -> Result<pb::FetchRecordsResponse, AdminError> {
+        if request.chunk_bits > MAX_CHUNK_BITS || request.digests.len() > 1 << request.chunk_bits {
+            let why = format!("must be at most {MAX_CHUNK_BITS}, with at most one digest for each chunk");
+            return Err(AdminError::invalid("chunk_bits", why));
+        }
+        if request.from.len() > MAX_POSITION_BYTES {
+            return Err(AdminError::invalid("from", "is no position"));
+        }
+        let admitted = self.admit_site(caller, request.position.unwrap_or_default()).await?;
+        let _call = self.site_feed.begin_call(&admitted.site.name)?;
+        if admitted.standing != SiteStanding::Served {
+            return Ok(pb::FetchRecordsResponse {
+                scope: Some(admitted.state(ScopeSummary::default())),
+                ..pb::FetchRecordsResponse::default()
+            });
+        }
+
+        let now = self.clock.now();
+        self.site_contacts
+            .begin(&admitted.site, now, |contact: &mut SiteContact| {
+                contact.expected_until = now.plus(NEXT_CALL_AFTER_PAGE);
+                contact.digest = None;
+                contact.is_up_to_date = false;
+                contact.is_held = false;
+                contact.problem = None;
+            });
+        let wanted = PageRequest {
+            chunk_bits: request.chunk_bits,
+            from: request.from.to_vec(),
+            digests: request.digests,
+            max_bytes: MAX_PAGE_BYTES.min(request.max_bytes as usize),
+        };
+        let site = admitted.site.clone();
+        let page = self.with_index(move |index| index.page(&site, &wanted)).await?;
+        let ranges = page.ranges.into_iter().map(|range| pb::fetch_records_response::Range {
+            from: range.from.into(),
+            to: range.to.map(Into::into),
+            records: range.records.into_iter().map(Into::into).collect(),
+        });
+        Ok(pb::FetchRecordsResponse {
+            scope: Some(admitted.state(page.scope)),
+            ranges: ranges.collect(),
+            next: page.next.map(Into::into),
+        })
+    }
+
+    /// Treats the logins of a site like those of this node. Users outside its scope are ignored.
+    pub async fn take_logins(&self, caller: &SiteCaller, request: pb::ReportLoginsRequest) -> Result<(), AdminError> {
+        if request.owners.iter().map(|owner| owner.logins.len()).sum::<usize>() > MAX_REPORTED_LOGINS {
+            let why = format!("must have at most {MAX_REPORTED_LOGINS} logins");
+            return Err(AdminError::invalid("owners", why));
+        }
+        let position = request.position.unwrap_or_default();
+        let Admitted { site, standing, .. } = self.admit_site(caller, position).await?;
+        let caches = self.login_caches.upgrade();
+        let Some(caches) = caches.filter(|_| standing == SiteStanding::Served) else {
+            return Err(AdminError::Precondition("the site is not served".to_owned()));
+        };
+        let scope = &site.terms.scope;
+        let today = LastLogin::at(self.clock.now(), false).day;
+        for reported in request.owners {
+            let owner = UserOwner::from_stored(&scope.chain, &reported.authenticator).in_namespace(&reported.namespace);
+            for login in reported.logins {
+                let new_login = LastLogin {
+                    day: login.day.min(today),
+                    is_old_password: login.is_old_password,
+                };
+                let stored = self
+                    .store
+                    .connected_user(owner.chain(), owner.stored_id(), &login.user_id);
+                let Some(user) = stored.filter(|user| scope.has_user(&owner, &user.groups)) else {
+                    continue;
+                };
+                if new_login.day < user.last_login.day || new_login == user.last_login {
+                    continue;
+                }
+                let user = UserMatch {
+                    namespace: owner.namespace().to_owned(),
+                    user_id: login.user_id,
+                    groups: Vec::new(),
+                    revision: user.revision.min(position.revision),
+                    new_login: Some(new_login),
+                };
+                caches.last_logins.add(owner.chain(), owner.authenticator_id(), &user);
+            }
+        }
+        Ok(())
+    }
+
+    async fn admit_site(&self, caller: &SiteCaller, position: pb::CopyPosition) -> Result<Admitted, AdminError> {
+        let is_ahead = |site: &SiteRecord| {
+            let has_later_revision = position.revision > self.revision();
+            position.epoch > site.epoch || position.epoch == site.epoch && has_later_revision
+        };
+        let fresh = self.cluster.before_read(ReadRequirement::default(), Duration::ZERO);
+        let staleness = fresh.await?.staleness.unwrap_or(Duration::MAX);
+        let mut site = self.site_of(caller)?;
+        // This node lags, or all nodes were put back to an older state. A quorum tells which.
+        if is_ahead(&site) {
+            self.ensure_linearizable().await?;
+            site = self.site_of(caller)?;
+        }
+
+        let was_ahead = position.is_held && position.epoch == site.epoch;
+        let standing = if site.is_deleted {
+            SiteStanding::Deleted
+        } else if site.cluster_id != self.own_cluster_id() || was_ahead || is_ahead(&site) {
+            SiteStanding::Held
+        } else {
+            SiteStanding::Served
+        };
+        Ok(Admitted {
+            site,
+            standing,
+            staleness,
+        })
+    }
+
+    async fn scope_of(&self, admitted: &Admitted) -> Result<ScopeSummary, AdminError> {
+        if admitted.standing == SiteStanding::Deleted {
+            return Ok(ScopeSummary::default());
+        }
+        let site = admitted.site.clone();
+        self.with_index(move |index| index.summary(&site)).await
+    }
+}

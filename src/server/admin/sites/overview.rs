@@ -1,0 +1,222 @@
+//! The state of each site, as the centre shows it in lists, findings, metrics and warnings.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use portcullis_client::pb::v1::finding::Severity;
+use portcullis_client::pb::v1::site::State;
+use portcullis_client::pb::v1::{self as pb, Finding};
+use portcullis_client::pb::{millis, timestamp};
+use portcullis_model::auth::{AuthenticatorFeed as _, Timestamp};
+use portcullis_model::fields::rough_duration;
+use portcullis_store::sites::{SiteContact, SiteRecord};
+
+use super::advice::some_sites;
+use super::definitions::declared_site;
+use super::feed::MAX_WAIT;
+use crate::admin::access::{Call, op};
+use crate::admin::error::AdminError;
+use crate::admin::handle::Admin;
+use crate::admin::paging::ListPage;
+use crate::telemetry::{CopyAgeSample, SiteSamples};
+
+const SHARED: &str = "several clusters use its token: delete this site, and create one for each of them";
+
+/// Selects a page of sites.
+#[derive(Clone, Debug, Default)]
+pub struct SiteFilter {
+    /// A part of the name.
+    pub contains: String,
+    pub page_size: i32,
+    pub page_token: String,
+}
+
+/// The limit that holds at a site: its own, as long as it lacks a change.
+fn limit_in_force(site: &SiteRecord, contact: &SiteContact) -> Duration {
+    match contact.max_offline_ms {
+        0 => site.terms.max_offline(),
+        own => Duration::from_millis(own),
+    }
+}
+
+/// If several clusters have used the token of a site, until when one of them can decide without any further change.
+pub(super) fn unseen_cluster_until(site: &SiteRecord, contact: &SiteContact) -> Option<Timestamp> {
+    let limit = limit_in_force(site, contact).max(site.terms.max_offline());
+    Some(contact.shared_at?.plus(MAX_WAIT).plus(limit))
+}
+
+impl Admin {
+    /// The sites that need attention come first, and among them those that stop first. It needs no quorum.
+    pub async fn list_sites(
+        &self,
+        _: &Call<op::ListSites>,
+        filter: &SiteFilter,
+    ) -> Result<pb::ListSitesResponse, AdminError> {
+        // The order of the pages must not change between them.
+        if filter.page_token.is_empty() {
+            self.gather_contacts().await;
+        }
+        let mut sites = self.sites_with_contacts();
+        let mut counts = BTreeMap::new();
+        for site in &sites {
+            *counts.entry(site.state().as_str_name().to_owned()).or_default() += 1;
+        }
+        sites.retain(|site| site.name.contains(&filter.contains));
+        sites.sort_by_key(|site| {
+            let is_behind = site.state() <= State::Failing;
+            (site.state, site.stops_at.filter(|_| is_behind).map(millis))
+        });
+        let page = ListPage::new(sites, filter.page_size, &filter.page_token)?;
+        Ok(pb::ListSitesResponse {
+            sites: page.items,
+            next_page_token: page.next_page_token,
+            counts,
+        })
+    }
+
+    pub async fn get_site(&self, _: &Call<op::ListSites>, name: &str) -> Result<pb::Site, AdminError> {
+        let site = self.stored_site(name)?;
+        self.gather_contacts().await;
+        let mut shown = self.site_with_advice(&site);
+        shown.users = Some(self.with_index(move |index| index.summary(&site)).await?.users);
+        Ok(shown)
+    }
+
+    pub(super) fn site_with_advice(&self, site: &SiteRecord) -> pb::Site {
+        let mut warnings = self.site_warnings(&site.name, &site.terms, &self.store.authenticators());
+        if site.key.is_none() {
+            let name = &site.name;
+            warnings.insert(
+                0,
+                format!("the site has no token yet: run `portcullis site rotate {name}`"),
+            );
+        }
+        pb::Site {
+            warnings,
+            ..self.site_with_contact(site)
+        }
+    }
+
+    fn sites_with_contacts(&self) -> Vec<pb::Site> {
+        let sites = self.store.sites();
+        sites.iter().map(|site| self.site_with_contact(site)).collect()
+    }
+
+    pub(super) fn site_with_contact(&self, site: &SiteRecord) -> pb::Site {
+        let now = self.clock.now();
+        let is_restored = site.cluster_id != self.own_cluster_id();
+        let mut shown = declared_site(&site.name, &site.terms);
+        shown.revision = site.revision;
+        let Some(contact) = self.site_contacts.of(site) else {
+            let state = if is_restored {
+                State::Held
+            } else if site.epoch != site.created_at.0 {
+                // The restore has lost the contacts.
+                State::Silent
+            } else {
+                State::New
+            };
+            shown.set_state(state);
+            return shown;
+        };
+
+        let stops_at = contact.confirmed_at.map(|at| at.plus(limit_in_force(site, &contact)));
+        let is_silent = now > contact.expected_until;
+        let is_shared = unseen_cluster_until(site, &contact).is_some_and(|until| now < until);
+        shown.set_state(if is_silent && stops_at.is_some_and(|end| now > end) {
+            State::Expired
+        } else if is_silent {
+            State::Silent
+        } else if is_restored || contact.is_held {
+            State::Held
+        } else if is_shared {
+            State::Failing
+        } else if contact.is_up_to_date {
+            State::UpToDate
+        } else if contact.problem.is_some() {
+            State::Failing
+        } else {
+            State::Copying
+        });
+        shown.last_contact = Some(timestamp(contact.seen_at));
+        shown.up_to_date_at = contact.confirmed_at.map(timestamp);
+        shown.stops_at = stops_at.map(timestamp);
+        shown.problem = contact.problem.filter(|_| !contact.is_up_to_date).unwrap_or_default();
+        if is_shared {
+            SHARED.clone_into(&mut shown.problem);
+        }
+        shown.address = contact.address;
+        shown.release = contact.release;
+        shown
+    }
+
+    /// One finding for each state, so that a thousand sites fit on a screen. Reads memory only.
+    pub(crate) fn check_sites(&self) -> Vec<Finding> {
+        let mut names_by_state = BTreeMap::<State, Vec<String>>::new();
+        for site in self.sites_with_contacts() {
+            names_by_state.entry(site.state()).or_default().push(site.name);
+        }
+        let look = "Run `portcullis site list`.";
+        let finding = |(state, names): (State, Vec<String>)| {
+            let (severity, found, advice) = match state {
+                State::Expired => (Severity::Failure, "silent for too long to decide any login", look),
+                State::Silent => (Severity::Warning, "silent, and deciding with the last copy", look),
+                State::Held => (
+                    Severity::Failure,
+                    "not updated, because this cluster was restored",
+                    "Repeat the changes since the backup, then run `portcullis site accept-restore --all`.",
+                ),
+                State::Failing => (Severity::Failure, "in contact, but failing", look),
+                State::New | State::Unspecified => (Severity::Ok, "no call yet", ""),
+                State::Copying => (Severity::Ok, "copying", ""),
+                State::UpToDate => (Severity::Ok, "up to date", ""),
+            };
+            Finding::new(severity, "sites", &some_sites(&names).replace('`', ""), found, advice)
+        };
+        names_by_state.into_iter().map(finding).collect()
+    }
+
+    /// Warns that users can look unused, because sites that can have them have not reported their logins.
+    pub async fn missing_logins_warning(&self, call: &Call<op::ListUsers>) -> Option<String> {
+        let owner = &call.target;
+        self.gather_contacts().await;
+        let mut silent = Vec::new();
+        let mut since = Timestamp::NEVER;
+        for site in self.store.sites() {
+            let scope = &site.terms.scope;
+            let shown = self.site_with_contact(&site);
+            if shown.state() <= State::Held && scope.has_user(owner, &scope.groups) {
+                since = since.min(shown.up_to_date_at.map_or(site.created_at, millis));
+                silent.push(site.name);
+            }
+        }
+        let time = Duration::from_millis(self.clock.now().0.saturating_sub(since.0));
+        let sites = match silent.len() {
+            0 => return None,
+            1 => "1 site has".to_owned(),
+            count => format!("{count} sites have"),
+        };
+        Some(format!(
+            "{sites} reported no logins for up to {}, so users that log in there can look unused",
+            rough_duration(time)
+        ))
+    }
+
+    /// The values for the metrics of a centre, or of a site. Reads memory only.
+    pub fn site_samples(&self) -> SiteSamples {
+        let now = self.clock.now();
+        let mut samples = SiteSamples::default();
+        for site in self.sites_with_contacts() {
+            *samples.by_state.entry(site.state().as_str_name()).or_default() += 1;
+            if let (Some(confirmed_at), Some(stops_at)) = (site.up_to_date_at.map(millis), site.stops_at.map(millis)) {
+                samples.ages.push(CopyAgeSample {
+                    site: site.name,
+                    age: Some(Duration::from_millis(now.0.saturating_sub(confirmed_at.0))),
+                    max_offline: Duration::from_millis(stops_at.0.saturating_sub(confirmed_at.0)),
+                });
+            }
+        }
+        samples.ages.extend(self.own_copy_sample());
+        samples
+    }
+}
