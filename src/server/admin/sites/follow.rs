@@ -1,0 +1,262 @@
+//! Lets a cluster follow a centre, by a command or by its configuration, and ends that.
+
+use std::time::Duration;
+
+use portcullis_client::Connection;
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::SiteStanding;
+use portcullis_cluster::{CentreLine, LineError};
+use portcullis_model::auth::{AuthenticatorFeed as _, Feature, UserDirectory as _};
+use portcullis_model::fields::Violation;
+use portcullis_model::tasks::run_blocking;
+use portcullis_model::text::non_empty;
+use portcullis_store::sites::Following;
+use portcullis_store::{SecretText, WriteOptions, command};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Interval, MissedTickBehavior, interval};
+use zeroize::Zeroizing;
+
+use super::follower::Follower;
+use super::settings::SiteSettings;
+use super::tokens::split_token;
+use crate::admin::access::{Call, op};
+use crate::admin::error::AdminError;
+use crate::admin::handle::Admin;
+
+const MAX_ENDPOINTS: usize = 16;
+const MAX_ENDPOINT_BYTES: usize = 512;
+const MAX_PEM_BYTES: usize = 256 << 10;
+/// How often a node looks whether it must begin or end following.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const CONFIGURED: &str =
+    "the configuration of this node names the centre: change or remove its section `site`, and restart the node";
+
+/// What a site shows to its centre, and what it trusts.
+#[derive(Default, Serialize, Deserialize)]
+struct CentreCredentials {
+    token: String,
+    ca_pem: String,
+    cert_pem: String,
+    key_pem: String,
+}
+
+/// One connection for each node of the centre.
+pub(super) fn connections(endpoints: &[String], credentials: &SecretText) -> Vec<Connection> {
+    let credentials: CentreCredentials = serde_json::from_str(credentials.expose()).unwrap_or_default();
+    let bytes = |pem: &str| non_empty(pem).map(|pem| pem.as_bytes().to_vec());
+    let connection = |endpoint: &String| Connection {
+        endpoints: vec![endpoint.clone()],
+        api_key: Some(credentials.token.clone()),
+        ca_pem: bytes(&credentials.ca_pem),
+        identity_pem: bytes(&credentials.cert_pem).zip(bytes(&credentials.key_pem)),
+        ..Connection::default()
+    };
+    endpoints.iter().map(connection).collect()
+}
+
+fn is_endpoint(text: &str) -> bool {
+    let Ok(uri) = text.parse::<http::Uri>() else {
+        return false;
+    };
+    let has_scheme = matches!(uri.scheme_str(), Some("http" | "https"));
+    let has_only_host = !text.contains('@') && uri.path_and_query().is_none_or(|path| path == "/");
+    has_scheme && has_only_host && text.len() <= MAX_ENDPOINT_BYTES
+}
+
+pub(super) fn follow_command(request: &pb::FollowRequest) -> Result<command::Follow, AdminError> {
+    let mut violations = Vec::new();
+    let endpoints = &request.endpoints;
+    if !(1..=MAX_ENDPOINTS).contains(&endpoints.len()) || !endpoints.iter().all(|text| is_endpoint(text)) {
+        let why =
+            format!("must be 1 to {MAX_ENDPOINTS} addresses of the centre, such as `https://centre.example.com:7600`");
+        violations.push(Violation::new("endpoints", why));
+    }
+    let token = request.token.trim();
+    let site = split_token(token).map(|(site, _)| site.to_owned());
+    if site.is_none() {
+        let why = "is not the whole token of a site: that is the last line that `portcullis site create` prints at the centre";
+        violations.push(Violation::new("token", why));
+    }
+    if request.cert_pem.is_empty() != request.key_pem.is_empty() {
+        violations.push(Violation::new(
+            "cert_pem",
+            "needs its private key, and the other way round",
+        ));
+    }
+    if request.ca_pem.len() + request.cert_pem.len() + request.key_pem.len() > MAX_PEM_BYTES {
+        violations.push(Violation::new(
+            "ca_pem",
+            "and the client certificate must have at most 256 KiB",
+        ));
+    }
+    AdminError::unless_empty(violations)?;
+
+    let credentials = CentreCredentials {
+        token: token.to_owned(),
+        ca_pem: request.ca_pem.clone(),
+        cert_pem: request.cert_pem.clone(),
+        key_pem: request.key_pem.clone(),
+    };
+    let json = serde_json::to_string(&credentials).map_err(|error| AdminError::Internal(error.to_string()))?;
+    Ok(command::Follow {
+        site: site.unwrap_or_default(),
+        endpoints: endpoints.clone(),
+        credentials: SecretText::new(Zeroizing::new(json).as_str()),
+        replaces_chain: request.replace,
+    })
+}
+
+/// The scope of the site, from the first node of the centre that answers.
+async fn ask_centre(command: &command::Follow) -> Result<pb::ScopeState, LineError> {
+    let test = pb::PollSiteRequest {
+        is_test: true,
+        ..pb::PollSiteRequest::default()
+    };
+    let asked = connections(&command.endpoints, &command.credentials)
+        .into_iter()
+        .map(|connection| {
+            let test = test.clone();
+            Box::pin(async move { CentreLine::connect(&connection).await?.poll(test).await })
+        });
+    let (response, _others) = futures_util::future::select_ok(asked).await?;
+    Ok(response.scope.unwrap_or_default())
+}
+
+fn with_advice(error: &LineError) -> String {
+    match error {
+        LineError::Unreachable { .. } => format!(
+            "{error}. Name the port of its `api.listen` (7600 by default), check whether that uses http or https, and give \
+             a private CA with `--centre-ca`"
+        ),
+        _ => error.to_string(),
+    }
+}
+
+pub(super) fn own_chain_error(chain: &str) -> String {
+    format!(
+        "this cluster has a chain `{chain}` of its own, which the copy would replace with all its users and rules: \
+         to let it, run `portcullis site follow` with `--replace`"
+    )
+}
+
+impl Admin {
+    /// Asks the centre first, so that a wrong address or token changes nothing.
+    pub async fn follow_centre(
+        &self,
+        call: &Call<op::FollowCentre>,
+        request: &pb::FollowRequest,
+    ) -> Result<pb::SiteCopy, AdminError> {
+        self.require_feature(Feature::Sites, "following a centre needs").await?;
+        let command = follow_command(request)?;
+        if self.has_configured_centre() && !self.follows_as(&command) {
+            return Err(AdminError::Precondition(CONFIGURED.to_owned()));
+        }
+        let scope = ask_centre(&command).await;
+        let scope = scope.map_err(|error| AdminError::Precondition(with_advice(&error)))?;
+        if scope.standing() == SiteStanding::Deleted {
+            return Err(AdminError::Precondition(
+                "the centre has deleted the site of this token".to_owned(),
+            ));
+        }
+        if !request.replace && self.has_own_chain(&scope.chain) {
+            return Err(AdminError::Precondition(own_chain_error(&scope.chain)));
+        }
+        self.write(&call.options, command).await?;
+        self.own_copy()
+            .ok_or_else(|| AdminError::not_found("centre", "of this cluster"))
+    }
+
+    /// Makes the copy the site's own. Returns the revision.
+    pub async fn unfollow_centre(&self, call: &Call<op::FollowCentre>) -> Result<u64, AdminError> {
+        if self.has_configured_centre() {
+            return Err(AdminError::Precondition(CONFIGURED.to_owned()));
+        }
+        self.ensure_linearizable().await?;
+        if self.store.following().is_none() {
+            return Err(AdminError::Precondition("this cluster follows no centre".to_owned()));
+        }
+        Ok(self.write(&call.options, command::Unfollow).await?.revision)
+    }
+
+    pub(super) fn has_own_chain(&self, chain: &str) -> bool {
+        let has_content = self
+            .store
+            .authenticators()
+            .iter()
+            .any(|record| record.key.chain == chain)
+            || self.store.rule_set_tables().iter().any(|table| table.chain == chain)
+            || !self.store.chain_rules(chain).acl.is_empty();
+        has_content && !self.store.is_copied(chain)
+    }
+
+    pub(super) fn has_configured_centre(&self) -> bool {
+        let caches = self.login_caches.upgrade();
+        caches.is_some_and(|caches| caches.copy_age.is_centre_configured())
+    }
+
+    fn follows_as(&self, command: &command::Follow) -> bool {
+        self.store.following().is_some_and(|following| {
+            following.endpoints == command.endpoints && self.store.centre_credentials(&following) == command.credentials
+        })
+    }
+
+    /// On the leader of a site, keeps the copy equal to its scope. `report_interval` is that of last logins.
+    pub async fn keep_following(self, settings: SiteSettings, report_interval: Duration) {
+        let mut ticks = interval(CHECK_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut warning = None;
+        loop {
+            let Some(following) = self.next_check(&mut ticks, &settings, &mut warning).await else {
+                continue;
+            };
+            let since = following.since_revision;
+            let is_replaced = async {
+                while let Some(now) = self.next_check(&mut ticks, &settings, &mut warning).await
+                    && now.since_revision == since
+                {}
+            };
+            tokio::select! {
+                () = Box::pin(Follower::run(&self, following, report_interval)) => {}
+                () = is_replaced => {}
+            }
+        }
+    }
+
+    /// Returns the centre if this node must follow it now. `warning` is the last one that was logged.
+    async fn next_check(
+        &self,
+        ticks: &mut Interval,
+        settings: &SiteSettings,
+        warning: &mut Option<String>,
+    ) -> Option<Following> {
+        ticks.tick().await;
+        // Each node counts the age from the moment at which it sees a state.
+        let _age = self.age_of_copy();
+        let is_site = self.store.following().is_some() || !settings.centre.is_empty();
+        if !is_site || !self.cluster.is_leader() || self.cluster.ready().is_err() {
+            return None;
+        }
+        if !settings.centre.is_empty() {
+            let error = self.follow_configured_centre(settings.clone()).await.err();
+            if let Some(error) = error.as_ref().filter(|error| Some(*error) != warning.as_ref()) {
+                tracing::warn!(error, "configured centre not followed");
+            }
+            *warning = error;
+        }
+        self.store.following().as_deref().cloned()
+    }
+
+    /// The files are read each time, so a new token needs no restart.
+    async fn follow_configured_centre(&self, settings: SiteSettings) -> Result<(), String> {
+        let request = run_blocking(move || settings.read()).await?;
+        let follow = async {
+            let command = follow_command(&request)?;
+            if !self.follows_as(&command) {
+                self.require_feature(Feature::Sites, "following a centre needs").await?;
+                self.write(&WriteOptions::system(), command).await?;
+            }
+            Ok::<_, AdminError>(())
+        };
+        follow.await.map_err(|error| error.to_string())
+    }
+}

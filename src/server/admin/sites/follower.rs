@@ -1,0 +1,367 @@
+//! The task on the leader of a site: it waits at the centre for a change, and records how old the copy is.
+
+use std::time::Duration;
+
+use portcullis_client::Connection;
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::SiteStanding;
+use portcullis_cluster::{CentreLine, LineError, request};
+use portcullis_model::auth::{Instant, Timestamp};
+use portcullis_model::tasks::run_blocking;
+use portcullis_store::WriteOptions;
+use portcullis_store::command::{CopyStep, UpdateCopy};
+use portcullis_store::sites::{CopyDraft, CopyState, Following, StagedChange};
+use tokio::time::{MissedTickBehavior, interval};
+
+use super::feed::{MAX_WAIT, millis};
+use super::follow::connections;
+use super::logins::LoginReports;
+use super::pages::FIRST_PAGE_BYTES;
+use crate::admin::error::AdminError;
+use crate::admin::handle::Admin;
+
+const MIN_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// A centre that answers at once cannot make the site write more often than this.
+const MIN_ROUND: Duration = Duration::from_millis(100);
+/// While the line is down, the age is written this often. A restart with a lost clock forgets at most this time.
+const AGE_INTERVAL: Duration = Duration::from_secs(300);
+/// Another node of the centre can have newer data than one that is this stale.
+const MAX_STALENESS: Duration = Duration::from_secs(10);
+/// The wait of a poll while a node of the site has not confirmed the copy.
+const PENDING_WAIT: Duration = Duration::from_secs(2);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const HELD: &str = "the centre was restored from a backup, and this site keeps its copy until an admin runs \
+                               `portcullis site accept-restore` there";
+
+/// Why a round has failed.
+pub(super) enum RoundError {
+    /// The next round uses another connection.
+    Line(String),
+    /// As `Line`, but the line works, so the next poll tells the centre why.
+    Stuck(String),
+    /// The site cannot take the state with this digest, and waits for another.
+    Refused { digest: u64, why: String },
+    /// A write at the site has failed, so the follower must start again from the store.
+    Write(AdminError),
+}
+
+impl From<LineError> for RoundError {
+    fn from(error: LineError) -> Self {
+        Self::Line(error.to_string())
+    }
+}
+
+/// A state of the scope, and a moment at which it was current.
+#[derive(Clone)]
+pub(super) struct SeenScope {
+    pub(super) state: pb::ScopeState,
+    pub(super) sent_at: Instant,
+    pub(super) waited: Duration,
+}
+
+/// An update that the site has refused.
+struct RefusedUpdate {
+    digest: u64,
+    why: String,
+}
+
+pub(super) struct Follower<'a> {
+    pub(super) admin: &'a Admin,
+    /// The record as this task has last written it.
+    pub(super) following: Following,
+    /// A blocking thread has the draft while it compares a page.
+    pub(super) draft: Option<CopyDraft>,
+    pub(super) page_bytes: usize,
+    refused: Option<RefusedUpdate>,
+    /// Why the last attempt to update the copy has failed although the line has worked.
+    stuck: Option<String>,
+    /// The revision of a switch that some node or broker of the site can still lack.
+    pub(super) pending: Option<u64>,
+    /// The first poll of a connection does not wait, so that the age is right at once.
+    is_new_line: bool,
+    written_at: Instant,
+    logins: LoginReports,
+}
+
+impl<'a> Follower<'a> {
+    /// Returns only if a write at the site fails.
+    pub(super) async fn run(admin: &'a Admin, following: Following, report_interval: Duration) {
+        let mut nodes = connections(&following.endpoints, &admin.store.centre_credentials(&following));
+        // The sites spread over the nodes of the centre.
+        let spread = random_below(nodes.len() as u64) as usize;
+        nodes.rotate_left(spread);
+        let store = admin.store.clone();
+        let mut follower = Self {
+            admin,
+            draft: Some(run_blocking(move || CopyDraft::load(&store)).await),
+            page_bytes: FIRST_PAGE_BYTES,
+            refused: None,
+            stuck: None,
+            pending: Some(following.revision),
+            is_new_line: true,
+            written_at: admin.clock.instant(),
+            logins: LoginReports::new(report_interval),
+            following,
+        };
+
+        let mut backoff = MIN_BACKOFF;
+        for node in nodes.iter().cycle() {
+            let noted = match follower.use_node(node, &mut backoff).await {
+                Ok(()) => Ok(()),
+                Err(RoundError::Line(why) | RoundError::Refused { why, .. }) => follower.note_problem(why).await,
+                Err(RoundError::Stuck(why)) => {
+                    follower.stuck = Some(why.clone());
+                    follower.note_problem(why).await
+                }
+                Err(error @ RoundError::Write(_)) => Err(error),
+            };
+            back_off(backoff).await;
+            backoff = MAX_BACKOFF.min(backoff * 2);
+            if let Err(RoundError::Write(error)) = noted {
+                return tracing::warn!(%error, "copy of the centre not written");
+            }
+        }
+    }
+
+    /// Returns when another node of the centre should be tried.
+    async fn use_node(&mut self, node: &Connection, backoff: &mut Duration) -> Result<(), RoundError> {
+        let line = CentreLine::connect(node).await?;
+        self.is_new_line = true;
+        let mut ticks = interval(MIN_ROUND);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            let scope = self.poll(&line).await?;
+            let staleness = Duration::from_millis(scope.state.staleness_ms);
+            match self.take_news(&line, scope).await {
+                Err(RoundError::Refused { digest, why }) => {
+                    self.note_problem(why.clone()).await?;
+                    self.refused = Some(RefusedUpdate { digest, why });
+                }
+                other => other?,
+            }
+            *backoff = MIN_BACKOFF;
+            if staleness > MAX_STALENESS && self.following.endpoints.len() > 1 {
+                return Ok(());
+            }
+        }
+    }
+
+    pub(super) fn position(&self) -> pb::CopyPosition {
+        let state = &self.following.state;
+        pb::CopyPosition {
+            epoch: state.epoch,
+            revision: state.centre_revision,
+            is_held: state.is_held,
+            cluster_version: self.admin.store.cluster_version(),
+        }
+    }
+
+    async fn poll(&mut self, line: &CentreLine) -> Result<SeenScope, RoundError> {
+        if let Some(revision) = self.pending
+            && self.admin.is_in_force_here(revision).await
+        {
+            self.pending = None;
+        }
+        let copy = self.admin.store.copied_chain();
+        let max_offline_ms = copy.map_or(0, |copy| copy.max_offline_ms);
+        let state = &self.following.state;
+        let refusal = self.refused.as_ref().map(|refused| refused.why.clone());
+        let request = pb::PollSiteRequest {
+            position: Some(self.position()),
+            digest: state.digest,
+            refused_digest: self.refused.as_ref().map(|refused| refused.digest),
+            wait_ms: millis(self.next_wait(Duration::from_millis(max_offline_ms))),
+            age_ms: millis(self.admin.age_of_copy().unwrap_or_default()),
+            max_offline_ms,
+            is_pending: self.pending.is_some(),
+            has_erased_copy: state.is_deleted && self.pending.is_none(),
+            problem: refusal.or_else(|| self.stuck.take()).unwrap_or_default(),
+            cluster_id: self.admin.own_cluster_id(),
+            release: env!("CARGO_PKG_VERSION").to_owned(),
+            is_test: false,
+        };
+        let sent_at = self.admin.clock.instant();
+        let response = line.poll(request).await?;
+        self.is_new_line = false;
+        Ok(SeenScope {
+            state: response.scope.unwrap_or_default(),
+            sent_at,
+            waited: Duration::from_millis(response.waited_ms),
+        })
+    }
+
+    fn next_wait(&self, max_offline: Duration) -> Duration {
+        if self.is_new_line {
+            return Duration::ZERO;
+        }
+        let mut wait = MAX_WAIT;
+        if !max_offline.is_zero() {
+            wait = wait.min(max_offline / 4);
+        }
+        if self.pending.is_some() {
+            wait = wait.min(PENDING_WAIT);
+        }
+        if self.following.state.problem.is_none() {
+            wait = wait.min(self.logins.time_to_next());
+        }
+        wait
+    }
+
+    async fn take_news(&mut self, line: &CentreLine, scope: SeenScope) -> Result<(), RoundError> {
+        if !self.is_served(&scope).await? {
+            return Ok(());
+        }
+        let digest = scope.state.digest;
+        if let Some(refused) = self.refused.as_ref().filter(|refused| refused.digest == digest) {
+            return self.note_problem(refused.why.clone()).await;
+        }
+        self.refused = None;
+        if self.following.state.digest != Some(digest) {
+            return self.copy_pages(line, scope).await;
+        }
+        self.write(Vec::new(), CopyStep::Keep, self.confirmed(&scope)).await?;
+        let position = self.position();
+        Ok(self.logins.report(self.admin, line, position).await?)
+    }
+
+    /// Acts on an answer that has no state for this site.
+    pub(super) async fn is_served(&mut self, scope: &SeenScope) -> Result<bool, RoundError> {
+        let own = &self.following.state;
+        let theirs = &scope.state;
+        match theirs.standing() {
+            SiteStanding::Served if (theirs.epoch, theirs.revision) < (own.epoch, own.centre_revision) => Err(
+                RoundError::Stuck("the centre answers with an older state than the copy has".to_owned()),
+            ),
+            SiteStanding::Served => Ok(true),
+            SiteStanding::Held => {
+                if !own.is_held {
+                    let state = CopyState {
+                        is_held: true,
+                        ..self.aged()
+                    };
+                    self.write(Vec::new(), CopyStep::Keep, state).await?;
+                }
+                self.note_problem(HELD.to_owned()).await?;
+                Ok(false)
+            }
+            // The centre has just been told that the copy is erased, and there is nothing left to ask.
+            SiteStanding::Deleted if own.is_deleted && self.pending.is_none() => std::future::pending().await,
+            SiteStanding::Deleted if own.is_deleted => Ok(false),
+            SiteStanding::Deleted => {
+                let state = CopyState {
+                    is_deleted: true,
+                    ..CopyState::default()
+                };
+                self.write(Vec::new(), CopyStep::Erase, state).await?;
+                tracing::warn!("centre has deleted this site; copy erased");
+                Ok(false)
+            }
+            SiteStanding::Unspecified => Err(RoundError::Line(
+                "the answer of the centre has no state that this release knows".to_owned(),
+            )),
+        }
+    }
+
+    /// The state of a copy that is equal to this scope.
+    pub(super) fn confirmed(&self, scope: &SeenScope) -> CopyState {
+        let clock = &self.admin.clock;
+        let since_answer = clock.instant().since(scope.sent_at).saturating_sub(scope.waited);
+        let age_ms = millis(since_answer).saturating_add(scope.state.staleness_ms);
+        CopyState {
+            digest: Some(scope.state.digest),
+            confirmed_at: Timestamp(clock.now().0.saturating_sub(age_ms)),
+            age_ms,
+            epoch: scope.state.epoch,
+            centre_revision: scope.state.revision,
+            ..CopyState::default()
+        }
+    }
+
+    /// The present state with the present age.
+    pub(super) fn aged(&self) -> CopyState {
+        CopyState {
+            age_ms: millis(self.admin.age_of_copy().unwrap_or_default()),
+            ..self.following.state.clone()
+        }
+    }
+
+    /// Writes a problem when it begins, and then only as often as the age. The nodes of a centre can each fail in their own words.
+    async fn note_problem(&mut self, why: String) -> Result<(), RoundError> {
+        let known = self.following.state.problem.as_ref();
+        let since_write = self.admin.clock.instant().since(self.written_at);
+        let limit = self.admin.store.copied_chain().map_or(0, |copy| copy.max_offline_ms);
+        let age_interval = Duration::from_millis(limit / 10).clamp(Duration::from_secs(1), AGE_INTERVAL);
+        let is_same_kind = |known: &String| known.split(" at ").next() == why.split(" at ").next();
+        if known.is_some_and(is_same_kind) {
+            if since_write < age_interval || self.following.state.digest.is_none() && known == Some(&why) {
+                return Ok(());
+            }
+        } else {
+            tracing::warn!(error = why, "copy of the centre not updated");
+        }
+        let state = CopyState {
+            problem: Some(why),
+            ..self.aged()
+        };
+        self.write(Vec::new(), CopyStep::Keep, state).await
+    }
+
+    pub(super) async fn write(
+        &mut self,
+        changes: Vec<StagedChange>,
+        step: CopyStep,
+        state: CopyState,
+    ) -> Result<(), RoundError> {
+        let options = WriteOptions {
+            if_revision: Some(self.following.revision),
+            ..WriteOptions::system()
+        };
+        let command = UpdateCopy {
+            changes,
+            step,
+            state: state.clone(),
+        };
+        let written = self.admin.write(&options, command).await;
+        let revision = written.map_err(RoundError::Write)?.revision;
+        if self.following.state.problem.is_some() && state.problem.is_none() {
+            tracing::info!("centre answers again");
+        }
+        self.following.revision = revision;
+        self.following.state = state;
+        self.written_at = self.admin.clock.instant();
+        if step != CopyStep::Keep {
+            self.pending = Some(revision);
+        }
+        Ok(())
+    }
+}
+
+impl Admin {
+    /// Whether no node of this cluster, and no broker that polls one, still decides without a revision.
+    async fn is_in_force_here(&self, revision: u64) -> bool {
+        let answers = self
+            .ask_nodes(None, request::AwaitRevision { revision }, CONFIRM_TIMEOUT)
+            .await;
+        let silent: Vec<_> = answers.iter().filter(|answer| answer.result.is_err()).collect();
+        if silent.is_empty() {
+            return true;
+        }
+        let silences = self.cluster.silences().await.unwrap_or_default();
+        silent
+            .iter()
+            .all(|answer| self.cluster.time_left(answer.node, &silences).is_zero())
+    }
+}
+
+fn random_below(limit: u64) -> u64 {
+    getrandom::u64().unwrap_or(0) % limit.max(1)
+}
+
+/// Waits between half of a time and all of it, so that the sites of a centre do not come back together.
+#[expect(clippy::disallowed_methods, reason = "a backoff")]
+async fn back_off(time: Duration) {
+    let half = millis(time) / 2;
+    tokio::time::sleep(Duration::from_millis(half + random_below(half))).await;
+}
