@@ -16,6 +16,7 @@ const PROTOS: &[&str] = &[
     "portcullis/v1/denials.proto",
     "portcullis/v1/rule_sets.proto",
     "portcullis/v1/bans.proto",
+    "portcullis/v1/sites.proto",
     "portcullis/v1/configuration.proto",
     "portcullis/peer/v1/peer.proto",
 ];
@@ -36,6 +37,9 @@ const SECRET_MESSAGES: &[&str] = &[
     ".portcullis.v1.JoinToken",
     ".portcullis.v1.RootKey",
     ".portcullis.v1.Authenticator",
+    ".portcullis.v1.SiteWithToken",
+    ".portcullis.v1.FollowRequest",
+    ".portcullis.v1.FetchRecordsResponse",
     ".portcullis.peer.v1.RaftRequest",
     ".portcullis.peer.v1.SnapshotChunk",
     ".portcullis.peer.v1.LeaderRequest",

@@ -18,6 +18,7 @@ use super::pb::v1::login_client::LoginClient;
 use super::pb::v1::nodes_client::NodesClient;
 use super::pb::v1::operators_client::OperatorsClient;
 use super::pb::v1::rule_sets_client::RuleSetsClient;
+use super::pb::v1::sites_client::SitesClient;
 use super::pb::v1::users_client::UsersClient;
 use super::retry::Retry;
 
@@ -27,6 +28,14 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The limit for the services whose lists can exceed the default of tonic.
 const LARGE_RESPONSE_BYTES: usize = 64 << 20;
+/// A page of records has up to 1 MiB and one further record. The list of a deleted site's users can be longer.
+const SITES_RESPONSE_BYTES: usize = 16 << 20;
+const SITE_AGENT: &str = "portcullis-site";
+const SITE_CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
+/// The centre pings every 20 seconds. So these probes are sent only while the line is down, and show soon that it is back.
+const SITE_KEEPALIVE: Duration = Duration::from_secs(25);
+const SITE_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(3);
+const SITE_KEEPALIVE_RETRIES: u32 = 5;
 
 /// How to connect to a cluster.
 #[derive(Clone, Default)]
@@ -119,10 +128,31 @@ pub struct Client {
 impl Client {
     /// Connects to the first endpoint that accepts a connection.
     pub async fn connect(connection: &Connection) -> Result<Self, ClientError> {
+        Self::connect_with(connection, Ok).await
+    }
+
+    /// Like [`Self::connect`], for a site on a slow line. Its token takes the place of the API key.
+    pub async fn connect_as_site(connection: &Connection) -> Result<Self, ClientError> {
+        let for_slow_line = |endpoint: Endpoint| {
+            endpoint
+                .connect_timeout(SITE_CONNECT_TIMEOUT)
+                .tcp_keepalive(Some(SITE_KEEPALIVE))
+                .tcp_keepalive_interval(Some(SITE_KEEPALIVE_INTERVAL))
+                .tcp_keepalive_retries(Some(SITE_KEEPALIVE_RETRIES))
+                .user_agent(SITE_AGENT)
+                .map_err(|error| invalid("user agent", &deepest_cause(&error)))
+        };
+        Self::connect_with(connection, for_slow_line).await
+    }
+
+    async fn connect_with(
+        connection: &Connection,
+        adjust: fn(Endpoint) -> Result<Endpoint, ClientError>,
+    ) -> Result<Self, ClientError> {
         let credentialed = Credentialed::new(connection)?;
         let mut last = invalid("endpoints", "the list is empty");
         for url in &connection.endpoints {
-            match endpoint(connection, url)?.connect().await {
+            match adjust(endpoint(connection, url)?)?.connect().await {
                 Ok(channel) => {
                     let retry = Retry {
                         channel,
@@ -179,6 +209,10 @@ impl Client {
 
     pub fn bans(&self) -> BansClient<Service> {
         BansClient::new(self.service.clone())
+    }
+
+    pub fn sites(&self) -> SitesClient<Service> {
+        SitesClient::new(self.service.clone()).max_decoding_message_size(SITES_RESPONSE_BYTES)
     }
 
     pub fn configuration(&self) -> ConfigurationClient<Service> {

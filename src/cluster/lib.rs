@@ -9,6 +9,7 @@ mod backup;
 mod broadcast;
 mod bulk_writes;
 mod caller;
+mod centre_line;
 mod disk_space;
 mod error;
 mod forward;
@@ -51,6 +52,7 @@ pub use portcullis_client::pb::v1::{Hashing, NodeRole};
 
 pub use self::background::blocking_io;
 pub use self::broadcast::NodeServices;
+pub use self::centre_line::{CentreLine, LineError};
 pub use self::error::{ClusterError, ReadError};
 pub use self::handle::{Cluster, NodeAddresses, NodeSecrets};
 pub use self::init::FIRST_ADMIN_KEY_FILE;

@@ -115,6 +115,8 @@ requests! {
     ContinueBulkChange { id: String } -> () as 0;
     /// Asks for a part of the file with the passwords that an import has generated. At its end, the node forgets them.
     TakeImportPasswords { id: String, session: String, offset: u64 } -> Vec<u8> as 3;
+    /// Asks for the encoded `SiteContacts` of the node.
+    ReadSiteContacts {} -> Vec<u8> as 3;
 }
 
 impl NodeRequest {
@@ -158,6 +160,7 @@ impl NodeRequest {
             Self::Unlock(request) => Request::Unlock(request.name),
             Self::AwaitRevision(request) => Request::AwaitRevision(request.revision),
             Self::ReadSilences(_) => Request::ReadSilences(true),
+            Self::ReadSiteContacts(_) => Request::ReadSiteContacts(true),
             Self::RotateIdentity(_) => Request::RotateIdentity(true),
             Self::PrepareRootKey(request) => Request::PrepareRootKey(encode(&(request.id, request.key))?),
             Self::ReadRootKey(request) => Request::ReadRootKey(request.id),
@@ -199,6 +202,7 @@ impl NodeRequest {
             Request::Unlock(name) => Unlock { name }.into(),
             Request::AwaitRevision(revision) => AwaitRevision { revision }.into(),
             Request::ReadSilences(_) => ReadSilences {}.into(),
+            Request::ReadSiteContacts(_) => ReadSiteContacts {}.into(),
             Request::RotateIdentity(_) => RotateIdentity {}.into(),
             Request::PrepareRootKey(sent) => decode(&sent).map(|(id, key)| PrepareRootKey { id, key })?.into(),
             Request::ReadRootKey(id) => ReadRootKey { id }.into(),

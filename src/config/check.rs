@@ -109,6 +109,18 @@ pub(super) fn invalid_values(settings: &Settings) -> Vec<InvalidKey> {
     );
     let has_data_dir = !settings.node.data_dir.as_os_str().is_empty();
     problems.require(has_data_dir, "node.data_dir", "is empty");
+    let has_token = !settings.site.token_file.as_os_str().is_empty();
+    let has_centre = !settings.site.centre.is_empty();
+    problems.require(
+        has_token || !has_centre,
+        "site.token_file",
+        "is needed with `site.centre`",
+    );
+    problems.require(
+        has_centre || !has_token,
+        "site.centre",
+        "is needed with `site.token_file`",
+    );
     for problem in settings.telemetry.problems() {
         problems.add(&format!("telemetry.{}", problem.key), problem.why);
     }

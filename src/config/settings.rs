@@ -25,6 +25,7 @@ pub struct Settings {
     pub journal: portcullis_store::journal::Settings,
     pub backends: portcullis_backends::Settings,
     pub admin: portcullis_server::admin::Settings,
+    pub site: portcullis_server::admin::SiteSettings,
     pub hash: portcullis_hash::Settings,
     pub telemetry: portcullis_server::telemetry::Settings,
 }

@@ -61,10 +61,17 @@ pub(super) fn start(
         admin.clone(),
         Admin::keep_removing_expired_bans,
     ));
-    let state = (
-        login.clone(),
-        Duration::from_secs(settings.admin.last_login_interval_s.get().into()),
-    );
+    let login_interval = Duration::from_secs(settings.admin.last_login_interval_s.get().into());
+    set.spawn(supervise("waiting-sites", admin.clone(), Admin::keep_waking_sites));
+    let state = (admin.clone(), settings.node.data_dir.clone());
+    set.spawn(supervise("site-contacts", state, |(admin, folder)| {
+        admin.keep_site_contacts(folder)
+    }));
+    let state = (admin.clone(), settings.site.clone(), login_interval);
+    set.spawn(supervise("centre", state, |(admin, site, interval)| {
+        admin.keep_following(site, interval)
+    }));
+    let state = (login.clone(), login_interval);
     set.spawn(supervise("last-logins", state, |(login, interval)| {
         login.keep_recording_logins(interval)
     }));

@@ -11,7 +11,7 @@ use portcullis_cluster::{
 };
 use portcullis_hash::Hasher;
 use portcullis_model::auth::{AuthenticatorKey, AuthenticatorReport, BoxFuture, Clock, LoginActivity};
-use portcullis_server::admin::{BulkJobs, ImportJobs, RehashQueue};
+use portcullis_server::admin::{BulkJobs, ContactBook, ImportJobs, RehashQueue};
 use portcullis_server::audit::AuditLog;
 use portcullis_server::login::{LoginCaches, LoginLog, test_login};
 use portcullis_store::Store;
@@ -30,6 +30,7 @@ pub(super) struct LocalNode {
     pub(super) caches: Arc<LoginCaches>,
     pub(super) imports: Arc<ImportJobs>,
     pub(super) bulk_changes: Arc<BulkJobs>,
+    pub(super) site_contacts: Arc<ContactBook>,
     pub(super) weak_settings: Vec<String>,
     pub(super) adapters_url: String,
 }
@@ -115,6 +116,7 @@ impl LocalNode {
                 self.imports.repeat((*request.repetition).clone()).await?;
                 request.respond(())
             }
+            NodeRequest::ReadSiteContacts(request) => request.respond(self.site_contacts.encode(String::new())?),
             NodeRequest::ImportBadRows(request) => request.respond(self.imports.bad_rows(&request.id)),
         }
     }

@@ -79,7 +79,7 @@ impl Node {
         services: GuardedServices,
         pages: AppState,
     ) -> Result<Serving, NodeError> {
-        let monitoring = telemetry::routes(self.metric_sources(connections.clone()));
+        let monitoring = telemetry::routes(self.metric_sources(connections.clone(), services.admin().clone()));
         let mut routes = monitoring.clone();
 
         // JSON must be no way around the client certificates that the gRPC port demands.
@@ -100,7 +100,7 @@ impl Node {
             .map_err(start_error("cannot use `http.tls`"))
     }
 
-    fn metric_sources(&self, connections: Connections) -> telemetry::Sources {
+    fn metric_sources(&self, connections: Connections, admin: Admin) -> telemetry::Sources {
         let login = &self.login;
         let caches = login.caches.clone();
         telemetry::Sources {
@@ -112,6 +112,7 @@ impl Node {
             readmissions: login.log.readmissions.clone(),
             remembered: Arc::new(move || caches.counts()),
             guesses: login.caches.guesses.clone(),
+            sites: Arc::new(move || admin.site_samples()),
             authenticators: login.authenticators.clone(),
             connections,
             clock: login.clock.clone(),

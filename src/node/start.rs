@@ -179,6 +179,11 @@ impl PartsBuilder<'_> {
             clock.clone(),
         ));
 
+        if !settings.site.centre.is_empty() {
+            settings.site.read().map_err(NodeError::Start)?;
+            caches.copy_age.expect_centre();
+        }
+
         let context = Context {
             credential_cache,
             users: shared.clone(),
@@ -202,6 +207,7 @@ impl PartsBuilder<'_> {
             store: self.store.clone(),
             imports: Arc::default(),
             bulk_changes: Arc::default(),
+            site_contacts: Arc::default(),
             caches,
             weak_settings: settings.weak_settings(),
             adapters_url: self.listeners.adapters_url(settings),
@@ -240,6 +246,7 @@ impl PartsBuilder<'_> {
             bulk_changes: local.bulk_changes.clone(),
             audit: local.audit.clone(),
             guesses: local.caches.guesses.clone(),
+            site_contacts: local.site_contacts.clone(),
             first_admin: self.first_admin(cluster)?,
             dashboard_url: self.listeners.dashboard_url(self.settings),
         });

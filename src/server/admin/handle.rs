@@ -22,6 +22,7 @@ use crate::admin::error::AdminError;
 use crate::admin::nodes::first_admin::FirstAdmin;
 use crate::admin::operators::rate_limit::RateLimit;
 use crate::admin::operators::single_sign_on::ProviderLimits;
+use crate::admin::sites::{ContactBook, SiteFeed};
 use crate::admin::users::bulk::BulkJobs;
 use crate::admin::users::export::MAX_EXPORTS;
 use crate::admin::users::import::ImportJobs;
@@ -118,6 +119,8 @@ pub struct Admin {
     /// The authenticators that run on this node.
     pub(crate) reconciler: Weak<Reconciler>,
     pub(crate) login_caches: Weak<LoginCaches>,
+    pub(crate) site_feed: Arc<SiteFeed>,
+    pub(crate) site_contacts: Arc<ContactBook>,
 }
 
 /// The parts of a node that [`Admin`] works with.
@@ -130,6 +133,7 @@ pub struct AdminParts {
     pub bulk_changes: Arc<BulkJobs>,
     pub audit: Arc<AuditLog>,
     pub guesses: Arc<GuessLimiter>,
+    pub site_contacts: Arc<ContactBook>,
     pub first_admin: FirstAdmin,
     /// See [`Admin::dashboard_url`].
     pub dashboard_url: String,
@@ -146,6 +150,7 @@ impl Admin {
             bulk_changes,
             audit,
             guesses,
+            site_contacts,
             first_admin,
             dashboard_url,
         } = parts;
@@ -171,6 +176,8 @@ impl Admin {
             adapter_timeout: None,
             reconciler: Weak::new(),
             login_caches: Weak::new(),
+            site_feed: Arc::default(),
+            site_contacts,
         }
     }
 

@@ -23,6 +23,7 @@ mod rule_sets;
 mod rules;
 mod sealing;
 mod settings;
+mod sites;
 #[cfg(test)]
 mod tests;
 mod users;
@@ -75,6 +76,9 @@ pub use self::rule_sets::RuleSetList;
 pub use self::rules::ChainRulesPatch;
 pub use self::sealing::Seal;
 pub use self::settings::Settings;
+pub use self::sites::{
+    ContactBook, DEFAULT_MAX_OFFLINE, SiteCaller, SiteFilter, SitePatch, SiteSettings, copy_finding,
+};
 pub use self::users::bootstrap::Bootstrapper;
 pub use self::users::bulk::{
     BATCH_USERS, BatchRotation, BulkAction, BulkChange, BulkJobs, NodeBulkChange, PasswordColumns, SelectedUsers,

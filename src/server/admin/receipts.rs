@@ -31,7 +31,7 @@ enum ChangeEnd {
 impl Admin {
     /// A node's staleness counts from a moment at which it had all committed changes. For a node that lacks this one, that moment
     /// is before its last confirmation. So it stops deciding within `max_staleness` from then, unless it gets the change.
-    pub async fn receipt(&self, _: &Call<op::GetReceipt>, revision: u64) -> Result<Receipt, AdminError> {
+    pub async fn receipt(&self, call: &Call<op::GetReceipt>, revision: u64) -> Result<Receipt, AdminError> {
         self.require_finalised("receipts need").await?;
         if self.revision() < revision {
             self.ensure_linearizable().await?;
@@ -53,6 +53,7 @@ impl Admin {
         self.add_silent_nodes(&mut receipt, &silent).await;
         self.add_cut_off_brokers(&mut receipt);
         self.check_clocks(&mut receipt);
+        self.add_sites(&mut receipt, &call.scope).await?;
         Ok(receipt)
     }
 

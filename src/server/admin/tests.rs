@@ -117,6 +117,7 @@ impl TestNode {
                 bulk_changes: Arc::default(),
                 audit,
                 guesses,
+                site_contacts: Arc::default(),
                 first_admin,
                 dashboard_url: String::new(),
             }),

@@ -23,6 +23,7 @@ impl Configuration for Admin {
             settings: Some(cluster_settings::message(state.settings)),
             sign_in: state.sign_in.map(|view| sign_in::message(self, view)),
             chains: state.chains.into_iter().map(dumped).collect(),
+            sites: state.sites,
         };
         Ok(response.into())
     }
@@ -45,6 +46,7 @@ impl Configuration for Admin {
             settings,
             sign_in: sign_in::patch(sent.sign_in.unwrap_or_default()),
             chains,
+            sites: sent.sites,
             faults,
         };
         Ok(self.apply_configuration(&call, state, &request).await?.into())

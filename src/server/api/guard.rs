@@ -57,6 +57,14 @@ impl Guard {
         if path.starts_with("/grpc.health.") {
             self.cluster.note_health_check();
         }
+        if policy.is_some_and(admin::Policy::is_for_sites)
+            && let Some((token, address)) = bearer(headers).zip(address)
+            && let Some(site) = self.admin.authenticate_site(token, address)
+        {
+            let mut request = request;
+            request.extensions_mut().insert(site);
+            return Box::pin(pass_on(None, request, next)).await;
+        }
         let class = policy.map_or(AuditClass::Unrecorded, |policy| policy.class);
         let (checked, actor) = match authorize(path, policy, headers, find_caller, name, || self.cluster.ready()) {
             Ok(caller) if class == AuditClass::Unrecorded => return pass_on(caller, request, next).await,

@@ -22,6 +22,7 @@ mod rule_sets;
 mod server;
 mod settings;
 mod sign_in;
+mod sites;
 mod user_batches;
 mod user_files;
 mod users;

@@ -16,10 +16,11 @@ use portcullis_client::pb::v1::login_server::{Login as _, LoginServer};
 use portcullis_client::pb::v1::nodes_server::NodesServer;
 use portcullis_client::pb::v1::operators_server::OperatorsServer;
 use portcullis_client::pb::v1::rule_sets_server::RuleSetsServer;
+use portcullis_client::pb::v1::sites_server::SitesServer;
 use portcullis_client::pb::v1::users_server::{Users, UsersServer};
 use portcullis_client::pb::v1::{
     AuthenticateRequest, CreateUserRequest, audit_server, authenticators_server, bans_server, configuration_server,
-    denials_server, login_server, nodes_server, operators_server, rule_sets_server, users_server,
+    denials_server, login_server, nodes_server, operators_server, rule_sets_server, sites_server, users_server,
 };
 use portcullis_cluster::Cluster;
 use portcullis_cluster::net::{
@@ -56,6 +57,7 @@ const PUBLIC_SERVICES: &[&str] = &[
     rule_sets_server::SERVICE_NAME,
     bans_server::SERVICE_NAME,
     configuration_server::SERVICE_NAME,
+    sites_server::SERVICE_NAME,
 ];
 
 #[derive(Debug, thiserror::Error)]
@@ -246,6 +248,7 @@ fn admin_routes(admin: &Admin, max: usize) -> Routes {
         .add_service(service!(DenialsServer))
         .add_service(service!(RuleSetsServer))
         .add_service(service!(BansServer))
+        .add_service(service!(SitesServer))
         .add_service(service!(ConfigurationServer))
         .add_service(service!(NodesServer))
 }

@@ -56,11 +56,16 @@ impl Users for Admin {
             page_token: request.page_token,
             ..UserListRequest::default()
         };
+        let mut warnings = Vec::new();
+        if filter.is_by_logins() && filter.page_token.is_empty() {
+            warnings.extend(self.missing_logins_warning(&call).await);
+        }
         let list = self.list_users(&call, filter).await?;
         let response = pb::ListUsersResponse {
             users: list.users.into_iter().map(message).collect(),
             next_page_token: list.next_page_token,
             total_size: list.total_size,
+            warnings,
         };
         Ok(response.into())
     }

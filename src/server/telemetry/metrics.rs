@@ -21,6 +21,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use super::exposition::{Exposition, Labels};
 use super::logging::dropped_lines;
+use super::sites::SiteSamples;
 use super::undecided::{UndecidedCounts, UndecidedKind};
 
 /// Name with labels, type and help text of each metric.
@@ -70,6 +71,9 @@ portcullis_readmissions_total counter Logins of returning devices that Mosquitto
 portcullis_rehashes_total{result} counter Password hashes replaced by stronger ones (done) and postponed to the next login (dropped).
 portcullis_remembered{kind} gauge Verified passwords, logins for later questions about topics (rules), and clients that have logged in before, in the memory of this node.
 portcullis_sealed gauge Whether this node lacks the root key.
+portcullis_site_copy_age_seconds{site} gauge Time since the copy of a site was last up to date, in seconds. A site without a copy reports +Inf.
+portcullis_site_max_offline_seconds{site} gauge The age of its copy at which a site stops deciding, in seconds.
+portcullis_sites{state} gauge Sites of this centre: up_to_date, copying, new, failing, held, silent or expired.
 portcullis_snapshot_failing gauge Whether the last snapshot failed.
 portcullis_staleness_seconds gauge Maximum age of the data on this node, in seconds.
 portcullis_task_failures_total{task} counter Background tasks that panicked or ended with an error, and were restarted.
@@ -125,6 +129,7 @@ pub struct Sources {
     /// Counts verified passwords, and remembered logins.
     pub remembered: Arc<dyn Fn() -> RememberedCounts + Send + Sync>,
     pub guesses: Arc<GuessLimiter>,
+    pub sites: Arc<dyn Fn() -> SiteSamples + Send + Sync>,
     pub authenticators: Arc<Reconciler>,
     /// The connections of all ports.
     pub connections: Connections,
@@ -174,6 +179,7 @@ impl Sources {
         }
         self.add_connections(&mut exposition);
         self.add_key_expiry(&mut exposition);
+        (self.sites)().add_to(&mut exposition);
 
         let report = self.cluster.report();
         add_node(&mut exposition, &report);

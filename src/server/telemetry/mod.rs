@@ -6,11 +6,13 @@ mod log_queue;
 mod logging;
 mod metrics;
 mod settings;
+mod sites;
 mod traces;
 mod undecided;
 
 pub use self::logging::{LogFlush, start};
 pub use self::metrics::{AuthorizationCounts, DESCRIPTIONS as METRICS, RememberedCounts, Sources, routes};
 pub use self::settings::{Settings, SettingsError, TraceSettings};
+pub use self::sites::{CopyAgeSample, SiteSamples};
 pub use self::traces::{LoginSpan, Traces};
 pub use self::undecided::{UndecidedAt, UndecidedCounts, UndecidedKind};

@@ -19,6 +19,8 @@ pub trait Operation {
 pub(super) enum Roles {
     /// No API key is needed.
     Public,
+    /// Only the token of a site works, and no API key.
+    Site,
     /// `Client < Viewer < Editor < Admin`.
     AtLeast(Role),
     /// Every role except `Viewer`, who could otherwise test passwords.
@@ -44,6 +46,8 @@ pub enum AccessError {
     Role { has: Role, needs: Role },
     #[error("expires or is limited to addresses, so it cannot give access without these limits")]
     HasLimits,
+    #[error("is not the token of a site")]
+    NoSite,
     #[error("is limited to a chain")]
     Chain,
     #[error("is limited to a namespace")]
@@ -86,6 +90,11 @@ impl Policy {
         self.roles == Roles::Public
     }
 
+    /// Whether only sites call the operation.
+    pub fn is_for_sites(self) -> bool {
+        self.roles == Roles::Site
+    }
+
     /// Refuses a caller who may not call the operation on any target. So an interface can refuse before it reads the request.
     pub fn check(self, caller: &Caller) -> Result<(), AccessError> {
         self.check_role_and_scope(caller.role, &caller.scope)
@@ -95,6 +104,7 @@ impl Policy {
         let lacks = |needs| Err(AccessError::Role { has, needs });
         match self.roles {
             Roles::Public => Ok(()),
+            Roles::Site => Err(AccessError::NoSite),
             Roles::AtLeast(minimum) if has < minimum => lacks(minimum),
             Roles::Logins if has == Role::Viewer => lacks(Role::Client),
             Roles::UnlimitedAdmin if has < Role::Admin => lacks(Role::Admin),

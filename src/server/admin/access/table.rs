@@ -3,7 +3,7 @@
 use portcullis_model::auth::{AuthenticatorKey, UserOwner};
 use portcullis_store::Role::{Admin, Editor, Viewer};
 
-use super::policy::Roles::{AtLeast, Logins, Public, UnlimitedAdmin};
+use super::policy::Roles::{AtLeast, Logins, Public, Site, UnlimitedAdmin};
 use super::policy::{Operation, Policy};
 use super::target::{ChainName, Listener, Target, WholeCluster};
 use crate::audit::AuditClass::{Change, Read, Sensitive, Unrecorded};
@@ -94,8 +94,19 @@ operations! {
     ListVersions ["Authenticators/ListVersions"] on AuthenticatorKey: AtLeast(Viewer), Read;
     RestoreVersion ["Authenticators/Restore"] on AuthenticatorKey: AtLeast(Editor), Change;
 
+    ListSites ["Sites/List" "Sites/Get"] on WholeCluster: AtLeast(Viewer), Read, on_fresh_node;
+    // The token of a site reads password hashes, and never expires.
+    ManageSites [
+        "Sites/Create" "Sites/Update" "Sites/Rotate" "Sites/AcceptRestore"
+    ] on WholeCluster: UnlimitedAdmin, Change;
+    DeleteSite ["Sites/Delete"] on WholeCluster: AtLeast(Admin), Change;
+    // A centre decides about the users of a site for good.
+    FollowCentre ["Sites/Follow" "Sites/Unfollow"] on WholeCluster: UnlimitedAdmin, Change;
+    GetCopy ["Sites/GetCopy"] on WholeCluster: AtLeast(Viewer), Read;
+    CopyScope ["Sites/Poll" "Sites/Fetch" "Sites/ReportLogins"] on (): Site, Unrecorded;
+
     DumpConfiguration ["Configuration/Dump"] on WholeCluster: AtLeast(Viewer), Read;
-    // Cluster settings also need `UpdateSettings`, and sign-in settings `UpdateSignIn`.
+    // Cluster settings also need `UpdateSettings`, sign-in settings `UpdateSignIn`, and sites `ManageSites`.
     ApplyConfiguration ["Configuration/Apply"] on WholeCluster: AtLeast(Editor), Change;
 
     ListKeys ["Operators/List"] on WholeCluster: AtLeast(Admin), Sensitive;

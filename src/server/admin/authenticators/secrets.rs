@@ -4,6 +4,7 @@
 //! in the query of a URL (`query`). `x-former-secret` hides nothing, but the dumps of earlier releases have `******` for such a value.
 
 use portcullis_backends::{HIDDEN, OpenIdProvider, ParsedSettings, mask_constants, mask_query};
+use portcullis_model::auth::AuthenticatorRecord;
 use portcullis_model::fields::{KEEPS_SECRETS, Violation};
 use portcullis_model::text::byte_size;
 use portcullis_store::Role;
@@ -93,6 +94,19 @@ pub(crate) fn hide(settings: &str, schema: Option<&Value>, role: Role) -> String
         }
     });
     settings.to_string()
+}
+
+/// Whether the settings contain anything that is hidden from viewers.
+pub(crate) fn has_secrets(record: &AuthenticatorRecord) -> bool {
+    let schema = schema_of(&record.mechanism, &record.backend);
+    let (Some(schema), Ok(mut settings)) = (schema, serde_json::from_str::<Value>(&record.settings)) else {
+        return true;
+    };
+    let mut has_secrets = false;
+    visit_hidden(schema, "", &mut settings, None, &mut |hidden| {
+        has_secrets |= hidden.value != "" && hidden.mask.apply(hidden.value) != *hidden.value;
+    });
+    has_secrets
 }
 
 #[derive(Default)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use portcullis_client::pb::v1::planned_change::Action;
-use portcullis_client::pb::v1::{ApplyRequest, ApplyResponse, DeclaredRules};
+use portcullis_client::pb::v1::{ApplyRequest, ApplyResponse, DeclaredRules, Site};
 use portcullis_model::auth::{AuthenticatorFeed as _, ClusterSettings, GLOBAL_CHAIN, NoAuthenticator};
 use portcullis_model::fields::{Violation, closest};
 use portcullis_store::command::{ConfigurationStep, DeclaredObject, MatchedObject};
@@ -34,6 +34,7 @@ pub struct DeclaredState {
     pub settings: SettingsChange,
     pub sign_in: SignInPatch,
     pub chains: Vec<DeclaredChain>,
+    pub sites: Vec<Site>,
     /// What the interface found wrong; reported together with all other violations.
     pub faults: Vec<Violation>,
 }
@@ -197,6 +198,7 @@ impl Admin {
             }
             plan.chain(&path, chain)?;
         }
+        plan.sites(&state.sites)?;
         AdminError::unless_empty(plan.violations)?;
 
         names.extend(self.chains());

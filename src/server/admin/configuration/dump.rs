@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use portcullis_client::pb::v1::Site;
 use portcullis_model::auth::{AuthenticatorFeed as _, AuthenticatorRecord, ChainRules, Feature, RuleSet, RuleSetKey};
 use portcullis_store::Role;
 use serde_json::Value;
 
+use crate::admin::sites::declared_site;
 use crate::admin::{Admin, AdminError, AuthenticatorView, Call, SettingsView, SignInView, op};
 
 pub struct DumpedChain {
@@ -25,6 +27,7 @@ pub struct DumpedState {
     /// A cluster that has never changed these settings dumps none.
     pub sign_in: Option<SignInView>,
     pub chains: Vec<DumpedChain>,
+    pub sites: Vec<Site>,
 }
 
 impl Admin {
@@ -47,17 +50,22 @@ impl Admin {
         };
         let chains: Vec<_> = self.chains().into_iter().map(dump).collect();
         let settings = self.settings();
+        let sites = self.store.sites();
         Ok(DumpedState {
             revision: self.configuration_revision().min(seen).max(1),
             cluster_id: self.own_cluster_id(),
             settings,
             sign_in: Some(SignInView::of(self.store.sign_in())).filter(|view| view.revision > 0),
             chains,
+            sites: sites
+                .iter()
+                .map(|site| declared_site(&site.name, &site.terms))
+                .collect(),
         })
     }
 
     /// A revision has a meaning only together with this ID. A restored cluster has a new one.
-    pub(super) fn own_cluster_id(&self) -> String {
+    pub(crate) fn own_cluster_id(&self) -> String {
         self.cluster.cluster_id().unwrap_or_default()
     }
 
@@ -66,6 +74,8 @@ impl Admin {
         let mut revisions = vec![self.store.settings().revision, self.store.last_rule_set_deletion()];
         revisions.push(self.store.sign_in().revision);
         revisions.extend(self.store.version_revisions());
+        let sites = self.store.sites().into_iter().chain(self.store.deleted_sites());
+        revisions.extend(sites.map(|site| site.revision));
         revisions.extend(self.store.authenticators().iter().map(|record| record.revision));
         for chain in self.chains() {
             revisions.push(self.store.chain_rules(&chain).revision);

@@ -6,6 +6,7 @@ mod dump;
 mod plan;
 mod rules;
 mod sign_in;
+mod sites;
 
 pub use self::apply::{DeclaredChain, DeclaredState};
 pub use self::dump::DumpedChain;

@@ -30,6 +30,8 @@ impl Admin {
             findings.extend(check_node(node, list.leader_log_index, settings.max_staleness));
         }
         findings.extend(self.check_finalised(&list.nodes));
+        findings.extend(self.check_copy());
+        findings.extend(self.check_sites());
 
         let open_warnings = self.open_chain_warnings();
         findings.extend(check_open_chains(&open_warnings, &settings));
@@ -113,7 +115,9 @@ impl Admin {
 
     /// Checks the backend and the settings of each authenticator. Leaves out the warnings that are `reported` already.
     fn check_authenticators(&self, reported: &[String]) -> Vec<Finding> {
-        let rows = self.chain_status("");
+        let mut rows = self.chain_status("");
+        // A site lacks these on purpose, and has a finding of its own for them.
+        rows.retain(|(view, _)| !self.is_withheld(&view.record.key));
         let mut findings = check_backends(&rows);
         for (view, _) in &rows {
             let about = view.name();

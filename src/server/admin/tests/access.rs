@@ -308,6 +308,13 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- --- --- yyy --y" Change RotateRootKey => admin.rotate_root_key(call, false).await;
         "--- --- --- y-- --y" Sensitive ExportRootKey => admin.export_root_key(call).await;
 
+        "--- y-- y-- yyy yyy" Read ListSites => admin.list_sites(call, &Default::default()).await;
+        "--- --- --- y-- --y" Change ManageSites => admin.rotate_site(call, "nobody", Duration::ZERO).await;
+        "--- --- --- yyy --y" Change DeleteSite => admin.delete_site(call, "nobody").await;
+        "--- --- --- y-- --y" Change FollowCentre => admin.unfollow_centre(call).await;
+        "--- y-- y-- yyy yyy" Read GetCopy => admin.get_copy(call);
+        "--- --- --- --- ---" Unrecorded CopyScope => done(call);
+
         "--- y-- y-- yyy yyy" Read ListChanges => admin.list_changes(call, &Default::default()).await;
         "--- --- --- yyy --y" Read ReadAudit => done(admin.audit_events(call, &Default::default()).await);
         "yyy yyy yyy yyy yyy" Unrecorded CheckHealth => done(call);

@@ -9,7 +9,7 @@ use std::{fs, io};
 
 use portcullis_backends::{Bootstrap, bootstrap_of};
 use portcullis_client::pb::v1::ImportUsersProgress;
-use portcullis_model::auth::{AuthenticatorFeed as _, AuthenticatorKey};
+use portcullis_model::auth::{AuthenticatorFeed as _, AuthenticatorKey, UserDirectory as _};
 use rustix::fs::{Mode, OFlags};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -71,6 +71,9 @@ impl Bootstrapper {
             };
             let owner = &record.key;
             let revision = record.revision;
+            if self.admin.store.is_copied(&owner.chain) {
+                continue;
+            }
             if self.invalid.get(owner) == Some(&revision) || self.is_imported(owner, &bootstrap) {
                 continue;
             }

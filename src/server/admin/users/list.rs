@@ -115,6 +115,13 @@ pub struct UserListRequest {
     pub page_token: String,
 }
 
+impl UserListRequest {
+    /// Whether the last logins decide which users are selected.
+    pub const fn is_by_logins(&self) -> bool {
+        self.unused_for.is_some() || self.uses_old_password
+    }
+}
+
 /// A page of users, sorted by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UserList {

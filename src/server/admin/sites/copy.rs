@@ -1,0 +1,169 @@
+//! What a site says about its own copy: in the API, in findings and in metrics.
+
+use std::time::Duration;
+
+use portcullis_client::pb::v1::finding::Severity;
+use portcullis_client::pb::v1::{self as pb, Finding};
+use portcullis_model::auth::{
+    AuthenticatorFeed as _, AuthenticatorKey, AuthenticatorRecord, UserDirectory as _, parse_address,
+};
+use portcullis_model::fields::rough_duration;
+use portcullis_store::sites::SiteTerms;
+
+use super::definitions::declared_site;
+use crate::admin::access::{Call, op};
+use crate::admin::error::AdminError;
+use crate::admin::handle::Admin;
+use crate::telemetry::CopyAgeSample;
+
+/// The `check` of the findings about the copy.
+const CHECK: &str = "centre";
+
+impl Admin {
+    pub fn get_copy(&self, _: &Call<op::GetCopy>) -> Result<pb::SiteCopy, AdminError> {
+        self.own_copy()
+            .ok_or_else(|| AdminError::not_found("centre", "of this cluster"))
+    }
+
+    /// `None` unless this cluster is a site with a copy.
+    pub(super) fn age_of_copy(&self) -> Option<Duration> {
+        let following = self.store.following()?;
+        self.login_caches.upgrade()?.copy_age.of(&following, &*self.clock)
+    }
+
+    /// `None` unless this cluster is a site.
+    pub(crate) fn own_copy(&self) -> Option<pb::SiteCopy> {
+        let following = self.store.following()?;
+        let state = &following.state;
+        let copy = self.store.copied_chain();
+        let mut site = pb::Site {
+            name: following.site.clone(),
+            ..pb::Site::default()
+        };
+        if let Some(copy) = &copy {
+            let terms = SiteTerms {
+                scope: copy.scope.clone(),
+                secrets_of: Vec::new(),
+                max_offline_ms: copy.max_offline_ms,
+            };
+            site = declared_site(&following.site, &terms);
+        }
+        let age = self.age_of_copy();
+        let limit = copy.map(|copy| Duration::from_millis(copy.max_offline_ms));
+        let (received_records, expected_records) = state.progress.unwrap_or_default();
+        Some(pb::SiteCopy {
+            site: Some(site),
+            endpoints: following.endpoints.clone(),
+            age: age.map(Into::into),
+            centre_revision: state.centre_revision,
+            is_deciding: age.zip(limit).is_some_and(|(age, limit)| age <= limit),
+            problem: state.problem.clone().unwrap_or_default(),
+            records: self.store.copied_records(),
+            received_records,
+            expected_records,
+            is_deleted: state.is_deleted,
+            warnings: self.copy_warnings(&following.endpoints),
+        })
+    }
+
+    fn copy_warnings(&self, endpoints: &[String]) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if endpoints.iter().any(|endpoint| is_plain_and_remote(endpoint)) {
+            warnings.push("the token and the password hashes cross the line without TLS: use `https://`".to_owned());
+        }
+        for record in self.store.authenticators() {
+            if record.enabled && record.settings == AuthenticatorRecord::WITHHELD {
+                let id = record.key.id;
+                warnings.push(format!(
+                    "`{id}` fails here, because the centre does not send its secrets"
+                ));
+            }
+        }
+        warnings
+    }
+
+    pub(crate) fn is_withheld(&self, key: &AuthenticatorKey) -> bool {
+        let is_withheld = |record: AuthenticatorRecord| record.settings == AuthenticatorRecord::WITHHELD;
+        self.store.is_copied(&key.chain) && self.store.authenticator(key).is_some_and(is_withheld)
+    }
+
+    /// The first finding says how old the copy is. Reads memory only.
+    pub(crate) fn check_copy(&self) -> Vec<Finding> {
+        let Some(copy) = self.own_copy() else {
+            let found = "the configuration names a centre that is not followed yet, so no login is decided";
+            let finding = Finding::new(Severity::Failure, CHECK, "site", found, "See the log of the leader.");
+            return Vec::from_iter(self.has_configured_centre().then_some(finding));
+        };
+        let mut findings = vec![copy_finding(&copy)];
+        let about = site_name(&copy);
+        let warning = |found: &String| Finding::new(Severity::Warning, CHECK, &about, found, "");
+        findings.extend(copy.warnings.iter().map(warning));
+        findings
+    }
+
+    pub(super) fn own_copy_sample(&self) -> Option<CopyAgeSample> {
+        let limit = self.store.copied_chain().map_or(0, |copy| copy.max_offline_ms);
+        Some(CopyAgeSample {
+            site: self.store.following()?.site.clone(),
+            age: self.age_of_copy(),
+            max_offline: Duration::from_millis(limit),
+        })
+    }
+}
+
+fn site_name(copy: &pb::SiteCopy) -> String {
+    format!("site {}", copy.site.as_ref().map_or("", |site| &site.name))
+}
+
+/// Says in one sentence how a site stands.
+pub fn copy_finding(copy: &pb::SiteCopy) -> Finding {
+    let duration = |time: pbjson_types::Duration| Duration::try_from(time).unwrap_or_default();
+    let limit = copy.site.as_ref().and_then(|site| site.max_offline).map(duration);
+    let finding =
+        |severity, found: String, advice: &str| Finding::new(severity, CHECK, &site_name(copy), found, advice);
+    if copy.is_deleted {
+        let found = "the centre has deleted this site, and its copy is erased".to_owned();
+        let advice = "Follow the centre with a new token, or run `portcullis site unfollow`.";
+        return finding(Severity::Failure, found, advice);
+    }
+
+    let mut details = String::new();
+    if copy.expected_records > 0 {
+        let received = copy.received_records.min(copy.expected_records);
+        details += &format!("; it has received {received} of {} records", copy.expected_records);
+    }
+    if !copy.problem.is_empty() {
+        details += &format!("; {}", copy.problem);
+    }
+    let (Some(age), Some(limit)) = (copy.age.map(duration), limit) else {
+        let found = format!("its first copy is not complete, so it decides no login yet{details}");
+        return finding(Severity::Failure, found, "");
+    };
+    let shown_age = rough_duration(age);
+    if !copy.is_deciding {
+        let limit = rough_duration(limit);
+        let found =
+            format!("its copy is {shown_age} old, beyond the limit of {limit}, so it decides no login{details}");
+        let advice = "Check the line and the clock. `portcullis site unfollow` makes the copy the site's own.";
+        return finding(Severity::Failure, found, advice);
+    }
+    if details.is_empty() {
+        let found = format!(
+            "its copy was up to date {shown_age} ago, and lasts {} without the line",
+            rough_duration(limit)
+        );
+        return finding(Severity::Ok, found, "");
+    }
+    let left = rough_duration(limit.saturating_sub(age));
+    let found = format!("its copy is {shown_age} old, and it decides for another {left}{details}");
+    finding(Severity::Warning, found, "")
+}
+
+fn is_plain_and_remote(endpoint: &str) -> bool {
+    let Ok(uri) = endpoint.parse::<http::Uri>() else {
+        return false;
+    };
+    let host = uri.host().unwrap_or_default();
+    let is_local = host == "localhost" || parse_address(host).is_some_and(|address| address.is_loopback());
+    uri.scheme_str() == Some("http") && !is_local
+}

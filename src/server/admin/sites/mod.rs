@@ -1,0 +1,53 @@
+//! Sites, from both sides. [`portcullis_store::sites`] explains how a copy is compared and switched.
+//!
+//! | At the centre | |
+//! |---|---|
+//! | `definitions`, `advice` | Operators create and change sites, and learn what works differently there |
+//! | `tokens`, `feed`, `waiting` | A site calls, and waits for a change of its scope |
+//! | `contacts`, `overview`, `receipts` | What those calls say about each site. No call is written through Raft |
+//!
+//! | At a site | |
+//! |---|---|
+//! | `follow`, `settings` | An operator or the configuration names the centre |
+//! | `follower`, `pages`, `logins` | The leader keeps the copy equal to the scope, and reports last logins |
+//! | `copy` | How old the copy is |
+//!
+//! # A site never allows more than its centre
+//!
+//! | Where it could | What prevents it |
+//! |---|---|
+//! | It has no copy, an old one, or half of two | `login/copy_age.rs` |
+//! | A name outside the scope reaches a later authenticator, or a certificate has no user | `ScopeGuard` in the backends |
+//! | A question has only such a name | `permissions/forgotten.rs` |
+//! | A login falls back from a tenant whose users it lacks | `Store::has_users` |
+//! | It lacks a secret, a file or the line to a backend | Each copied authenticator denies when it fails |
+//! | A listener has no chain there, or a broker names another tenant | `Decider::choose_at_site` |
+//! | A record has a field that it does not know | `CopiedRecord::decode`, and `pages.rs` for settings |
+//! | An operator of the site changes the copy | `check_own_write` in the store |
+//! | The centre was restored | `feed.rs` holds the site |
+//!
+//! `login/tests/model/sites.rs` compares the answers of both after random changes.
+
+mod advice;
+mod contacts;
+mod copy;
+mod definitions;
+mod feed;
+mod follow;
+mod follower;
+mod logins;
+mod overview;
+mod pages;
+mod receipts;
+mod settings;
+mod tokens;
+mod waiting;
+
+pub use self::contacts::ContactBook;
+pub use self::copy::copy_finding;
+pub use self::definitions::{DEFAULT_MAX_OFFLINE, SitePatch};
+pub(super) use self::definitions::{check_terms, declared_site, terms_of};
+pub use self::overview::SiteFilter;
+pub use self::settings::SiteSettings;
+pub use self::tokens::SiteCaller;
+pub(super) use self::waiting::SiteFeed;

@@ -1,0 +1,127 @@
+//! The `Sites` service.
+
+use portcullis_client::pb::v1 as pb;
+use portcullis_client::pb::v1::sites_server::Sites;
+use portcullis_model::text::non_empty;
+use tonic::{Request, Status};
+
+use super::convert::{RpcResult, duration_from, optional_duration, required, revision_from, with_caller};
+use super::error::unauthenticated;
+use super::mask::UpdateMask;
+use crate::admin::{Admin, AdminError, SiteCaller, SiteFilter, SitePatch, WholeCluster, op};
+
+const UPDATABLE: [&str; 5] = ["chain", "namespace", "groups", "secrets_of", "max_offline"];
+
+#[tonic::async_trait]
+impl Sites for Admin {
+    async fn list(&self, request: Request<pb::ListSitesRequest>) -> RpcResult<pb::ListSitesResponse> {
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::ListSites, caller, WholeCluster)?;
+        let filter = SiteFilter {
+            contains: request.contains,
+            page_size: request.page_size,
+            page_token: request.page_token,
+        };
+        Ok(self.list_sites(&call, &filter).await?.into())
+    }
+
+    async fn get(&self, request: Request<pb::GetSiteRequest>) -> RpcResult<pb::Site> {
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::ListSites, caller, WholeCluster)?;
+        Ok(self.get_site(&call, &request.name).await?.into())
+    }
+
+    async fn create(&self, request: Request<pb::CreateSiteRequest>) -> RpcResult<pb::SiteWithToken> {
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::ManageSites, caller, WholeCluster)?;
+        let site = required(request.site, "site").map_err(AdminError::from)?;
+        Ok(self.create_site(&call, &site).await?.into())
+    }
+
+    async fn update(&self, request: Request<pb::UpdateSiteRequest>) -> RpcResult<pb::Site> {
+        let (caller, request) = with_caller(request)?;
+        let call = self
+            .call(op::ManageSites, caller, WholeCluster)?
+            .if_revision(revision_from(request.if_revision));
+        let site = required(request.site, "site").map_err(AdminError::from)?;
+        let paths = request.update_mask.unwrap_or_default().paths;
+        let mut mask = UpdateMask::new(&paths, &UPDATABLE);
+        let max_offline = site.max_offline.map(|time| duration_from(time, "max_offline"));
+        let patch = SitePatch {
+            chain: mask.changed("chain", site.chain),
+            namespace: mask.changed("namespace", site.namespace),
+            groups: mask.changed("groups", site.groups),
+            secrets_of: mask.changed("secrets_of", site.secrets_of),
+            max_offline: mask.replaced("max_offline", max_offline),
+        };
+        AdminError::unless_empty(mask.violations)?;
+        Ok(self.update_site(&call, &site.name, patch).await?.into())
+    }
+
+    async fn rotate(&self, request: Request<pb::RotateSiteRequest>) -> RpcResult<pb::SiteWithToken> {
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::ManageSites, caller, WholeCluster)?;
+        let overlap = optional_duration(request.overlap, "overlap").map_err(AdminError::from)?;
+        Ok(self
+            .rotate_site(&call, &request.name, overlap.unwrap_or_default())
+            .await?
+            .into())
+    }
+
+    async fn delete(&self, request: Request<pb::DeleteSiteRequest>) -> RpcResult<pb::DeleteSiteResponse> {
+        let (caller, request) = with_caller(request)?;
+        let call = self
+            .call(op::DeleteSite, caller, WholeCluster)?
+            .if_revision(revision_from(request.if_revision));
+        Ok(self.delete_site(&call, &request.name).await?.into())
+    }
+
+    async fn accept_restore(&self, request: Request<pb::AcceptRestoreRequest>) -> RpcResult<pb::AcceptRestoreResponse> {
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::ManageSites, caller, WholeCluster)?;
+        let revision = Self::accept_restore(self, &call, non_empty(request.name)).await?;
+        Ok(pb::AcceptRestoreResponse { revision }.into())
+    }
+
+    async fn follow(&self, request: Request<pb::FollowRequest>) -> RpcResult<pb::SiteCopy> {
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::FollowCentre, caller, WholeCluster)?;
+        Ok(self.follow_centre(&call, &request).await?.into())
+    }
+
+    async fn unfollow(&self, request: Request<pb::UnfollowRequest>) -> RpcResult<pb::UnfollowResponse> {
+        let (caller, _) = with_caller(request)?;
+        let call = self.call(op::FollowCentre, caller, WholeCluster)?;
+        let revision = self.unfollow_centre(&call).await?;
+        Ok(pb::UnfollowResponse { revision }.into())
+    }
+
+    async fn get_copy(&self, request: Request<pb::GetCopyRequest>) -> RpcResult<pb::SiteCopy> {
+        let (caller, _) = with_caller(request)?;
+        let call = self.call(op::GetCopy, caller, WholeCluster)?;
+        Ok(Self::get_copy(self, &call)?.into())
+    }
+
+    async fn poll(&self, request: Request<pb::PollSiteRequest>) -> RpcResult<pb::PollSiteResponse> {
+        let (site, request) = with_site(request)?;
+        Ok(self.answer_poll(&site, request).await?.into())
+    }
+
+    async fn fetch(&self, request: Request<pb::FetchRecordsRequest>) -> RpcResult<pb::FetchRecordsResponse> {
+        let (site, request) = with_site(request)?;
+        Ok(self.answer_fetch(&site, request).await?.into())
+    }
+
+    async fn report_logins(&self, request: Request<pb::ReportLoginsRequest>) -> RpcResult<pb::ReportLoginsResponse> {
+        let (site, request) = with_site(request)?;
+        self.take_logins(&site, request).await?;
+        Ok(pb::ReportLoginsResponse {}.into())
+    }
+}
+
+/// Splits a request into its site, which the guard has identified, and its message.
+fn with_site<T>(mut request: Request<T>) -> Result<(SiteCaller, T), Status> {
+    let site = request.extensions_mut().remove::<SiteCaller>();
+    let site = site.ok_or_else(|| unauthenticated("this call needs the token of a site"))?;
+    Ok((site, request.into_inner()))
+}
