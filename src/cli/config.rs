@@ -42,7 +42,7 @@ pub(super) fn run(command: ConfigCommand, global: &GlobalOptions) -> anyhow::Res
     };
     let file = file.or(options.config);
     let checked = config::load(file.as_deref()).map_err(anyhow::Error::from);
-    if let Err(error) = checked.and_then(|settings| check_tls(&settings)) {
+    if let Err(error) = checked.and_then(|settings| check_tls(&settings).and_then(|()| check_site(&settings))) {
         report(&error, global.output);
         return Ok(ExitCode::from(INVALID_CONFIGURATION));
     }
@@ -56,6 +56,13 @@ pub(super) fn run(command: ConfigCommand, global: &GlobalOptions) -> anyhow::Res
         ),
     })?;
     Ok(ExitCode::SUCCESS)
+}
+
+fn check_site(settings: &Settings) -> anyhow::Result<()> {
+    if !settings.site.centre.is_empty() {
+        settings.site.read().map_err(anyhow::Error::msg)?;
+    }
+    Ok(())
 }
 
 fn check_tls(settings: &Settings) -> anyhow::Result<()> {

@@ -43,6 +43,7 @@ mod serve;
 mod settings;
 mod setup_token;
 mod sign_in;
+mod sites;
 mod status;
 mod users;
 

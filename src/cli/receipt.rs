@@ -1,21 +1,24 @@
 //! `--wait`: prints which nodes refuse a revoked client, and until when the others can still accept it.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::Args;
 use portcullis_client::pb::v1::{GetReceiptRequest, Receipt};
-use portcullis_server::words::{nodes_of_receipt, receipt_remarks};
+use portcullis_server::words::{nodes_of_receipt, receipt_remarks, silent_sites, sites_of_receipt};
 use serde::Serialize;
 
 use super::options::GlobalOptions;
 use super::output::{count, time};
 
-/// The exit code if a node is silent. The change is stored all the same.
+/// The exit code if a node or a site is silent. The change is stored all the same.
 const UNCONFIRMED: u8 = 3;
+/// A receipt waits for silent nodes, and then for sites.
+const RECEIPT_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Args, Clone, Copy, Debug)]
 pub(super) struct Wait {
-    /// Ask each node whether it has the change; exit with 3 if one is silent
+    /// Ask each node and site whether it has the change; exit with 3 if one is silent
     #[arg(long)]
     wait: bool,
 }
@@ -55,7 +58,7 @@ impl Wait {
             receipt: &receipt,
         };
         global.show(&both, |_| format!("{text}\n{}", describe(&receipt, effect)))?;
-        if receipt.silent_nodes.is_empty() {
+        if receipt.silent_nodes.is_empty() && receipt.silent_sites.is_empty() {
             Ok(ExitCode::SUCCESS)
         } else {
             Ok(ExitCode::from(UNCONFIRMED))
@@ -64,7 +67,7 @@ impl Wait {
 }
 
 async fn fetch_receipt(global: &GlobalOptions, revision: u64) -> anyhow::Result<Receipt> {
-    let mut users = global.connect().await?.users();
+    let mut users = global.connect_with_timeout(RECEIPT_TIMEOUT).await?.users();
     Ok(users.get_receipt(GetReceiptRequest { revision }).await?.into_inner())
 }
 
@@ -94,6 +97,12 @@ fn describe(receipt: &Receipt, effect: &str) -> String {
     if receipt.brokers_may_accept_until.is_some() {
         let until = promised_time(receipt.brokers_may_accept_until);
         text += &format!("\nA Mosquitto that reaches no node can still accept until {until}.");
+    }
+    for sentence in sites_of_receipt(receipt)
+        .into_iter()
+        .chain(silent_sites(receipt, promised_time))
+    {
+        text += &format!("\n{sentence}");
     }
     text
 }

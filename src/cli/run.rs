@@ -29,6 +29,7 @@ use super::output::{OutputFormat, note, print_verbatim};
 use super::rules::{self, RulesCommand};
 use super::secrets::{self, SecretsCommand};
 use super::settings::{self, SettingsCommand};
+use super::sites::{self, SiteCommand};
 use super::users::{self, UserCommand};
 use super::{addresses, bans, configuration, doctor, help, layout, migrate, namespaces, revocations, serve, status};
 
@@ -98,6 +99,9 @@ Exit codes: 0 stopped by a signal, 1 cannot start, 70 failed while running, 78 i
     /// Form a cluster, and manage its nodes
     #[command(subcommand)]
     Cluster(ClusterCommand),
+    /// Manage sites, which decide at the edge while their line is down
+    #[command(subcommand)]
+    Site(SiteCommand),
     /// Show and change the settings of the cluster
     #[command(subcommand)]
     Settings(SettingsCommand),
@@ -241,6 +245,7 @@ fn run(command: RootCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode>
         RootCommand::Config(command) => config::run(command, global),
         RootCommand::Context(command) => contexts::run(command, global),
         RootCommand::Cluster(command) => call(global, nodes::run(command, global)),
+        RootCommand::Site(command) => call(global, sites::run(command, global)),
         RootCommand::Settings(command) => call(global, settings::run(command, global)),
         RootCommand::Authenticator(command) => call(global, authenticators::run(command, global)),
         RootCommand::User(command) => call(global, users::run(command, global)),

@@ -124,6 +124,7 @@ pub(super) async fn run(global: &GlobalOptions, wait: Option<Duration>, absence:
         .filter(|finding| is_shown_warning(finding) || is_excused(finding));
     let warnings: Vec<_> = warnings.collect();
     let root_key = findings.clone().find(|finding| finding.about == "root key");
+    let of_sites: Vec<_> = findings.clone().filter(is_good_site).collect();
     let outages: Vec<_> = findings
         .filter(|finding| is_outage(finding, &members) && !is_excused(finding))
         .collect();
@@ -144,7 +145,12 @@ pub(super) async fn run(global: &GlobalOptions, wait: Option<Duration>, absence:
         if let Some(Finding { found, .. }) = root_key {
             print(&format!("\nroot key: {found}"))?;
         }
-        let is_in_doubt = warnings.iter().any(|finding| finding.check == "backend");
+        for Finding { about, found, .. } in of_sites {
+            print(&format!("{about}: {found}"))?;
+        }
+        let is_in_doubt = warnings
+            .iter()
+            .any(|finding| ["backend", "centre"].contains(&finding.check.as_str()));
         let backends = if is_in_doubt {
             "no backend is down"
         } else {
@@ -163,7 +169,7 @@ pub(super) async fn run(global: &GlobalOptions, wait: Option<Duration>, absence:
         about, found, advice, ..
     } in outages.iter().chain(&warnings)
     {
-        note(&format!("{about}: {found}. {advice}"));
+        note(format!("{about}: {found}. {advice}").trim_end());
     }
     Ok(exit_code(
         wait.is_some() || (outages.is_empty() && !members.nodes.is_empty()),
@@ -184,7 +190,7 @@ async fn wait_until_ready(
         let details = StatusDetails::read(&client).await?;
         // The first list can lack a new node itself. Only a member returns the details, so this list is complete.
         let members = ready_members(&client, started, absence).await?;
-        require_one_cluster(&client).await?;
+        require_cluster_and_copy(&client).await?;
         anyhow::Ok(ClusterOverview {
             client,
             members,
@@ -222,9 +228,15 @@ async fn ready_members(client: &Client, started: Instant, absence: Absence) -> a
     Ok(members)
 }
 
-/// Fails if initial nodes have formed another cluster. They are no members, but clients reach them.
-async fn require_one_cluster(client: &Client) -> anyhow::Result<()> {
+/// Fails at a site that decides no login, and if initial nodes have formed another cluster. They are no members, but clients reach them.
+async fn require_cluster_and_copy(client: &Client) -> anyhow::Result<()> {
     for finding in client.nodes().diagnose(DiagnoseRequest {}).await?.into_inner().findings {
+        ensure!(
+            finding.check != "centre" || finding.severity() != Severity::Failure,
+            "{}: {}",
+            finding.about,
+            finding.found
+        );
         ensure!(
             finding.check != "members" || finding.severity() != Severity::Failure,
             "{} {}. {}",
@@ -241,7 +253,17 @@ fn is_shown_warning(finding: &Finding) -> bool {
     if finding.check == "clock" {
         return finding.severity() == Severity::Failure;
     }
-    finding.severity() == Severity::Warning && ["keys", "brokers", "backend", "links"].contains(&finding.check.as_str())
+    // A site that is down is no outage of its centre.
+    if finding.check == "sites" {
+        return finding.severity() != Severity::Ok;
+    }
+    let checks = ["keys", "brokers", "backend", "links", "centre"];
+    finding.severity() == Severity::Warning && checks.contains(&finding.check.as_str())
+}
+
+/// Whether a finding says that the copy of this site, or those of some sites of this centre, are in order.
+fn is_good_site(finding: &Finding) -> bool {
+    finding.severity() == Severity::Ok && ["centre", "sites"].contains(&finding.check.as_str())
 }
 
 /// Whether a node or a backend does not work now. `doctor` also reports what may fail later.
@@ -252,7 +274,7 @@ fn is_outage(finding: &Finding, members: &ListNodesResponse) -> bool {
     };
     finding.severity() == Severity::Failure
         && match finding.check.as_str() {
-            "node" | "members" | "snapshot" | "audit" | "backend" => true,
+            "node" | "members" | "snapshot" | "audit" | "backend" | "centre" => true,
             "disk" => refuses_writes(),
             _ => false,
         }

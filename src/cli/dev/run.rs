@@ -6,6 +6,8 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
+use portcullis_client::pb::v1::{Finding, GetCopyRequest};
+use portcullis_server::admin::copy_finding;
 use tokio::signal::unix::SignalKind;
 
 use super::discovery::{Announcement, DEFAULT_FOLDER, require_stopped};
@@ -127,6 +129,13 @@ async fn start_cluster(
         state.dashboard_url = first.dashboard_url();
     }
     state.write(&layout.folder)?;
+    // A site cannot create the demo user, because its chain is a copy.
+    if let Ok(copy) = client.sites().get_copy(GetCopyRequest {}).await {
+        DevState::set_ready(&layout.folder, true)?;
+        let Finding { about, found, .. } = copy_finding(copy.get_ref());
+        print(&format!("{about}: {found}\n\n{}", dashboard_advice(&state)))?;
+        return Ok(copy.get_ref().is_deciding);
+    }
     let revision = setup::create_demo_user(&client, &state.demo_password).await?;
     let LoginTests { results, passed } = setup::test_logins(&state, revision).await;
     DevState::set_ready(&layout.folder, true)?;
@@ -170,16 +179,20 @@ fn how_to_connect(layout: &DevLayout, first: &DevNode, announcement: &Announceme
     }
 }
 
-/// Lists the demo user, the dashboard, and commands to try. `program` is the name with which this program was started.
-fn next_steps(layout: &DevLayout, state: &DevState, program: &str, options: &str) -> String {
-    let dashboard = match (state.dashboard_url.as_str(), state.setup_token.as_str()) {
+fn dashboard_advice(state: &DevState) -> String {
+    match (state.dashboard_url.as_str(), state.setup_token.as_str()) {
         ("", _) => "The first node has no dashboard.".to_owned(),
         (url, "") => format!("Dashboard: {url}"),
         (url, token) => format!(
             "Dashboard: {url}\nTo create its first account, open this link within 24 hours:\n{}",
             setup_link(token, url)
         ),
-    };
+    }
+}
+
+/// Lists the demo user, the dashboard, and commands to try. `program` is the name with which this program was started.
+fn next_steps(layout: &DevLayout, state: &DevState, program: &str, options: &str) -> String {
+    let dashboard = dashboard_advice(state);
     format!(
         "\
 User `{DEMO_USER}` has the password {}

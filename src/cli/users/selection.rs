@@ -16,7 +16,7 @@ use portcullis_server::admin::BATCH_USERS;
 use super::edit::attribute;
 use crate::cli::input::read_input;
 use crate::cli::options::{DatabaseOptions, duration, require_new_node};
-use crate::cli::output::{count, note};
+use crate::cli::output::{count, note, warn};
 
 /// These limit a list of names, so that a wrong file does not fill the memory.
 const MAX_NAMES: usize = 1_000_000;
@@ -176,6 +176,7 @@ async fn visit_pages(
 async fn read_page(client: &Client, request: &ListUsersRequest) -> anyhow::Result<ListUsersResponse> {
     let mut service = client.users().max_decoding_message_size(usize::MAX);
     let mut page = service.list(request.clone()).await?.into_inner();
+    warn(&page.warnings);
     let listed = page.users.len();
     page.users.retain(|user| {
         let mut attributes = request.attributes.iter();

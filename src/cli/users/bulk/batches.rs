@@ -48,6 +48,15 @@ impl Batches<'_> {
                 Err(anyhow!("stopped"))
             } else {
                 let sent = send(batch, uuid::Uuid::new_v4().to_string()).await;
+                // The cluster refuses such a change as a whole, as a site does for its copy. A repetition cannot help.
+                if let Err(refusal) = &sent
+                    && refusal.code() == tonic::Code::FailedPrecondition
+                    && counts.total() == 0
+                {
+                    bar.finish_and_clear();
+                    global.show(&counts, |_| "Nothing was changed".to_owned())?;
+                    return Err(refusal.clone().into());
+                }
                 sent.map_err(|error| {
                     anyhow!(error).context(format!("the next {} users may or may not be changed", batch.len()))
                 })
