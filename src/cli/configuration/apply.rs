@@ -73,9 +73,12 @@ pub(in crate::cli) struct ApplyOptions {
 pub(in crate::cli) async fn apply(options: ApplyOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     let mut files = read_and_check(&options.file).await?;
     let client = global.connect().await?;
+    // A node of an older release would ignore these parts, but fails at their calls.
     if files.state.sign_in.is_some() {
-        // A node of an older release would ignore this part, but fails at this call.
         client.operators().get_sign_in(pb::GetSignInRequest {}).await?;
+    }
+    if !files.state.sites.is_empty() {
+        client.sites().list(pb::ListSitesRequest::default()).await?;
     }
     let mut request = pb::ApplyRequest {
         state: Some(files.state.clone()),

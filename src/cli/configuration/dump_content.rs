@@ -12,6 +12,7 @@ use portcullis_server::cluster_settings::{SETTINGS, SettingKind};
 use serde_json::{Map, Value};
 
 use super::rules::written_rules;
+use super::sites::{self, SITES_FILE};
 use crate::cli::output::normalize;
 
 pub(super) struct DumpedFile {
@@ -19,7 +20,7 @@ pub(super) struct DumpedFile {
     pub(super) content: ApplyFile,
 }
 
-/// One file has the settings, and each chain has its own.
+/// One file has the settings, one the sites, and each chain has its own.
 pub(super) fn dumped_files(state: &pb::DeclaredState) -> Vec<DumpedFile> {
     let mut files = vec![DumpedFile {
         name: SETTINGS_FILE.to_owned(),
@@ -33,6 +34,15 @@ pub(super) fn dumped_files(state: &pb::DeclaredState) -> Vec<DumpedFile> {
         files.push(DumpedFile {
             name: chain_file(&declared.name),
             content: chain(declared),
+        });
+    }
+    if !state.sites.is_empty() {
+        files.push(DumpedFile {
+            name: SITES_FILE.to_owned(),
+            content: ApplyFile {
+                sites: state.sites.iter().map(sites::written).collect(),
+                ..ApplyFile::default()
+            },
         });
     }
     for file in &mut files {

@@ -143,6 +143,13 @@ impl Files {
                 self.claim("sign_in".into(), place)?;
                 self.state.sign_in = Some(super::sign_in::read(place, value, &mut self.mistakes));
             }
+            FileKey::Sites => {
+                for (place, value) in self.mistakes.list(place, value) {
+                    let site = super::sites::read(&place, value, &chain.declared.name, &mut self.mistakes);
+                    self.places.insert(format!("sites[{}]", self.state.sites.len()), place);
+                    self.state.sites.push(site);
+                }
+            }
             FileKey::Authenticators => {
                 self.claim(format!("{}.authenticators", chain.path), place)?;
                 for (place, value) in self.mistakes.list(place, value) {

@@ -16,6 +16,7 @@ mod rules;
 mod settings;
 mod shared_chains;
 mod sign_in;
+mod sites;
 mod source;
 mod surplus;
 #[cfg(test)]

@@ -22,6 +22,8 @@ pub struct ApplyFile {
     pub settings: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sign_in: Option<Value>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sites: Vec<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub chain: Option<String>,
     /// `migrate` has written the file.
@@ -66,6 +68,7 @@ pub enum FileKey {
     ClusterId,
     Settings,
     SignIn,
+    Sites,
     Chain,
     Authenticators,
     Rules,
@@ -81,11 +84,12 @@ pub enum FileKey {
 }
 
 impl FileKey {
-    pub const NAMES: [&str; 16] = [
+    pub const NAMES: [&str; 17] = [
         "revision",
         "cluster_id",
         "settings",
         "sign_in",
+        "sites",
         "chain",
         "authenticators",
         "rules",
@@ -156,6 +160,7 @@ mod tests {
             cluster_id: "a".into(),
             settings: Some(Value::Null),
             sign_in: Some(Value::Null),
+            sites: vec![Value::Null],
             chain: Some("a".into()),
             migrated: true,
             authenticators: Some(Vec::new()),
