@@ -21,6 +21,7 @@ mod permissions;
 mod routes;
 mod rules;
 mod settings;
+mod sites;
 mod ui;
 mod urls;
 mod users;

@@ -26,7 +26,7 @@ use crate::web::page_error::PageError;
 use crate::web::request::ForNamespaces;
 use crate::web::{base_path, live, origin, page_audit, page_error, read_your_writes, time_zone};
 use crate::{
-    assets, authenticators, chains, changes, connect, help, imports, nodes, operators, overview, palette, users,
+    assets, authenticators, chains, changes, connect, help, imports, nodes, operators, overview, palette, sites, users,
 };
 
 type Routes = Router<Arc<AppState>>;
@@ -71,6 +71,7 @@ fn routes_at_root(app: Arc<AppState>) -> Router {
         .merge(authenticator_routes())
         .merge(import_routes(&app))
         .merge(system_routes())
+        .merge(site_routes())
         .fallback(no_such_page)
         .method_not_allowed_fallback(redirect_to_parent)
         .layer(DefaultBodyLimit::max(MAX_FORM_BYTES))
@@ -279,6 +280,25 @@ fn import_routes(app: &AppState) -> Routes {
             post(imports::passwords::download),
         )
         .layer(Extension(ForNamespaces))
+}
+
+fn site_routes() -> Routes {
+    let deletion = get(sites::deletion::confirm).post(sites::deletion::delete);
+    let restore = get(sites::restore::confirm).post(sites::restore::accept);
+    Router::new()
+        .route("/sites", get(sites::list::page))
+        .route("/sites/new", get(sites::editor::new_form).post(sites::editor::create))
+        .route("/sites/restore", restore)
+        .route("/sites/named/{name}", get(sites::details::page))
+        .route(
+            "/sites/named/{name}/edit",
+            get(sites::editor::edit_form).post(sites::editor::update),
+        )
+        .route(
+            "/sites/named/{name}/token",
+            get(sites::token::form).post(sites::token::rotate),
+        )
+        .route("/sites/named/{name}/delete", deletion)
 }
 
 fn system_routes() -> Routes {

@@ -112,6 +112,7 @@ async fn visit_pages(test: &BrowserTest, server: &mut AuthServer, span: Duration
         ("new-ban", "/bans/new", ""),
         ("groups", "/groups", ""),
         ("namespaces", "/namespaces", ""),
+        ("sites", "/sites", ""),
         ("try", "/try?username=gateway-003", "Try login"),
         ("authenticator", DATABASE, ""),
         ("authenticators", "/authenticators", ""),

@@ -66,6 +66,8 @@ const PAGES: &[(&str, &str)] = &[
     ("/bans/new", ""),
     ("/groups", ""),
     ("/namespaces", ""),
+    ("/sites", ""),
+    ("/sites/new", ""),
     ("/connect", ""),
     ("/connect/mosquitto", "Create key"),
     ("/authenticators/password_based:built_in_database/export", ""),

@@ -28,6 +28,7 @@ const FOR_ALL: &[&str] = &[
     "/groups/rules?name=meters",
     "/permissions?username=ada&topic=a",
     "/namespaces",
+    "/sites",
     "/connect",
     "/connect/envoy",
     "/changes",
@@ -51,6 +52,8 @@ const FOR_EDITORS: &[&str] = &[
 const FOR_ADMINS: &[&str] = &[
     "/operators",
     "/operators/accounts/ada",
+    "/sites/new",
+    "/sites/restore",
     "/authenticators/password_based:built_in_database/export",
     "/cluster/nodes/2/remove",
     "/cluster/nodes/2/hand-over",

@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use portcullis_server::admin::ClusterHealth;
 
 use crate::app_state::AppState;
+use crate::sites::own_copy;
 use crate::ui::{Tone, banner, format, link, node_name, pill};
 use crate::urls;
 
@@ -49,7 +50,7 @@ impl HealthWords for ClusterHealth {
 
 /// The element is always on the page, so that live updates can fill it.
 pub(crate) fn banners(health: &ClusterHealth) -> Markup {
-    let cluster = cluster_banner(health);
+    let cluster = html! { (cluster_banner(health)) @if let Some(copy) = &health.copy { (own_copy::notice(copy)) } };
     let is_hidden = cluster.0.is_empty() && health.open_chains.is_empty() && health.closed_chains.is_empty();
     html! {
         div.stack id="health" hidden[is_hidden] {
@@ -162,6 +163,7 @@ mod tests {
             refuses_logins: false,
             open_chains: Vec::new(),
             closed_chains: Vec::new(),
+            copy: None,
         }
     }
 

@@ -35,7 +35,7 @@ const CONTROLS: [(&str, &str); 6] = [
     ("scope.namespace", "key_namespace"),
     ("certificate_sha256", "certificate"),
 ];
-const OVERLAPS: [(&str, &str); 4] = [
+pub(crate) const OVERLAPS: [(&str, &str); 4] = [
     ("1h", "For 1 hour"),
     ("1d", "For 1 day"),
     ("7d", "For 7 days"),

@@ -20,6 +20,7 @@ pub(crate) enum Section {
     Denials,
     Bans,
     Cluster,
+    Sites,
     Changes,
     Operators,
     Settings,
@@ -37,6 +38,7 @@ impl Section {
             Self::Permissions => op::ListRuleSets::POLICY,
             Self::Denials => op::ListDenials::POLICY,
             Self::Bans => op::ListBans::POLICY,
+            Self::Sites => op::GetCopy::POLICY,
             _ => op::ViewCluster::POLICY,
         }
     }
@@ -49,7 +51,7 @@ pub(crate) struct MenuEntry {
     pub(crate) section: Section,
 }
 
-pub(crate) static NAVIGATION: [MenuEntry; 14] = [
+pub(crate) static NAVIGATION: [MenuEntry; 15] = [
     MenuEntry {
         url: "/",
         name: "Overview",
@@ -97,6 +99,12 @@ pub(crate) static NAVIGATION: [MenuEntry; 14] = [
         name: "Cluster",
         icon: "cluster",
         section: Section::Cluster,
+    },
+    MenuEntry {
+        url: "/sites",
+        name: "Sites",
+        icon: "site",
+        section: Section::Sites,
     },
     MenuEntry {
         url: "/namespaces",

@@ -14,8 +14,8 @@ use crate::authenticators::details::Tab;
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
 use crate::ui::{
-    Button, Field, NamedUrl, Tone, checkbox, empty_state, format, icon, icon_link, link, link_unless, menu, picker,
-    pill, primary_link, text,
+    Button, Field, NamedUrl, Tone, banner, checkbox, empty_state, format, icon, icon_link, link, link_unless, menu,
+    picker, pill, primary_link, text,
 };
 use crate::urls;
 use crate::urls::OwnerInUrl;
@@ -87,6 +87,7 @@ pub(crate) async fn page(
     } else {
         UserList::default()
     };
+    let silent_sites = silent_sites_banner(&session, &owner, &query).await?;
     let authenticator = session.database(&owner)?;
     let inside = urls::with(&url, &[("contains", &query.prefix)]);
     let body = html! {
@@ -94,6 +95,7 @@ pub(crate) async fn page(
         div.stack {
             (crate::imports::passwords::reminders(&session))
             (filters(&query, &url, &errors))
+            (silent_sites)
             @if !users.users.is_empty() {
                 (user_table(&session, &owner, &users, &query.current(&url)))
             } @else if !users.next_page_token.is_empty() {
@@ -142,6 +144,20 @@ pub(crate) async fn page(
             .lead(lead)
             .actions(actions),
     ))
+}
+
+/// Warns if the query selects users by their logins, and sites have not reported theirs.
+pub(super) async fn silent_sites_banner(
+    session: &Session,
+    owner: &UserOwner,
+    query: &UserListQuery,
+) -> Result<Markup, PageError> {
+    if !query.request(owner).is_by_logins() {
+        return Ok(html! {});
+    }
+    let call = session.call(op::ListUsers, owner.clone())?;
+    let warning = session.admin().missing_logins_warning(&call).await;
+    Ok(html! { @if let Some(warning) = warning { (banner(Tone::Warn, &html! { (warning) "." }, None)) } })
 }
 
 /// The page of the query, with the number of all its users if that is quick to find.

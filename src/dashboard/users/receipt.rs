@@ -34,7 +34,11 @@ impl Session {
         } else {
             effect.to_owned()
         };
-        let mut flash = Flash::new(format!("{text} {nodes} {effect}."));
+        let mut text = format!("{text} {nodes} {effect}.");
+        if let Some(sites) = words::sites_of_receipt(&receipt) {
+            text += &format!(" {sites}");
+        }
+        let mut flash = Flash::new(text);
 
         for node in receipt.silent_nodes.iter().filter(|node| node.clock_ahead.is_none()) {
             let name = node_name(node.node);
@@ -54,6 +58,9 @@ impl Session {
             flash.add_warning(&format!(
                 "A Mosquitto that reaches no node can still accept until {until}."
             ));
+        }
+        for sentence in words::silent_sites(&receipt, |until| promised_time(until.map(millis).unwrap_or_default())) {
+            flash.add_warning(&sentence);
         }
         flash
     }

@@ -23,6 +23,7 @@ use crate::ui::format::{count, count_of, time};
 use crate::ui::{Button, Field, FormErrors, Tone, banner, checkbox, hidden, link, with_code};
 use crate::urls;
 use crate::urls::OwnerInUrl;
+use crate::users::list::silent_sites_banner;
 use crate::users::query::UserListQuery;
 use crate::web::cookies;
 use crate::web::flash::redirect;
@@ -43,6 +44,8 @@ struct PlannedChange {
     digest: String,
     /// False if the form is from an earlier step that has counted other users, or from none.
     is_counted: bool,
+    /// A warning that the selection can have users which are in use at a site.
+    silent_sites: Markup,
 }
 
 /// The plan, or the form with its errors.
@@ -90,7 +93,9 @@ async fn plan(session: &Session, owner: UserOwner, input: &FormData) -> Result<P
             *seed = shown;
         }
     }
+    let silent_sites = silent_sites_banner(session, &owner, &query).await?;
     Ok(Ok(PlannedChange {
+        silent_sites,
         call,
         query,
         action,
@@ -186,6 +191,7 @@ impl PlannedChange {
             (errors.summary())
             @if !words.effect.is_empty() { (banner(tone, &with_code(&words.effect), None)) }
             (self.chosen_users())
+            (self.silent_sites)
             @if self.seed().is_some() {
                 form.form method="post" action=(url("/bulk/passwords.csv")) data-download {
                     (self.hidden_fields(input))

@@ -73,6 +73,8 @@ pub struct ClusterHealth {
     pub open_chains: Vec<String>,
     /// The chains that deny every client.
     pub closed_chains: Vec<String>,
+    /// At a site: how old its copy is.
+    pub copy: Option<portcullis_client::pb::v1::Finding>,
 }
 
 impl ClusterHealth {
@@ -98,6 +100,7 @@ impl Admin {
             refuses_logins: self.cluster.check_fresh().is_err(),
             open_chains: self.open_chains(),
             closed_chains: self.closed_chains(),
+            copy: self.check_copy().into_iter().next(),
         }
     }
 
