@@ -24,6 +24,7 @@ pub mod proxy; // a TCP proxy with faults
 pub mod regions;
 pub mod servers; // databases and directories for backends
 mod shim; // compiles the preloaded libraries
+pub mod site_line; // the line from a site to its centre
 pub mod small_disk; // a small disk to fill
 pub mod token_fixtures; // keys and tokens made by other implementations
 pub mod wait; // waiting with a timeout

@@ -22,7 +22,7 @@ async fn local(cluster: &Cluster, id: u64, arguments: &[&str], root_key: &str) -
     Ok(String::from_utf8(output.stdout)?.trim().to_owned())
 }
 
-async fn restore(cluster: &Cluster, id: u64, source: &str, root_key: &str) -> Result<String> {
+pub(super) async fn restore(cluster: &Cluster, id: u64, source: &str, root_key: &str) -> Result<String> {
     local(cluster, id, &["restore", source, "--root-key", "env:KEY"], root_key).await
 }
 

@@ -88,6 +88,7 @@ mod scram_users;
 mod secrets_at_rest;
 mod shell;
 mod shutdown;
+mod sites;
 mod state_rebuild;
 mod status;
 mod stored_secrets;

@@ -23,6 +23,14 @@ impl Shell {
         })
     }
 
+    /// The same key at a node of another cluster, such as a restored one.
+    pub(super) fn at(&self, cluster: &Cluster, node: u64) -> Result<Self> {
+        Ok(Self {
+            key: self.key.clone(),
+            ..Self::new(cluster, node)?
+        })
+    }
+
     /// The same node with a new key, which `operator create` makes with these arguments.
     pub(super) async fn with_new_key(&self, arguments: &str) -> Result<Self> {
         let created = self.json(&format!("operator create {arguments}")).await?;

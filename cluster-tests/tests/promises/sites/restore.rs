@@ -1,0 +1,37 @@
+//! A site keeps its copy when its centre goes back to an older state.
+
+use anyhow::Result;
+use cluster_tests::{Options, node_binary};
+
+use super::{CentreAndSite, DISABLED, login, wait_for_login, wait_for_output, wait_for_state};
+use crate::backup::restore;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restored_centre_brings_no_user_back_until_an_admin_accepts_that() -> Result<()> {
+    let mut pair = CentreAndSite::start("").await?;
+    let folder = tempfile::tempdir()?;
+    let backup = folder.path().join("backup").display().to_string();
+    pair.at_centre.text(&format!("cluster backup {backup}")).await?;
+    let root_key = pair.at_centre.text("cluster export-root-key").await?;
+    pair.at_centre.text("user disable ada").await?;
+    wait_for_login(&pair.at_site, "ada", DISABLED).await?;
+
+    let mut restored = Options::new(node_binary!(), 1).prepare().await?;
+    restore(&restored, 1, &backup, root_key.trim()).await?;
+    restored.start_all()?;
+    let at_restored = pair.at_centre.at(&restored, 1)?;
+    at_restored.text("status --wait 25s").await?;
+    pair.line.lead_to(&restored)?;
+    pair.centre.node_mut(1)?.kill().await?;
+
+    wait_for_output(&pair.at_site, "status", "restored from a backup").await?;
+    wait_for_state(&at_restored, "HELD").await?;
+    assert_eq!(login(&pair.at_site, "ada").await?, DISABLED);
+    assert_eq!(login(&pair.at_site, "bob").await?, "ALLOW");
+
+    at_restored.text("site accept-restore --all").await?;
+    wait_for_login(&pair.at_site, "ada", "ALLOW").await?;
+    wait_for_state(&at_restored, "UP_TO_DATE").await?;
+    restored.passed()?;
+    pair.passed()
+}
