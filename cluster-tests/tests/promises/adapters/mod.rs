@@ -25,6 +25,7 @@ mod mosquitto_readmissions;
 mod mosquitto_reloads;
 mod mosquitto_sessions;
 mod mosquitto_shares;
+mod mosquitto_sites;
 mod mosquitto_storms;
 mod mosquitto_tls;
 mod mosquitto_undecided;
