@@ -171,3 +171,15 @@ tests:
       - { series: 'portcullis_last_backup_timestamp_seconds{job="portcullis",instance="n1"}', values: 1x90 }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="PortcullisBackupMissing"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_site_copy_age_seconds{job="portcullis",instance="n1",site="plant-7"}', values: 50000x90 }
+      - { series: 'portcullis_site_max_offline_seconds{job="portcullis",instance="n1",site="plant-7"}', values: 86400x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisSiteRunsOut",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_site_copy_age_seconds{job="portcullis",instance="n1",site="plant-7"}', values: 40000x90 }
+      - { series: 'portcullis_site_max_offline_seconds{job="portcullis",instance="n1",site="plant-7"}', values: 86400x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisSiteRunsOut"})', eval_time: 88m, exp_samples: [] }

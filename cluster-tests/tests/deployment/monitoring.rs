@@ -4,11 +4,11 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use cluster_tests::calls::{create_operator, login};
+use cluster_tests::calls::{create_operator, login, message};
 use cluster_tests::ports::PortBlock;
 use cluster_tests::servers::{Launch, ServerProcess, find};
 use cluster_tests::{Cluster, node_binary, wait_for};
-use portcullis::wire::pb::v1::Role;
+use portcullis::wire::pb::v1::{CreateSiteRequest, PollSiteRequest, Role};
 use serde_json::{Value, json};
 
 use crate::ROOT;
@@ -28,6 +28,21 @@ fn texts<'a>(json: &'a Value, array: &str, field: &str) -> Vec<&'a str> {
         .flatten()
         .filter_map(|item| item.pointer(field)?.as_str())
         .collect()
+}
+
+/// Creates a site, and polls once as if it had a copy.
+async fn call_as_site(cluster: &Cluster) -> Result<()> {
+    let mut sites = cluster.client(1).await?.sites();
+    let request: CreateSiteRequest = message(json!({"site": {"name": "plant-7"}}))?;
+    let token = sites.create(request).await?.into_inner().token;
+    let poll: PollSiteRequest = message(json!({"digest": "1"}))?;
+    cluster
+        .client_with_key(1, Some(token))
+        .await?
+        .sites()
+        .poll(poll)
+        .await?;
+    Ok(())
 }
 
 #[test]
@@ -57,6 +72,7 @@ async fn every_query_of_alerts_and_dashboard_returns_data() -> Result<()> {
     );
     let (client, address) = (cluster.client(1).await?, ports.take()?);
     create_operator(&client, "expires", Role::Client).await?;
+    call_as_site(&cluster).await?;
     let targets = [cluster.node(1)?.http, cluster.node(2)?.http, cluster.node(3)?.http];
     let config = json!({
         "global": { "scrape_interval": "1s", "evaluation_interval": "1s" },
