@@ -94,7 +94,7 @@ async fn allowed_methods(cluster: &Cluster, options: &str) -> Result<BTreeSet<St
             allowed.extend((!is_denied).then_some(name));
         }
     }
-    let events = super::audit::events(cluster, json!({"actor": id_of(&key), "routine": true})).await?;
+    let events = super::audit::events(cluster, json!({"actor": id_of(&key), "routine": true, "limit": 1000})).await?;
     let events: Vec<_> = events
         .into_iter()
         .rev()
@@ -112,7 +112,8 @@ async fn every_method_checks_role_and_scope(cluster: &Cluster) -> Result<()> {
         Authenticators/GetRules Nodes/ListNodes Nodes/GetNodeStatus Nodes/Diagnose Nodes/GetSettings \
         Authenticators/ListVersions Nodes/ListSettingsVersions Audit/ListChanges Denials/List Denials/ListTopics \
         Users/ListNamespaces RuleSets/List RuleSets/Get RuleSets/Check Bans/List \
-        Configuration/Dump Denials/ListLimitedAddresses Operators/GetSignIn Operators/ListSignInVersions";
+        Configuration/Dump Denials/ListLimitedAddresses Operators/GetSignIn Operators/ListSignInVersions \
+        Sites/List Sites/Get Sites/GetCopy";
     const WRITES: &str = "Users/Create Users/Update Users/Delete Users/BatchDelete Users/Import Authenticators/Create \
         Authenticators/Update Authenticators/Delete Authenticators/SetEnabled Authenticators/Move Authenticators/Reorder \
         Authenticators/Test Authenticators/ResetMetrics Authenticators/PurgeCache Authenticators/UpdateRules \
