@@ -80,9 +80,9 @@ pub(super) fn start(
     set.spawn(supervise("format-file", state, |(folder, store)| {
         format::keep_marking(folder, store)
     }));
-    let state = (settings.node.data_dir.clone(), admin.clone(), cluster.clone());
-    set.spawn(supervise("control-socket", state, |(folder, admin, cluster)| {
-        control::serve(folder, admin, cluster)
+    let state = (settings.node.data_dir.clone(), admin.clone());
+    set.spawn(supervise("control-socket", state, |(folder, admin)| {
+        control::serve(folder, admin)
     }));
     let state = (Arc::new(Mutex::new(rehash)), admin.clone());
     set.spawn(supervise("rehash", state, |(worker, admin)| async move {

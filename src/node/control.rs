@@ -45,7 +45,7 @@ pub async fn send_request(data_dir: &Path, request: ControlRequest) -> io::Resul
 }
 
 /// Answers requests on the socket. The caller must hold the lock of the data folder.
-pub(super) async fn serve(data_dir: PathBuf, admin: Admin, cluster: Cluster) -> Result<(), String> {
+pub(super) async fn serve(data_dir: PathBuf, admin: Admin) -> Result<(), String> {
     let listener =
         bind(&data_dir).map_err(|error| format!("socket not opened, so `portcullis health` fails: {error}"))?;
     stream::poll_fn(|context| listener.poll_accept(context).map(Some))
@@ -55,7 +55,7 @@ pub(super) async fn serve(data_dir: PathBuf, admin: Admin, cluster: Cluster) -> 
                 tokio::time::sleep(INTERVAL).await;
                 return;
             };
-            let _ = timeout(TIMEOUT, answer(stream, &admin, &cluster)).await;
+            let _ = timeout(TIMEOUT, answer(stream, &admin)).await;
         })
         .await;
     Err("the socket accepts no more connections".to_owned())
@@ -70,10 +70,10 @@ fn bind(data_dir: &Path) -> io::Result<UnixListener> {
     Ok(listener)
 }
 
-async fn answer(mut stream: UnixStream, admin: &Admin, cluster: &Cluster) -> io::Result<()> {
+async fn answer(mut stream: UnixStream, admin: &Admin) -> io::Result<()> {
     let response = match receive(&mut stream).await? {
         ControlRequest::IsLive => Ok("running".to_owned()),
-        ControlRequest::IsReady => readiness(cluster),
+        ControlRequest::IsReady => admin.readiness().map(|()| "ready".to_owned()),
         ControlRequest::RecoverAdmin => Box::pin(admin.recover_admin()).await.map_err(|error| error.to_string()),
     };
     send(&mut stream, &response).await

@@ -103,6 +103,7 @@ impl Node {
     fn metric_sources(&self, connections: Connections, admin: Admin) -> telemetry::Sources {
         let login = &self.login;
         let caches = login.caches.clone();
+        let centre = admin.clone();
         telemetry::Sources {
             cluster: self.cluster.clone(),
             logins: login.metrics.clone(),
@@ -112,7 +113,8 @@ impl Node {
             readmissions: login.log.readmissions.clone(),
             remembered: Arc::new(move || caches.counts()),
             guesses: login.caches.guesses.clone(),
-            sites: Arc::new(move || admin.site_samples()),
+            sites: Arc::new(move || centre.site_samples()),
+            readiness: Arc::new(move || admin.readiness()),
             authenticators: login.authenticators.clone(),
             connections,
             clock: login.clock.clone(),

@@ -130,6 +130,8 @@ pub struct Sources {
     pub remembered: Arc<dyn Fn() -> RememberedCounts + Send + Sync>,
     pub guesses: Arc<GuessLimiter>,
     pub sites: Arc<dyn Fn() -> SiteSamples + Send + Sync>,
+    /// Says why the node answers no logins.
+    pub readiness: Arc<dyn Fn() -> Result<(), String> + Send + Sync>,
     pub authenticators: Arc<Reconciler>,
     /// The connections of all ports.
     pub connections: Connections,
@@ -153,7 +155,7 @@ async fn metrics(State(sources): State<Sources>) -> impl IntoResponse {
 /// Whether the node answers logins.
 async fn ready(State(sources): State<Sources>) -> impl IntoResponse {
     sources.cluster.note_health_check();
-    let (status, text) = match sources.cluster.ready() {
+    let (status, text) = match (sources.readiness)() {
         Ok(()) => (StatusCode::OK, "ready\n".to_owned()),
         Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
     };

@@ -25,6 +25,16 @@ impl Admin {
             .ok_or_else(|| AdminError::not_found("centre", "of this cluster"))
     }
 
+    /// Fails unless this node answers logins. A site also needs its copy for that. Reads memory only.
+    pub fn readiness(&self) -> Result<(), String> {
+        self.cluster.ready().map_err(|error| error.to_string())?;
+        let Some(caches) = self.login_caches.upgrade() else {
+            return Ok(());
+        };
+        let checked = caches.copy_age.check(&self.store, &*self.clock);
+        checked.map_err(|error| error.to_string())
+    }
+
     /// `None` unless this cluster is a site with a copy.
     pub(super) fn age_of_copy(&self) -> Option<Duration> {
         let following = self.store.following()?;

@@ -22,7 +22,7 @@ const WITHOUT_CALL: &[&str] = &[
     // The node itself calls them.
     "new with_adapter_timeout with_reconciler recover_admin found_cluster audit_other_nodes keep_recording_key_use",
     "with_login_caches keep_collecting_denials keep_removing_expired_bans",
-    "keep_following keep_site_contacts keep_waking_sites site_samples",
+    "keep_following keep_site_contacts keep_waking_sites site_samples readiness",
     // The token of a site allows them.
     "authenticate_site answer_poll answer_fetch take_logins",
 ];
