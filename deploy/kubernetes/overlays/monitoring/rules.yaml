@@ -99,6 +99,14 @@ spec:
           labels: { severity: warning }
           annotations:
             summary: "The clocks of the nodes differ by more than a second. Check NTP."
+        - alert: PortcullisSiteRunsOut
+          expr: >-
+            min by (job, site) (portcullis_site_copy_age_seconds)
+            > max by (job, site) (portcullis_site_max_offline_seconds) / 2
+          for: 5m
+          labels: { severity: warning }
+          annotations:
+            summary: "The site {{ $labels.site }} has used half of its time without the line. Run `portcullis site get`."
         - alert: PortcullisBackupMissing
           expr: time() - max by (job) (portcullis_last_backup_timestamp_seconds) > 26 * 3600
           for: 1h
