@@ -20,7 +20,7 @@ use super::pages::FIRST_PAGE_BYTES;
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 
-const MIN_BACKOFF: Duration = Duration::from_millis(500);
+pub(super) const MIN_BACKOFF: Duration = Duration::from_millis(500);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
 /// A centre that answers at once cannot make the site write more often than this.
 const MIN_ROUND: Duration = Duration::from_millis(100);
@@ -80,6 +80,8 @@ pub(super) struct Follower<'a> {
     pub(super) pending: Option<u64>,
     /// The first poll of a connection does not wait, so that the age is right at once.
     is_new_line: bool,
+    /// How long to wait after the next failure. Each round and each page that succeeds resets it.
+    pub(super) backoff: Duration,
     written_at: Instant,
     logins: LoginReports,
 }
@@ -100,14 +102,14 @@ impl<'a> Follower<'a> {
             stuck: None,
             pending: Some(following.revision),
             is_new_line: true,
+            backoff: MIN_BACKOFF,
             written_at: admin.clock.instant(),
             logins: LoginReports::new(report_interval),
             following,
         };
 
-        let mut backoff = MIN_BACKOFF;
         for node in nodes.iter().cycle() {
-            let noted = match follower.use_node(node, &mut backoff).await {
+            let noted = match follower.use_node(node).await {
                 Ok(()) => Ok(()),
                 Err(RoundError::Line(why) | RoundError::Refused { why, .. }) => follower.note_problem(why).await,
                 Err(RoundError::Stuck(why)) => {
@@ -116,8 +118,8 @@ impl<'a> Follower<'a> {
                 }
                 Err(error @ RoundError::Write(_)) => Err(error),
             };
-            back_off(backoff).await;
-            backoff = MAX_BACKOFF.min(backoff * 2);
+            back_off(follower.backoff).await;
+            follower.backoff = MAX_BACKOFF.min(follower.backoff * 2);
             if let Err(RoundError::Write(error)) = noted {
                 return tracing::warn!(%error, "copy of the centre not written");
             }
@@ -125,7 +127,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Returns when another node of the centre should be tried.
-    async fn use_node(&mut self, node: &Connection, backoff: &mut Duration) -> Result<(), RoundError> {
+    async fn use_node(&mut self, node: &Connection) -> Result<(), RoundError> {
         let line = CentreLine::connect(node).await?;
         self.is_new_line = true;
         let mut ticks = interval(MIN_ROUND);
@@ -141,7 +143,7 @@ impl<'a> Follower<'a> {
                 }
                 other => other?,
             }
-            *backoff = MIN_BACKOFF;
+            self.backoff = MIN_BACKOFF;
             if staleness > MAX_STALENESS && self.following.endpoints.len() > 1 {
                 return Ok(());
             }

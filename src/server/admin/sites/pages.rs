@@ -13,7 +13,7 @@ use portcullis_store::sites::{
 
 use super::feed::MAX_PAGE_BYTES;
 use super::follow::own_chain_error;
-use super::follower::{Follower, RoundError, SeenScope};
+use super::follower::{Follower, MIN_BACKOFF, RoundError, SeenScope};
 use crate::admin::error::AdminError;
 
 pub(super) const FIRST_PAGE_BYTES: usize = 64 << 10;
@@ -49,7 +49,10 @@ impl Follower<'_> {
                 return Ok(());
             }
             let page = self.take_page(response, &scope).await?;
-            has_changes |= !page.changes.is_empty();
+            if !page.changes.is_empty() {
+                has_changes = true;
+                self.backoff = MIN_BACKOFF;
+            }
             let progress = CopyState {
                 progress: Some((page.draft_records, scope.state.records)),
                 problem: None,
