@@ -29,6 +29,8 @@ mod regions;
 mod rule_sources;
 mod scale;
 mod scram;
+mod site_line;
+mod sites;
 mod slow_backend;
 mod sql;
 mod storm;
@@ -135,6 +137,11 @@ enum Section {
     /// timing. The reference of a write and of a failover is the same cluster without distance. The section fails if a learner
     /// refuses a login.
     Regions,
+    /// A centre of three nodes has a site for each 1,000 of `--users`. This process simulates them: each has its own connection
+    /// and polls, but keeps no copy. The reference is the same centre while no site calls. Then a real site with a fifth of
+    /// `--users` is 150 ms away on 1 Mbit/s, which breaks for two seconds in each thirty. The bytes are those of both directions,
+    /// without TLS and the headers of TCP and IP.
+    Sites,
     /// Callgrind counts the instructions of one node, with 2,000 users that have SHA-256 hashes. The reference is
     /// `cluster-tests/data/instructions.txt`, and the profiles go to `target/callgrind`. Valgrind hides the processor's
     /// instructions for SHA-256, so that hash counts about ten times too much.
@@ -164,6 +171,10 @@ impl Section {
             Self::Tickets => tickets::measure(table, span, users).await,
             Self::Idle => idle::measure(table, span, users).await,
             Self::Regions => regions::measure(table, users).await,
+            Self::Sites => {
+                sites::measure(table, span, users).await?;
+                site_line::measure(table, span, users).await
+            }
             Self::Instructions => instructions::measure(table, users, arguments.check).await,
             Self::Messages => messages::measure(table, span, users).await,
             Self::Mosquitto => mosquitto::measure(table, span, users).await,

@@ -76,7 +76,7 @@ pub(crate) fn creation(user_id: String) -> v1::CreateUserRequest {
     }
 }
 
-async fn creates(client: &Client, round: u32, in_flight: u64, span: Duration) -> Result<Rate> {
+pub(crate) async fn creates(client: &Client, round: u32, in_flight: u64, span: Duration) -> Result<Rate> {
     let client = client.clone();
     rate::measure(in_flight, span, move |lane, turn| {
         let mut users = client.users();
