@@ -268,6 +268,8 @@ impl<'a> SiteAndCentre<'a> {
             Reason::UnknownUser | Reason::ScramBadProof | Reason::CertificateNameMismatch if can_be_outside => {
                 self.counts.outside_scope += 1
             }
+            // The site must assume that the name is that of a tenant's user, so a ban of its second part applies.
+            Reason::Banned if names_tenant && lacks_tenants => self.counts.outside_scope += 1,
             Reason::BackendUnavailable if self.lacks_secret() => self.counts.without_secret += 1,
             _ => return Err(format!("the centre allows, and the site says {reason:?}")),
         }
