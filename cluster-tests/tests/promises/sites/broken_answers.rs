@@ -106,6 +106,7 @@ async fn a_broken_answer_is_named_and_leaves_the_last_copy_in_force() -> Result<
     at_centre.text("user disable ada").await?;
     wait_for_output(at_site, "status", "upgrade this site").await?;
     wait_for_state(at_centre, "FAILING").await?;
+    wait_for_output(at_centre, "user list --unused-for 1d", "1 site has reported no logins").await?;
     wait_for_output(at_centre, "site get plant-7", "this release does not know").await?;
 
     let faults: [(PageFault, &str); 4] = [

@@ -185,7 +185,7 @@ impl Admin {
         for site in self.store.sites() {
             let scope = &site.terms.scope;
             let shown = self.site_with_contact(&site);
-            if shown.state() <= State::Held && scope.has_user(owner, &scope.groups) {
+            if shown.state() <= State::Failing && scope.has_user(owner, &scope.groups) {
                 since = since.min(shown.up_to_date_at.map_or(site.created_at, millis));
                 silent.push(site.name);
             }
