@@ -16,7 +16,7 @@ use crate::cli::receipt::Wait;
 pub(in crate::cli) enum SiteCommand {
     /// List the sites of this centre, the silent ones first
     List {
-        /// Only sites whose name has this text
+        /// Only sites whose name contains this text
         #[arg(long, value_name = "TEXT")]
         contains: Option<String>,
     },

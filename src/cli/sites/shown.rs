@@ -21,7 +21,10 @@ const COLUMNS: &[Column<pb::Site>] = &[
 ];
 
 fn unless_current(site: &pb::Site, at: Option<pbjson_types::Timestamp>) -> String {
-    time(at.as_ref().filter(|_| site.state() != State::UpToDate))
+    if site.state() == State::UpToDate {
+        return String::new();
+    }
+    time(at.as_ref())
 }
 
 fn max_offline(site: &pb::Site) -> String {

@@ -86,8 +86,10 @@ fn facts(session: &Session, site: &Site) -> Markup {
                 dt { "Last contact" } dd { (format::ago(now, millis(at))) " from " (site.address) }
                 dt { "Release" } dd { (site.release) }
             }
-            @if let Some(at) = site.up_to_date_at.filter(|_| is_behind) { dt { "Behind since" } dd { (format::moment(now, millis(at))) } }
-            @if let Some(at) = site.stops_at.filter(|_| is_behind) { dt { "Stops deciding" } dd { (format::moment(now, millis(at))) } }
+            @if is_behind {
+                @if let Some(at) = site.up_to_date_at { dt { "Behind since" } dd { (format::moment(now, millis(at))) } }
+                @if let Some(at) = site.stops_at { dt { "Stops deciding" } dd { (format::moment(now, millis(at))) } }
+            }
         }
     }
 }

@@ -78,7 +78,8 @@ fn list(session: &Session, found: &ListSitesResponse, contains: &str) -> Markup 
 
 fn row(session: &Session, site: &Site) -> Markup {
     let now = session.now();
-    let stops_at = site.stops_at.filter(|_| site.state() <= State::Failing);
+    let is_behind = site.state() <= State::Failing;
+    let stops_at = if is_behind { site.stops_at } else { None };
     html! {
         tr {
             th scope="row" { a href=(site_url(&site.name, "")) { (site.name) } }

@@ -16,7 +16,7 @@ use crate::ui::{Tone, banner, format, link, with_code};
 use crate::urls;
 use crate::web::request::Session;
 
-/// It has no age, because screen readers read a banner again whenever its text changes.
+/// The banner on each page. It leaves out the age, because screen readers read a banner again whenever its text changes.
 pub(crate) fn notice(finding: &Finding) -> Markup {
     let with_link = |tone, text: &str| banner(tone, &html! { (text) }, Some(link("/sites", "Sites")));
     match finding.severity() {

@@ -21,7 +21,7 @@ use crate::table::Table;
 const ROUND_TRIP: Duration = Duration::from_millis(150);
 const TIME_BETWEEN_BREAKS: Duration = Duration::from_secs(28);
 const BREAK: Duration = Duration::from_secs(2);
-/// A site has told its centre of a switch after this time.
+/// The time for the poll that follows a switch, so that its bytes count for the same change.
 const SETTLING: Duration = Duration::from_secs(1);
 const SECONDS_OF_DAY: f64 = 86_400.0;
 

@@ -144,7 +144,7 @@ async fn connect_all(broker: &Mosquitto, tls: &TlsListener, with_passwords: &[&s
     Ok(devices)
 }
 
-/// Each search also finds something of the scope, so it can see such things.
+/// Each search must also find a user of the scope, which shows that it would find a planted one.
 async fn nothing_planted_has_left_the_centre(centre: &Cluster, token: &str, site: &mut AdapterTest) -> Result<()> {
     let everything = FetchRecordsRequest {
         max_bytes: u32::MAX,

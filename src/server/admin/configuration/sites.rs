@@ -21,7 +21,7 @@ const MAX_CHANGED_SITES: usize = 2000;
 const MAX_SITES_WITH_WARNINGS: usize = 3;
 
 impl Plan<'_> {
-    /// Must follow the chains, whose new authenticators a site can name.
+    /// Call this after the chains are planned, because a site can name their new authenticators.
     pub(super) fn sites(&mut self, sites: &[Site]) -> Result<(), AdminError> {
         if !sites.is_empty() && !self.admin.store.has(Feature::Sites) {
             return Err(AdminError::Precondition(format!("sites need {FINALISED}")));
@@ -43,7 +43,9 @@ impl Plan<'_> {
 
         let mut stored = self.admin.store.sites();
         stored.retain(|site| !names.contains(site.name.as_str()));
-        if let Some(first) = stored.first().filter(|_| self.request.prune) {
+        if self.request.prune
+            && let Some(first) = stored.first()
+        {
             self.warnings.push(format!(
                 "the files lack {} of the sites, such as `{}`. They stay until you run `portcullis site delete`",
                 stored.len(),

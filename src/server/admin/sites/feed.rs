@@ -22,13 +22,13 @@ pub(super) const MAX_REPORTED_LOGINS: usize = 1000;
 const NEXT_CALL: Duration = Duration::from_secs(20);
 /// A site needs time to receive a page, and to switch to a large copy.
 const NEXT_CALL_AFTER_PAGE: Duration = Duration::from_secs(60);
-/// A position has the key of a record, whose names have up to 1 KiB each.
+/// This leaves room for the longest key of a record, which has several names of up to 1 KiB.
 const MAX_POSITION_BYTES: usize = 4 << 10;
 const MAX_PROBLEM_CHARS: usize = 200;
 const MAX_RELEASE_CHARS: usize = 32;
 const MAX_CLUSTER_ID_CHARS: usize = 64;
 
-/// A site whose call this node may answer.
+/// A site with a valid token, at a node that is fresh enough to answer it.
 struct Admitted {
     site: SiteRecord,
     standing: SiteStanding,
@@ -151,7 +151,7 @@ impl Admin {
         let site = admitted.site.clone();
         let position = request.position.unwrap_or_default();
         let is_served = admitted.standing == SiteStanding::Served;
-        let digest = request.digest.filter(|_| !request.is_pending);
+        let digest = if request.is_pending { None } else { request.digest };
         let has_comparable_revision = is_served && digest.is_some() && position.epoch == site.epoch;
         let shown = |text: &str, limit| first_chars(&printable(text), limit);
         let seen_at = self.site_contacts.begin(&site, now, |contact| {
@@ -236,8 +236,7 @@ impl Admin {
         }
         let position = request.position.unwrap_or_default();
         let Admitted { site, standing, .. } = self.admit_site(caller, position).await?;
-        let caches = self.login_caches.upgrade();
-        let Some(caches) = caches.filter(|_| standing == SiteStanding::Served) else {
+        let (SiteStanding::Served, Some(caches)) = (standing, self.login_caches.upgrade()) else {
             return Err(AdminError::Precondition("the site is not served".to_owned()));
         };
         let scope = &site.terms.scope;

@@ -64,7 +64,8 @@ impl Admin {
         sites.retain(|site| site.name.contains(&filter.contains));
         sites.sort_by_key(|site| {
             let is_behind = site.state() <= State::Failing;
-            (site.state, site.stops_at.filter(|_| is_behind).map(millis))
+            let stops_at = if is_behind { site.stops_at } else { None };
+            (site.state, stops_at.map(millis))
         });
         let page = ListPage::new(sites, filter.page_size, &filter.page_token)?;
         Ok(pb::ListSitesResponse {
@@ -141,7 +142,9 @@ impl Admin {
         shown.last_contact = Some(timestamp(contact.seen_at));
         shown.up_to_date_at = contact.confirmed_at.map(timestamp);
         shown.stops_at = stops_at.map(timestamp);
-        shown.problem = contact.problem.filter(|_| !contact.is_up_to_date).unwrap_or_default();
+        if !contact.is_up_to_date {
+            shown.problem = contact.problem.unwrap_or_default();
+        }
         if is_shared {
             SHARED.clone_into(&mut shown.problem);
         }
