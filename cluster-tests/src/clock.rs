@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::Result;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use tempfile::TempDir;
 
 use crate::process::Node;
@@ -14,6 +14,7 @@ const SOURCE: &str = include_str!("shim/clock.c");
 /// The library. It must exist whenever the node starts.
 #[derive(Debug)]
 pub struct ShiftedClock {
+    offset: SignedDuration,
     _folder: TempDir,
 }
 
@@ -26,6 +27,14 @@ impl ShiftedClock {
         let offset = time.as_second() - Timestamp::now().as_second();
         node.set_environment("LD_PRELOAD", &library);
         node.set_environment("CLOCK_OFFSET", Path::new(&offset.to_string()));
-        Ok(Self { _folder: folder })
+        Ok(Self {
+            offset: SignedDuration::from_secs(offset),
+            _folder: folder,
+        })
+    }
+
+    /// The time that the node has now.
+    pub fn now(&self) -> Timestamp {
+        Timestamp::now() + self.offset
     }
 }

@@ -9,16 +9,19 @@ import subprocess
 import time
 import urllib.parse
 from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 JWT_SECRET = "the secret of the sample, which protects nothing"
+# A sample keeps the addresses of its centre and its provider. No test listens on this one.
+HOST = "127.77.0.1"
 
 
 def free_address() -> str:
     with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return f"127.0.0.1:{listener.getsockname()[1]}"
+        listener.bind((HOST, 0))
+        return f"{HOST}:{listener.getsockname()[1]}"
 
 
 def wait_for(condition: Callable[[], Any]) -> Any:
@@ -34,6 +37,14 @@ def wait_for(condition: Callable[[], Any]) -> Any:
     raise TimeoutError("the condition did not hold") from cause
 
 
+@dataclass
+class Page:
+    status: int
+    location: str
+    cookies: str
+    body: str
+
+
 class Node:
     def __init__(self, program: str, folder: Path, is_founder: bool) -> None:
         self.program, self.folder, self.data = program, folder, folder / "data"
@@ -42,6 +53,7 @@ class Node:
         self.process: subprocess.Popen[bytes] | None = None
         folder.mkdir()
         config = [f'[node]\ndata_dir = "{self.data}"\nmin_free_bytes = 0']
+        config.append("[hash]\ncache_saved = true\ncache_ttl_s = 2592000")
         config += [f'[{port}]\nlisten = "{address}"' for port, address in self.addresses.items()]
         if is_founder:
             (folder / "secret").write_text("5a" * 32)
@@ -53,6 +65,11 @@ class Node:
         with (self.folder / "node.log").open("a") as log:
             command = [self.program, "serve", "--config", str(self.folder / "node.toml"), *arguments]
             self.process = subprocess.Popen(command, stderr=log)
+
+    def found(self) -> None:
+        self.start()
+        self.key = wait_for((self.data / "first-admin.key").read_text).strip()
+        wait_for(lambda: self.run("status", "--wait", "5s"))
 
     def stop(self) -> None:
         if self.process:
@@ -86,16 +103,25 @@ class Node:
         file.write_text(json.dumps(authenticator))
         self.run("authenticator", "create", "--no-test", "-f", str(file))
 
-    def post(self, path: str, fields: dict[str, str], cookie: str = "") -> str:
-        """Sends a form of the dashboard, and returns the cookies."""
+    def page(self, path: str, fields: dict[str, str] | None, cookie: str = "") -> Page:
+        """Sends a form of the dashboard, or reads a page if there are no fields."""
         connection = http.client.HTTPConnection(self.addresses["http"])
         headers = {"sec-fetch-site": "same-origin", "cookie": cookie}
-        headers["content-type"] = "application/x-www-form-urlencoded"
-        connection.request("POST", path, urllib.parse.urlencode(fields), headers)
+        if fields is None:
+            connection.request("GET", path, None, headers)
+        else:
+            headers["content-type"] = "application/x-www-form-urlencoded"
+            connection.request("POST", path, urllib.parse.urlencode(fields), headers)
         response = connection.getresponse()
-        if response.status != 303:
-            raise RuntimeError(f"{path}: {response.status}")
-        return "; ".join(value.split(";")[0] for value in response.headers.get_all("set-cookie", []))
+        cookies = "; ".join(value.split(";")[0] for value in response.headers.get_all("set-cookie", []))
+        return Page(response.status, response.headers.get("location", ""), cookies, response.read().decode())
+
+    def post(self, path: str, fields: dict[str, str], cookie: str = "") -> str:
+        """Sends a form that must be accepted, and returns the cookies."""
+        page = self.page(path, fields, cookie)
+        if page.status != 303:
+            raise RuntimeError(f"{path}: {page.status}")
+        return page.cookies
 
     def ask(self, path: str, headers: dict[str, str], body: dict[str, Any]) -> str:
         """Sends a request of a broker, and returns the body of the response."""

@@ -1,8 +1,8 @@
 """Writes the test data of a stored format with the program of its release.
 
-Usage: python3 write_sample.py PROGRAM PROGRAM_OF_0_2_0 FOLDER
+Usage: python3 write_sample.py PROGRAM FOLDER
 
-Release 0.2.0 only founds the cluster and adds one authenticator, because one table exists only after an upgrade.
+The sample of a site of that cluster goes to FOLDER-site.
 """
 
 import hashlib
@@ -10,11 +10,14 @@ import json
 import sys
 import tarfile
 import tempfile
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from sample_connections import Brokers
 from sample_node import JWT_SECRET, Node, token, wait_for
+from sample_sign_in import Vault, add_second_factor
+from sample_site import add_sites, follow
 
 BUILT_IN = "password_based:built_in_database"
 ACCOUNT = ("ann", "a long sample password")
@@ -22,18 +25,16 @@ ACCOUNT = ("ann", "a long sample password")
 BCRYPT = "$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW"
 # Fields of the output that depend on the time or on the node that answers.
 VARYING = {"lastUsedAt", "warnings", "staleness", "node", "sessions", "nextPageToken", "lastLogin", "oldPasswordUntil"}
+# A restore changes the state of each site.
+VARYING |= {"state"}
 
 
-def found_and_upgrade(node: Node, founder: str) -> None:
-    program = node.program
-    node.program = founder
-    node.start()
-    node.key = wait_for((node.data / "first-admin.key").read_text).strip()
-    wait_for(lambda: node.run("status", "--wait", "5s"))
-    node.add_authenticator({"mechanism": "scram", "backend": "built_in_database", "chain": "tcp:earlier"})
-    node.program = program
-    node.restart()
-    node.run("cluster", "finalise")
+@dataclass
+class Credentials:
+    """The tests need these secrets of a sample, besides its admin key."""
+
+    client_keys: list[str]
+    second_factors: list[dict[str, str]]
 
 
 def add_authenticators(node: Node) -> None:
@@ -127,6 +128,25 @@ def change_version_3_records(node: Node, name: str) -> None:
     node.run("user", "create", "again", "--namespace", name, "--password-stdin", text="again")
 
 
+def change_version_4_records(node: Node, vault: Vault, name: str) -> None:
+    """Writes the fields and records that format 4 has added. It follows `change_version_3_records`."""
+    node.run("settings", "set", "--admit-during-outage", "true")
+    node.run("rules", "set", "--chain", "tcp:office", "--tenant-topics", "shared", "deny all $everything")
+    node.run("ban", "add", "--username", f"banned-{name}", "--no-tenants")
+    (node.folder / "bans.ndjson").write_text(json.dumps({"username": f"filed-{name}"}))
+    (node.folder / "bans.yaml").write_text("bans: bans.ndjson")
+    node.run("apply", "-f", str(node.folder / "bans.yaml"))
+
+    node.run("user", "create", f"bulk-{name}", "--password-stdin", "--attribute", f"batch={name}", text="bulk")
+    batch = ["--attribute", f"batch={name}", "--yes"]
+    node.run("user", "bulk", "add-group", "sensors", *batch)
+    node.run("user", "bulk", "rotate", "--overlap", "366d", "--passwords", str(node.folder / f"{name}.csv"), *batch)
+
+    node.run("operator", "account", "invite", f"invited-{name}", "--role", "viewer")
+    vault.sign_in(node, name)
+    add_sites(node, name)
+
+
 def strengthen_a_hash(node: Node) -> None:
     """A login replaces the weak hash of a user, whose record then has a digest of it."""
     database = {"mechanism": "password_based", "backend": "built_in_database", "chain": "tcp:strong"}
@@ -137,8 +157,8 @@ def strengthen_a_hash(node: Node) -> None:
     wait_for(lambda: "bcrypt" in node.run("user", "get", *user))
 
 
-def fill(node: Node, second: Node, third: Node) -> list[str]:
-    """Writes every kind of record. Returns API keys of clients."""
+def fill(node: Node, second: Node, third: Node, vault: Vault) -> Credentials:
+    """Writes every kind of record."""
     add_authenticators(node)
     ada = ["--superuser", "--scram", "--attribute", "site=nörth", "--expires-at", "2200-01-01T00:00:00Z"]
     node.run("user", "create", "ada", "--password-stdin", *ada, text="lovelace")
@@ -158,6 +178,9 @@ def fill(node: Node, second: Node, third: Node) -> list[str]:
     add_a_fleet(node)
     add_sources(node)
     change_version_3_records(node, "early")
+    vault.become_provider_of(node)
+    change_version_4_records(node, vault, "early")
+    second_factors = [add_second_factor(node, "bob")]
     strengthen_a_hash(node)
     node.run("cluster", "snapshot")
 
@@ -166,6 +189,8 @@ def fill(node: Node, second: Node, third: Node) -> list[str]:
     remove_a_stopped_node(node, third)
     remove_a_compromised_node(node, second)
     change_version_3_records(node, "after-snapshot")
+    change_version_4_records(node, vault, "after-snapshot")
+    second_factors.append(add_second_factor(node, "carol"))
     node.run("user", "create", "late", "--password-stdin", text="old")
     node.run("user", "update", "late", "--password-stdin", text="late")
     node.run("rules", "set", "deny subscribe secret/#", "allow all devices/${username}/#", "--no-match", "deny")
@@ -174,7 +199,7 @@ def fill(node: Node, second: Node, third: Node) -> list[str]:
     rotated = node.documents("operator", "rotate", broker["operator"]["id"], "--expires", "36500d")[0]
     session = node.post("/login", {"username": ACCOUNT[0], "password": ACCOUNT[1]})
     node.post(f"/authenticators/{BUILT_IN}/users/gone/delete", {}, session)
-    return [rotated["apiKey"]]
+    return Credentials([rotated["apiKey"]], second_factors)
 
 
 def without_varying(value: Any) -> Any:
@@ -185,34 +210,43 @@ def without_varying(value: Any) -> Any:
     return value
 
 
-def record(node: Node, client_keys: list[str]) -> list[dict[str, Any]]:
+# The lists that a site has too.
+LISTS = [
+    "user list",
+    "user list --authenticator scram:built_in_database",
+    "user list --namespace acme",
+    "authenticator list",
+    "namespace list",
+    "operator list",
+    "operator account list",
+    "ban list",
+    "rules list",
+    "rules get",
+    "settings get",
+    "audit changes --limit 1000",
+]
+LISTS_OF_CENTRE = [
+    *LISTS,
+    "user list --chain tcp:office",
+    "user list --chain tcp:strong",
+    "authenticator list --chain tcp:guests",
+    "authenticator history jwt",
+    "operator sign-in get",
+    "rules get --chain tcp:office",
+    "rules history",
+    "settings history",
+    "site get early",
+    "site get after-snapshot",
+    "audit list --actor ann",
+]
+
+
+def record(node: Node, lists: list[str], client_keys: list[str]) -> list[dict[str, Any]]:
     """Runs the commands that later releases must answer alike."""
-    lists = [
-        "user list",
-        "user list --authenticator scram:built_in_database",
-        "user list --chain tcp:office",
-        "authenticator list",
-        "authenticator list --chain tcp:guests",
-        "authenticator history jwt",
-        "user list --chain tcp:strong",
-        "namespace list",
-        "operator list",
-        "operator account list",
-        "user list --namespace acme",
-        "ban list",
-        "rules list",
-        "rules get",
-        "rules get --chain tcp:office",
-        "rules history",
-        "settings get",
-        "settings history",
-        "audit changes --limit 1000",
-        "audit list --actor ann",
-    ]
     reads = [(command.split(), "") for command in lists]
     passwords = {"ada": "lovelace", "zoë m": "zwei drei", "off": "off", "argon": "slow", "first": "from the file"}
     passwords |= {"digest": "digest", "blowfish": "U*U", "gone": "digest", "late": "late"}
-    passwords["tied"] = "tied"
+    passwords |= {"tied": "tied", "bulk-early": "bulk", "copied later": "later"}
     passwords["token"] = token({"exp": 7_000_000_000})
     login = ["login", "--password-stdin", "--username"]
     reads += [([*login, name], password) for name, password in passwords.items()]
@@ -242,39 +276,57 @@ def write_json(file: Path, value: dict[str, Any]) -> None:
     file.write_text(json.dumps(value, indent=1, ensure_ascii=False) + "\n")
 
 
-def write_sample(node: Node, client_keys: list[str], output: Path) -> None:
-    brokers = Brokers(node)
-    brokers.connect_clients()
+def write_sample(node: Node, lists: list[str], credentials: Credentials, output: Path) -> None:
+    output.mkdir(parents=True)
     # A node writes who has logged in when it stops. So the second time changes nothing.
-    record(node, client_keys)
+    record(node, lists, credentials.client_keys)
     node.restart()
-    reads = record(node, client_keys)
+    reads = record(node, lists, credentials.client_keys)
     status = node.documents("cluster", "status")[0]["nodes"][0]
     node.stop()
     with tarfile.open(output / "data.tar.gz", "w:gz") as archive:
         archive.add(node.data, ".", filter=without_owner)
     expected = {"revision": int(status["appliedIndex"]), "state_hash": status["stateHash"], "account": ACCOUNT}
-    write_json(output / "expected.json", expected | {"reads": reads})
+    write_json(output / "expected.json", expected | {"second_factors": credentials.second_factors, "reads": reads})
     (output / "admin-key").write_text(node.key + "\n")
     # A backup writes a snapshot. The folder must have a log after its own.
     node.restart()
     node.run("cluster", "backup", str(output / "backup.snap"))
     (output / "root-key").write_text(node.run("cluster", "export-root-key"))
+
+
+def write_samples(nodes: list[Node], vault: Vault, output: Path) -> None:
+    centre, second, third, site = nodes
+    centre.found()
+    credentials = fill(centre, second, third, vault)
+    brokers = Brokers(centre)
+    brokers.connect_clients()
+    site_token = follow(centre, site)
+    site.run("operator", "account", "create", ACCOUNT[0], "--role", "admin", "--password-stdin", text=ACCOUNT[1])
+
+    # Each side is recorded while the other is stopped, so that its state stands still.
+    centre.stop()
+    site_output = output.with_name(f"{output.name}-site")
+    write_sample(site, LISTS, Credentials([], []), site_output)
+    (site_output / "token").write_text(site_token + "\n")
+    site.stop()
+    centre.restart()
+    write_sample(centre, LISTS_OF_CENTRE, credentials, output)
     write_json(output / "connections.json", brokers.record())
 
 
 def main() -> None:
-    program, founder, output = sys.argv[1:]
+    program, output = sys.argv[1:]
     if Path(output).exists():
         sys.exit(f"{output} exists. The sample of a release is never written again: name a new folder.")
-    Path(output).mkdir(parents=True)
     with tempfile.TemporaryDirectory() as folder:
-        nodes = [Node(program, Path(folder) / name, name == "first") for name in ["first", "second", "third"]]
+        is_founder = {"centre": True, "second": False, "third": False, "site": True}
+        nodes = [Node(program, Path(folder) / name, founds) for name, founds in is_founder.items()]
+        vault = Vault()
         try:
-            found_and_upgrade(nodes[0], founder)
-            client_keys = fill(*nodes)
-            write_sample(nodes[0], client_keys, Path(output))
+            write_samples(nodes, vault, Path(output))
         finally:
+            vault.stop()
             for node in nodes:
                 node.stop()
 

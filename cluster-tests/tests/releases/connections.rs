@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::sample::{SampleNode, data};
 
-const FORMAT: &str = "format-3";
+const FORMATS: [&str; 2] = ["format-3", "format-4"];
 
 /// What brokers have asked the release about their connected clients.
 #[derive(Deserialize)]
@@ -46,8 +46,8 @@ impl RecordedRequest {
 }
 
 /// Starts the node, and returns the names of the requests that get another answer now.
-async fn changed_answers(mut node: SampleNode) -> Result<Vec<String>> {
-    let recording: Recording = serde_json::from_slice(&fs::read(data(FORMAT).join("connections.json"))?)?;
+async fn changed_answers(format: &str, mut node: SampleNode) -> Result<Vec<String>> {
+    let recording: Recording = serde_json::from_slice(&fs::read(data(format).join("connections.json"))?)?;
     node.start().await?;
     let client = Client::builder().no_proxy().build()?;
     let mut changed = Vec::new();
@@ -62,25 +62,64 @@ async fn changed_answers(mut node: SampleNode) -> Result<Vec<String>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_tickets_and_saved_logins_of_a_release_give_the_same_answers() -> Result<()> {
-    let changed = changed_answers(SampleNode::with_folder(FORMAT).await?).await?;
-    assert!(changed.is_empty(), "{changed:#?}");
+    for format in FORMATS {
+        let changed = changed_answers(format, SampleNode::with_folder(format).await?).await?;
+        assert!(changed.is_empty(), "{format}: {changed:#?}");
+    }
     Ok(())
 }
 
 /// Otherwise the test above would pass with a node that cannot read the file.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_recorded_answers_depend_on_the_saved_logins() -> Result<()> {
-    let node = SampleNode::with_folder(FORMAT).await?;
-    fs::remove_file(node.folder().join("logins-1"))?;
-    let changed = changed_answers(node).await?;
-    for name in [
-        "vernemq: token publishes to own",
-        "rabbitmq: token publishes to site/west",
-        "rabbitmq: the owner reads its queue",
-        "mosquitto: long token publishes to own",
-        "a known client logs in",
-    ] {
-        assert!(changed.iter().any(|other| other == name), "{name}: {changed:#?}");
+    for format in FORMATS {
+        let node = SampleNode::with_folder(format).await?;
+        fs::remove_file(node.folder().join("logins-1"))?;
+        let changed = changed_answers(format, node).await?;
+        for name in [
+            "vernemq: token publishes to own",
+            "rabbitmq: token publishes to site/west",
+            "rabbitmq: the owner reads its queue",
+            "mosquitto: long token publishes to own",
+            "a known client logs in",
+        ] {
+            assert!(
+                changed.iter().any(|other| other == name),
+                "{format}: {name}: {changed:#?}"
+            );
+        }
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_password_that_a_release_has_saved_needs_no_slow_hash() -> Result<()> {
+    let mut node = SampleNode::with_folder("format-4").await?;
+    let process = node.cluster.node_mut(1)?;
+    process.set_environment("PORTCULLIS__HASH__CACHE_SAVED", "true".as_ref());
+    process.set_environment("PORTCULLIS__HASH__CACHE_TTL_S", "2592000".as_ref());
+    node.start().await?;
+    let before = hash_jobs(&node).await?;
+    assert!(node.is_allowed("argon", "slow").await?);
+    assert_eq!(hash_jobs(&node).await?, before);
+    assert!(!node.is_allowed("argon", "wrong").await?);
+    assert_ne!(hash_jobs(&node).await?, before);
+    node.cluster.passed()
+}
+
+/// The line of the metrics that counts slow hashes.
+async fn hash_jobs(node: &SampleNode) -> Result<Option<String>> {
+    let url = format!("http://{}/metrics", node.cluster.node(1)?.http);
+    let metrics = Client::builder()
+        .no_proxy()
+        .build()?
+        .get(url)
+        .send()
+        .await?
+        .text()
+        .await?;
+    let line = metrics
+        .lines()
+        .find(|line| line.starts_with(r#"portcullis_hash_jobs_total{result="done"}"#));
+    Ok(line.map(str::to_owned))
 }

@@ -12,22 +12,23 @@ use portcullis_model::auth::encoding;
 use portcullis_store::{Command, CommittedEntry, Envelope, Outcome, Payload, Role, Store, WriteOptions};
 use serde_json::{Value, json};
 
+use crate::commands_of_format_4;
 use crate::sample::has_all_lines;
 
 /// The numbers of commands and tables in each format. Table 0 is not part of a snapshot, and only an upgrade writes table 26.
-const COMMANDS_AND_TABLES: [(usize, usize); 3] = [(37, 19), (44, 25), (48, 29)];
+const COMMANDS_AND_TABLES: [(usize, usize); 4] = [(37, 19), (44, 25), (48, 29), (71, 37)];
 /// The first byte of a record with texts for people.
 const UNHASHED: &str = "82";
 
-fn bytes(byte: u8) -> Value {
+pub(crate) fn bytes(byte: u8) -> Value {
     json!(vec![byte; 32])
 }
 
-fn seconds(seconds: u64) -> Value {
+pub(crate) fn seconds(seconds: u64) -> Value {
     json!({"secs": seconds, "nanos": 5})
 }
 
-fn owner(id: &str) -> Value {
+pub(crate) fn owner(id: &str) -> Value {
     json!({"chain": "global", "id": id})
 }
 
@@ -35,25 +36,25 @@ fn user_key(name: &str) -> Value {
     json!({"chain": "global", "authenticator": "users", "user_id": name})
 }
 
-fn rules() -> Value {
+pub(crate) fn rules() -> Value {
     json!([{"permission": "deny", "action": "publish", "topic": "a/${username}/#", "qos": [0, 2], "retain": true}])
 }
 
-fn user(hash: &str, is_superuser: bool, disabled: bool) -> Value {
+pub(crate) fn user(hash: &str, is_superuser: bool, disabled: bool) -> Value {
     json!({
         "password": hash, "is_superuser": is_superuser, "disabled": disabled, "expires_at": 4_000_000,
         "attributes": {"site": "nörth"}, "acl": rules(),
     })
 }
 
-fn authenticator(id: &str, on_failure: &str) -> Value {
+pub(crate) fn authenticator(id: &str, on_failure: &str) -> Value {
     json!({"CreateAuthenticator": {
         "key": owner(id), "mechanism": "password_based", "backend": "built_in_database", "enabled": true, "settings": "sealed",
         "precondition": "true", "on_failure": on_failure, "timeout": seconds(3), "revision": 1, "updated_at": 2, "updated_by": "x",
     }})
 }
 
-fn api_key(id: &str, role: &str, adapter: Option<&str>, certificate: Option<Value>) -> Value {
+pub(crate) fn api_key(id: &str, role: &str, adapter: Option<&str>, certificate: Option<Value>) -> Value {
     json!({"CreateOperator": {
         "id": id, "name": format!("name of {id}"), "role": role, "secret_hash": bytes(1), "previous_secret": [bytes(2), 7],
         "certificate": certificate, "last_used_at": 8, "revision": 9, "created_at": 10, "created_by": "x",
@@ -61,11 +62,11 @@ fn api_key(id: &str, role: &str, adapter: Option<&str>, certificate: Option<Valu
     }})
 }
 
-fn account(name: &str, role: &str) -> Value {
+pub(crate) fn account(name: &str, role: &str) -> Value {
     json!({"name": name, "role": role, "password": format!("hash of {name}")})
 }
 
-fn session(byte: u8) -> Value {
+pub(crate) fn session(byte: u8) -> Value {
     json!({"hash": bytes(byte), "address": "10.0.0.1", "agent": "browser"})
 }
 
@@ -313,6 +314,11 @@ fn commands_outcomes_and_records_keep_the_bytes_of_format_3() -> Result<()> {
     has_all_lines("format-3/encodings.txt", &encodings(3)?)
 }
 
+#[test]
+fn commands_outcomes_and_records_keep_the_bytes_of_format_4() -> Result<()> {
+    has_all_lines("format-4/encodings.txt", &encodings(4)?)
+}
+
 /// Applies all samples in a cluster of this version. From version 2 on, texts for people are left out, because they can change.
 fn encodings(version: u32) -> Result<Vec<String>> {
     let folder = tempfile::tempdir()?;
@@ -329,7 +335,12 @@ fn encodings(version: u32) -> Result<Vec<String>> {
     if version > 2 {
         accepted.extend(commands_of_version_3());
     }
-    let commands = accepted.iter().cloned().chain(refused_commands());
+    let mut refused = refused_commands();
+    if version > 3 {
+        commands_of_format_4::append_accepted(&mut accepted);
+        refused.push(commands_of_format_4::refused());
+    }
+    let commands = accepted.iter().cloned().chain(refused);
     let mut envelopes: Vec<_> = (1..)
         .zip(commands)
         .map(|(at, command)| envelope(at, &command))

@@ -9,6 +9,7 @@
     reason = "clippy.toml allows this in tests, but Clippy does not see that the functions of this crate belong to tests"
 )]
 
+mod commands_of_format_4;
 mod connections;
 mod encodings;
 mod format_0;
@@ -16,6 +17,8 @@ mod frozen_files;
 mod moved_from_emqx;
 mod routes;
 mod sample;
+mod second_factor;
+mod site;
 mod stored_data;
 mod surface;
 mod unusable_folders;

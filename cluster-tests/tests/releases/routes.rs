@@ -9,10 +9,11 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, StatusCode};
 
 use crate::sample::{RELEASES, SampleNode, data, has_all_lines};
+use crate::site::{CENTRE, SITE};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_routes_and_metrics_of_each_release_are_served() -> Result<()> {
-    let mut node = SampleNode::with_folder("format-3").await?;
+    let mut node = SampleNode::with_folder(CENTRE).await?;
     // Only a port with a certificate has its metrics.
     let (folder, certificate) = (tempfile::tempdir()?, Authority::new("test")?.server(&["localhost"])?);
     for (name, pem) in [("CERT", &certificate.certificate), ("KEY", &certificate.key)] {
@@ -26,8 +27,15 @@ async fn the_routes_and_metrics_of_each_release_are_served() -> Result<()> {
     ensure!(node.is_allowed("ada", "lovelace").await? && !node.is_allowed("ada", "wrong").await?);
     let client = Client::builder().no_proxy().redirect(Policy::none());
     let client = client.tls_danger_accept_invalid_certs(true).build()?;
-    let metrics = client.get(format!("http://{}/metrics", node.cluster.node(1)?.http));
-    let metrics = metric_lines(&metrics.send().await?.text().await?);
+    let mut site = SampleNode::with_folder(SITE).await?;
+    site.start().await?;
+    let mut metrics = String::new();
+    for source in [&node, &site] {
+        let request = client.get(format!("http://{}/metrics", source.cluster.node(1)?.http));
+        metrics += &request.send().await?.text().await?;
+    }
+    site.cluster.passed()?;
+    let metrics = metric_lines(&metrics);
 
     for release in RELEASES {
         has_all_lines(&format!("{release}/metrics.txt"), &metrics)?;

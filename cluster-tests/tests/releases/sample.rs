@@ -12,10 +12,10 @@ use serde_json::Value;
 use tokio::io::AsyncWriteExt as _;
 
 /// The folders with the surface, the metrics and the routes of each release.
-pub(crate) const RELEASES: [&str; 3] = ["0.1.0", "0.2.0", "0.3.0"];
+pub(crate) const RELEASES: [&str; 4] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
 
-/// The date of a node with a sample, so that no test changes with time. It is eight days after the newest sample was written. Its saved
-/// logins last 30 days, and for one week after its upgrade the node would guess who a client is.
+/// The date of a node with a sample, so that no test changes with time. Saved logins and the copy of a site last 30 days, and
+/// the node of format 3 would guess who a client is for one week after its sample was written.
 const DATE: &str = "2027-01-07T12:00:00Z";
 
 pub(crate) fn data(name: &str) -> PathBuf {
@@ -54,7 +54,7 @@ pub(crate) fn has_all_lines(list: &str, today: &[String]) -> Result<()> {
 pub(crate) struct SampleNode {
     pub cluster: Cluster,
     pub admin_key: String,
-    _clock: ShiftedClock,
+    pub clock: ShiftedClock,
 }
 
 impl SampleNode {
@@ -62,7 +62,7 @@ impl SampleNode {
     pub(crate) async fn new(format: &str) -> Result<Self> {
         let mut cluster = Options::new(node_binary!(), 1).prepare().await?;
         Ok(Self {
-            _clock: ShiftedClock::set(cluster.node_mut(1)?, DATE.parse()?)?,
+            clock: ShiftedClock::set(cluster.node_mut(1)?, DATE.parse()?)?,
             cluster,
             admin_key: fs::read_to_string(data(format).join("admin-key"))?.trim().to_owned(),
         })
@@ -72,6 +72,15 @@ impl SampleNode {
     pub(crate) async fn with_folder(format: &str) -> Result<Self> {
         let node = Self::new(format).await?;
         unpack(format, &node.folder())?;
+        Ok(node)
+    }
+
+    /// A stopped node that has restored the backup of the sample.
+    pub(crate) async fn from_backup(format: &str) -> Result<Self> {
+        let node = Self::new(format).await?;
+        let root_key = format!("file:{}", data(format).join("root-key").display());
+        node.restore(&data(format).join("backup.snap"), &["--root-key", &root_key])
+            .await?;
         Ok(node)
     }
 

@@ -14,8 +14,10 @@ use serde_json::Value;
 
 use crate::encodings::records_in;
 use crate::sample::{SampleNode, data, unpack};
+use crate::second_factor::SecondFactor;
+use crate::site::{CENTRE, SITE};
 
-const FORMATS: [&str; 3] = ["format-1", "format-2", "format-3"];
+const FORMATS: [&str; 4] = ["format-1", "format-2", "format-3", "format-4"];
 
 /// What the release has read from its own data.
 #[derive(Deserialize)]
@@ -23,6 +25,8 @@ pub(crate) struct Expected {
     revision: u64,
     state_hash: String,
     account: (String, String),
+    #[serde(default)]
+    second_factors: Vec<SecondFactor>,
     reads: Vec<RecordedCommand>,
 }
 
@@ -40,8 +44,8 @@ impl Expected {
         Ok(serde_json::from_slice(&fs::read(data(format).join("expected.json"))?)?)
     }
 
-    /// Repeats the recorded reads and logins, signs in, and writes.
-    pub(crate) async fn check(&self, node: &SampleNode, has_audit_files: bool) -> Result<()> {
+    /// Repeats the recorded reads and logins, and signs in.
+    pub(crate) async fn check_reads(&self, node: &SampleNode, has_audit_files: bool) -> Result<()> {
         for read in self.reads.iter().filter(|read| has_audit_files || !read.needs_folder) {
             let arguments: Vec<_> = read.arguments.iter().map(String::as_str).collect();
             let output = Value::from(node.json(&arguments, &read.input).await?);
@@ -53,6 +57,15 @@ impl Expected {
         }
         let dashboard = WebClient::new(format!("http://{}", node.cluster.node(1)?.http))?;
         dashboard.sign_in(&self.account.0, &self.account.1).await?;
+        for account in &self.second_factors {
+            account.check(node).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks the reads, and writes.
+    pub(crate) async fn check(&self, node: &SampleNode, has_audit_files: bool) -> Result<()> {
+        self.check_reads(node, has_audit_files).await?;
         node.succeed(&["user", "create", "later", "--password-stdin"], "later")
             .await?;
         ensure!(node.is_allowed("later", "later").await?);
@@ -105,10 +118,7 @@ async fn a_data_folder_of_each_format_is_restored_with_all_its_records() -> Resu
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_of_each_format_is_restored_with_all_its_records() -> Result<()> {
     for format in FORMATS {
-        let mut node = SampleNode::new(format).await?;
-        let root_key = format!("file:{}", data(format).join("root-key").display());
-        node.restore(&data(format).join("backup.snap"), &["--root-key", &root_key])
-            .await?;
+        let mut node = SampleNode::from_backup(format).await?;
         node.start().await?;
         Expected::load(format)?.check(&node, false).await?;
         node.cluster.passed()?;
@@ -119,7 +129,7 @@ async fn a_backup_of_each_format_is_restored_with_all_its_records() -> Result<()
 /// Nodes of two releases compare this hash, so apply must write the same bytes.
 #[test]
 fn the_snapshot_and_the_log_of_each_format_give_the_state_that_the_release_had() -> Result<()> {
-    for format in FORMATS {
+    for format in FORMATS.into_iter().chain([SITE]) {
         let (expected, folder) = (Expected::load(format)?, tempfile::tempdir()?);
         let path = |name| folder.path().join(name);
         unpack(format, folder.path())?;
@@ -139,16 +149,29 @@ fn the_snapshot_and_the_log_of_each_format_give_the_state_that_the_release_had()
 
 /// A sample that lacks a table would prove nothing about it.
 #[test]
-fn the_backup_of_format_3_has_records_in_every_table() -> Result<()> {
+fn the_backups_have_records_in_every_table() -> Result<()> {
     /// A setup token cannot exist beside an account.
     const SETUP_TOKEN: u8 = 12;
-    const LAST_TABLE: u8 = 30;
-    let mut empty: BTreeSet<u8> = (1..=LAST_TABLE).collect();
-    for (key, _) in records_in(&fs::read(data("format-3/backup.snap"))?)? {
-        empty.remove(&hex::decode(key)?[0]);
-    }
-    assert_eq!(empty, BTreeSet::from([SETUP_TOKEN]));
+    /// Only an upgrade from format 2 writes this record.
+    const UPGRADED_TO_TICKETS: u8 = 26;
+    /// This table is empty while the copy of a site is complete.
+    const STAGED: u8 = 38;
+    assert_eq!(empty_tables(&["format-3"], 30)?, [SETUP_TOKEN]);
+    assert_eq!(
+        empty_tables(&[CENTRE, SITE], 38)?,
+        [SETUP_TOKEN, UPGRADED_TO_TICKETS, STAGED]
+    );
     Ok(())
+}
+
+fn empty_tables(samples: &[&str], last_table: u8) -> Result<Vec<u8>> {
+    let mut empty: BTreeSet<u8> = (1..=last_table).collect();
+    for sample in samples {
+        for (key, _) in records_in(&fs::read(data(sample).join("backup.snap"))?)? {
+            empty.remove(&hex::decode(key)?[0]);
+        }
+    }
+    Ok(empty.into_iter().collect())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
