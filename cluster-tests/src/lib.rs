@@ -20,6 +20,7 @@ pub mod other_version; // requests of a node with another version
 pub mod ports; // free ports
 pub mod power_cut; // a disk that drops what was not synced
 pub mod process; // one node process
+pub mod program; // the program under test
 pub mod proxy; // a TCP proxy with faults
 pub mod regions;
 pub mod servers; // databases and directories for backends
@@ -32,11 +33,3 @@ pub mod wait; // waiting with a timeout
 pub use self::cluster::{Cluster, Options};
 pub use self::process::isolated_command;
 pub use self::wait::{TIMEOUT, let_pass, wait_at_most, wait_for, wait_for_page};
-
-/// Path of the node binary that Cargo built for this test.
-#[macro_export]
-macro_rules! node_binary {
-    () => {
-        env!("CARGO_BIN_EXE_node")
-    };
-}

@@ -14,6 +14,7 @@ use tokio::net::TcpStream;
 use super::{Launch, ServerProcess, find};
 use crate::manual::in_repository;
 use crate::ports::PortBlock;
+use crate::program::named_by;
 
 const PLUGIN_FILE: &str = "portcullis.so";
 
@@ -41,7 +42,7 @@ impl Mosquitto {
 
     /// Puts the plugin into a folder, and returns its path. `PORTCULLIS_TEST_PLUGIN` can name another build than that of this source.
     pub fn build_plugin(folder: &Path) -> Result<PathBuf> {
-        let built = match std::env::var_os("PORTCULLIS_TEST_PLUGIN") {
+        let built = match named_by("PORTCULLIS_TEST_PLUGIN") {
             Some(path) => path.into(),
             None => shared_build()?,
         };

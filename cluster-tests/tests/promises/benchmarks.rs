@@ -4,6 +4,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use cluster_tests::node_binary;
 use tokio::process::Command;
 
 const DEADLINE: Duration = Duration::from_secs(280);
@@ -11,6 +12,7 @@ const DEADLINE: Duration = Duration::from_secs(280);
 #[tokio::test]
 async fn every_benchmark_runs() -> Result<()> {
     let figures = Command::new(env!("CARGO_BIN_EXE_figures"))
+        .args(["--program", node_binary!()])
         .args(["--seconds", "0.1", "--users", "16", "--rounds", "1"])
         .stdin(Stdio::null())
         .kill_on_drop(true)
@@ -34,6 +36,7 @@ fn numbers_in(text: &[u8], name: &str) -> Vec<Vec<f64>> {
 #[tokio::test]
 async fn a_row_has_the_median_and_the_range_of_three_rounds() -> Result<()> {
     let figures = Command::new(env!("CARGO_BIN_EXE_figures"))
+        .args(["--program", node_binary!()])
         .args(["--seconds", "0.1", "--users", "16", "redis"])
         .stdin(Stdio::null())
         .kill_on_drop(true)

@@ -31,14 +31,9 @@ use self::cells::Table;
 use self::sources::SourceKind;
 use self::ways::TestedNode;
 
-/// `PORTCULLIS_TEST_PROGRAM` names another build, such as that of a release.
-pub(super) fn program() -> String {
-    std::env::var("PORTCULLIS_TEST_PROGRAM").unwrap_or_else(|_| node_binary!().to_owned())
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_guard_holds_on_each_path_with_real_servers() -> Result<()> {
-    let options = Options::new(program(), 1)
+    let options = Options::new(node_binary!(), 1)
         .with_steady_leader()
         .set("api", "logged_denials_per_second", 0);
     let ((mut cluster, _), backends) = tokio::try_join!(options.start_without_authenticators(), Backends::start())?;

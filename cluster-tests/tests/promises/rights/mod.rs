@@ -10,10 +10,9 @@ use anyhow::{Context as _, Result};
 use cluster_tests::calls::{create_authenticator, set_rules};
 use cluster_tests::conformance::merge;
 use cluster_tests::token_fixtures::{hs256_authenticator, hs256_token};
-use cluster_tests::{Cluster, Options};
+use cluster_tests::{Cluster, Options, node_binary};
 use serde_json::{Value, json};
 
-use super::guards::program;
 use super::shell::Shell;
 
 /// The requests of brokers to one node, with one key.
@@ -25,7 +24,7 @@ struct Broker {
 
 /// A cluster with tokens behind its built-in database. Their `sub` is the user name, and all clients may use `open`.
 async fn start(nodes: u64) -> Result<(Cluster, Shell)> {
-    let cluster = Options::new(program(), nodes).with_steady_leader().start().await?;
+    let cluster = Options::new(node_binary!(), nodes).with_steady_leader().start().await?;
     let client = cluster.client(1).await?;
     let shell = Shell::new(&cluster, 1)?;
     let mut tokens = hs256_authenticator();
