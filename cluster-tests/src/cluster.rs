@@ -44,6 +44,10 @@ impl Cluster {
         Options::new(binary, nodes).start().await
     }
 
+    pub(crate) fn program(&self) -> &Path {
+        &self.options.binary
+    }
+
     fn first_id(&self) -> u64 {
         self.options.first_id
     }

@@ -7,6 +7,7 @@ pub mod calls; // short forms of gRPC calls
 pub mod clock; // another date for a node
 pub mod cluster; // a cluster of node processes
 pub mod collector; // an OpenTelemetry collector
+pub mod command_line; // commands against a cluster
 pub mod conformance; // tests that every backend with password hashes must pass
 pub mod device; // an MQTT device that behaves as client libraries do
 pub mod guesses;
@@ -23,6 +24,7 @@ pub mod process; // one node process
 pub mod program; // the program under test
 pub mod proxy; // a TCP proxy with faults
 pub mod regions;
+pub mod scram; // a SCRAM client
 pub mod servers; // databases and directories for backends
 mod shim; // compiles the preloaded libraries
 pub mod site_line; // the line from a site to its centre

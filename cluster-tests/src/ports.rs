@@ -1,8 +1,6 @@
-//! Free loopback ports below the ephemeral range. Lock files keep test processes apart.
+//! Free loopback ports below the ephemeral range. One further port for each block keeps the test processes of all users apart.
 
-use std::env;
-use std::fs::{self, File};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 
 use anyhow::{Context as _, Result, bail};
 
@@ -10,28 +8,29 @@ const FIRST: u16 = 20_000;
 /// Large enough for `dev`, which uses four ports in every ten.
 const BLOCK: u16 = 64;
 const BLOCKS: u16 = 190;
+/// The owner of a block binds one UDP port, from this one on.
+const FIRST_LOCK: u16 = FIRST - BLOCKS;
 
 /// A range of ports that no other test process uses while this value exists.
 #[derive(Debug)]
 pub struct PortBlock {
     first: u16,
     next: u16,
-    _lock: File,
+    _lock: UdpSocket,
 }
 
 impl PortBlock {
     /// Starts at a random block, so that parallel processes rarely compete.
     pub fn reserve() -> Result<Self> {
-        let folder = env::temp_dir().join("portcullis-test-ports");
-        fs::create_dir_all(&folder)?;
         let (seed, _) = uuid::Uuid::new_v4().as_u64_pair();
         let start = u16::try_from(seed % u64::from(BLOCKS))?;
         for step in 0..BLOCKS {
             let number = (start + step) % BLOCKS;
-            let path = folder.join(format!("{number}.lock"));
-            let lock = File::options().create(true).truncate(false).write(true).open(path)?;
+            let Ok(lock) = UdpSocket::bind(loopback(FIRST_LOCK + number)) else {
+                continue;
+            };
             let first = FIRST + number * BLOCK;
-            if lock.try_lock().is_ok() && (first..first + BLOCK).all(is_free) {
+            if (first..first + BLOCK).all(is_free) {
                 return Ok(Self {
                     first,
                     next: first,

@@ -4,11 +4,15 @@ use std::sync::OnceLock;
 
 use crate::manual::in_repository;
 
-/// The path of the program under test.
+/// The path of the program under test. Cargo tells a test only about the programs of its own package.
 #[macro_export]
 macro_rules! node_binary {
     () => {
-        $crate::program::under_test(env!("CARGO_BIN_EXE_node"))
+        $crate::program::under_test(
+            option_env!("CARGO_BIN_EXE_node")
+                .or(option_env!("CARGO_BIN_EXE_portcullis"))
+                .unwrap_or_default(),
+        )
     };
 }
 

@@ -6,46 +6,16 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cluster_tests::calls::{BUILT_IN, SCRAM, create_user};
+pub(super) use cluster_tests::command_line::{ask, output_of, succeed};
 use cluster_tests::{Cluster, node_binary};
 use serde_json::Value;
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::process::Command;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
 
 const DEADLINE: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(arguments: &[&str], environment: &[(&str, &str)], input: &str) -> Result<Output> {
     let mut command = cluster_tests::isolated_command(node_binary!());
     output_of(command.args(arguments).envs(environment.iter().copied()), input).await
-}
-
-pub(super) async fn output_of(command: &mut Command, input: &str) -> Result<Output> {
-    let mut child = command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()?;
-    let mut stdin = child.stdin.take().context("no standard input")?;
-    // A command with invalid arguments does not read its input.
-    let _closed_early = stdin.write_all(input.as_bytes()).await;
-    drop(stdin);
-    Ok(tokio::time::timeout(DEADLINE, child.wait_with_output())
-        .await
-        .context("the command timed out")??)
-}
-
-/// Runs a command with endpoint and key of a node.
-pub(super) async fn ask(cluster: &Cluster, id: u64, arguments: &[&str], input: &str) -> Result<Output> {
-    let endpoint = format!("http://{}", cluster.node(id)?.api);
-    let arguments = [&["--endpoint", &endpoint], arguments].concat();
-    run(&arguments, &[("PORTCULLIS_API_KEY", cluster.api_key())], input).await
-}
-
-/// Runs a command on the first node, with `pw` as its input. Returns the output if it succeeds.
-pub(super) async fn succeed(cluster: &Cluster, arguments: &[&str]) -> Result<String> {
-    let output = ask(cluster, 1, arguments, "pw").await?;
-    anyhow::ensure!(output.status.success(), "{arguments:?}: {output:?}");
-    Ok(String::from_utf8(output.stdout)?)
 }
 
 pub(super) fn json(output: &Output) -> Result<Value> {

@@ -6,14 +6,13 @@ use cluster_tests::calls::{
     BUILT_IN, SCRAM, create_operator, delete_authenticator, ensure_account, global_chain, import, message, set_enabled,
     set_no_authenticator,
 };
+use cluster_tests::scram::start;
 use cluster_tests::{Cluster, Options, node_binary, wait_for};
 use portcullis::wire::pb::v1;
 use portcullis::wire::pb::v1::Role;
 use portcullis::wire::pb::v1::import_users_header::{Format, PasswordType};
 use serde_json::json;
 use tonic::Code;
-
-use crate::scram::start;
 
 /// A signed-in client with this role at a node.
 async fn web_client(cluster: &Cluster, node: u64, role: Role) -> Result<WebClient> {

@@ -6,6 +6,7 @@ use cluster_tests::calls::{
     BUILT_IN, authenticate, create_scram_with_user, create_user, credentials, ensure_account, explain, get_user, status,
 };
 use cluster_tests::guesses::{metric, set_limits};
+use cluster_tests::scram::Exchange;
 use cluster_tests::token_fixtures::{hs256_authenticator, hs256_token};
 use cluster_tests::{Cluster, node_binary, wait_for};
 use futures_util::future::try_join_all;
@@ -14,7 +15,6 @@ use portcullis::wire::pb::v1::{self, Reason};
 use serde_json::json;
 
 use super::cli::{ask, errors, succeed};
-use super::scram::Exchange;
 
 const ACCOUNT_PASSWORD: &str = "correct horse battery";
 

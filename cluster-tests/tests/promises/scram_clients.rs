@@ -8,14 +8,13 @@ use anyhow::{Context as _, Result, bail, ensure};
 use cluster_tests::Options;
 use cluster_tests::calls::{SCRAM, authenticate, message, update_authenticator};
 use cluster_tests::node_binary;
+use cluster_tests::scram::{request, start};
 use portcullis::wire::Client;
 use portcullis::wire::pb::v1;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::time::timeout;
-
-use crate::scram::{request, start};
 
 const DEADLINE: Duration = Duration::from_secs(30);
 

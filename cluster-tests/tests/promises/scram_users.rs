@@ -6,6 +6,7 @@ use cluster_tests::calls::{
     BUILT_IN, SCRAM, export, faulty_fields, get_user, import, is_allowed, list_users, message, reason_of,
 };
 use cluster_tests::node_binary;
+use cluster_tests::scram::{Exchange, start};
 use cluster_tests::{Cluster, Options};
 use portcullis::wire::Client;
 use portcullis::wire::pb::v1;
@@ -14,8 +15,6 @@ use portcullis::wire::pb::v1::import_users_header::{Format, PasswordType};
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
-
-use crate::scram::{Exchange, start, three};
 
 async fn one_node() -> Result<(Cluster, Client)> {
     let (cluster, mut clients) = start(Options::new(node_binary!(), 1)).await?;
@@ -61,7 +60,7 @@ fn rfc_keys() -> Value {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_is_created_in_both_databases_or_in_neither() -> Result<()> {
-    let (cluster, clients) = start(three()).await?;
+    let (cluster, clients) = start(Options::new(node_binary!(), 3)).await?;
     let follower = cluster.client(cluster.follower().await?).await?;
     let bob = json!({
         "user": {"userId": "bob", "isSuperuser": true, "attributes": {"tenant": "a"}},

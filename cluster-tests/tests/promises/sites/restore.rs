@@ -1,10 +1,10 @@
 //! A site keeps its copy when its centre goes back to an older state.
 
 use anyhow::Result;
+use cluster_tests::command_line::restore;
 use cluster_tests::{Options, node_binary};
 
 use super::{CentreAndSite, DISABLED, login, wait_for_login, wait_for_output, wait_for_state};
-use crate::backup::restore;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restored_centre_brings_no_user_back_until_an_admin_accepts_that() -> Result<()> {

@@ -8,14 +8,13 @@ use cluster_tests::calls::{
     BUILT_IN, authenticator_status, create_authenticator, create_user, credentials, delete_authenticator, list_nodes,
     login, message,
 };
+use cluster_tests::command_line::ask;
 use cluster_tests::{Cluster, node_binary, wait_for};
 use futures_util::StreamExt as _;
 use portcullis::wire::Client;
 use portcullis::wire::pb::v1;
 use portcullis::wire::pb::v1::authenticator_status::Status;
 use serde_json::{Value, json};
-
-use super::cli::ask;
 
 const HTTP: &str = "password_based:http";
 /// Longest delay because of a node that does not respond.

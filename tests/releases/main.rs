@@ -1,6 +1,6 @@
 //! What earlier releases have promised: their stored data opens, and their programs keep working.
 //!
-//! `data/releases/README.md` describes the test data.
+//! `cluster-tests/data/releases/README.md` describes the test data.
 
 #![allow(
     clippy::expect_used,

@@ -1,116 +1,16 @@
-//! SCRAM exchanges across nodes, leader changes and key rotations, with the client of rsasl.
-
-use std::sync::Arc;
-use std::time::Duration;
+//! SCRAM exchanges across nodes and leader changes, with the client of rsasl.
 
 use anyhow::{Context as _, Result, bail};
 use cluster_tests::calls::{
-    SCRAM, authenticate, authenticator_status, create_scram_with_user, create_user_of, delete_user,
-    update_authenticator,
+    SCRAM, authenticate, authenticator_status, create_user_of, delete_user, update_authenticator,
 };
-use cluster_tests::{Cluster, Options, node_binary, wait_at_most, wait_for};
+use cluster_tests::scram::{Exchange, start};
+use cluster_tests::{Cluster, Options, node_binary, wait_for};
 use portcullis::wire::Client;
 use portcullis::wire::pb::v1;
-use rsasl::callback::{Context, Request, SessionCallback, SessionData};
-use rsasl::prelude::{Mechname, SASLClient, SASLConfig, Session, SessionError};
-use rsasl::property::{AuthId, Password};
 use serde_json::json;
 
-/// Longer than two rotations of the exchange key.
-const ROTATION: Duration = Duration::from_secs(40);
-
-/// Credentials for rsasl.
-struct Known {
-    name: String,
-    password: String,
-}
-
-impl SessionCallback for Known {
-    fn callback(
-        &self,
-        _session: &SessionData,
-        _context: &Context<'_>,
-        request: &mut Request<'_>,
-    ) -> Result<(), SessionError> {
-        request
-            .satisfy::<AuthId>(&self.name)?
-            .satisfy::<Password>(self.password.as_bytes())?;
-        Ok(())
-    }
-}
-
-/// The client side of an exchange.
-pub(crate) struct Exchange {
-    mechanism: &'static str,
-    session: Session,
-    challenge: v1::AuthenticateResponse,
-}
-
-impl Exchange {
-    /// Sends the first message to a node.
-    pub(crate) async fn begin(on: &Client, mechanism: &'static str, name: &str, password: &str) -> Result<Self> {
-        let known = Known {
-            name: name.into(),
-            password: password.into(),
-        };
-        let config: Arc<SASLConfig> = SASLConfig::builder().with_default_mechanisms().with_callback(known)?;
-        let mechname = Mechname::parse(mechanism.as_bytes())?;
-        let mut session = SASLClient::new(config).start_suggested_iter([mechname])?;
-        let mut first = Vec::new();
-        session.step(None, &mut first)?;
-        let challenge = authenticate(on, request(mechanism, first, &[])).await?;
-        if challenge.decision() != v1::Decision::Continue {
-            bail!("no challenge: {challenge:?}");
-        }
-        Ok(Self {
-            mechanism,
-            session,
-            challenge,
-        })
-    }
-
-    fn last_request(&mut self) -> Result<v1::AuthenticateRequest> {
-        let mut last = Vec::new();
-        self.session.step(Some(&self.challenge.auth_data), &mut last)?;
-        Ok(request(self.mechanism, last, &self.challenge.exchange))
-    }
-
-    /// Sends the final message to a node. Fails if the server signature is wrong.
-    pub(crate) async fn finish(mut self, on: &Client) -> Result<v1::AuthenticateResponse> {
-        let response = authenticate(on, self.last_request()?).await?;
-        if response.decision() == v1::Decision::Allow {
-            self.session
-                .step(Some(&response.auth_data), &mut Vec::new())
-                .context("the client rejects the server signature")?;
-        }
-        Ok(response)
-    }
-}
-
-pub(crate) fn request(mechanism: &str, data: Vec<u8>, exchange: &[u8]) -> v1::AuthenticateRequest {
-    v1::AuthenticateRequest {
-        client_id: "test".into(),
-        auth_method: mechanism.into(),
-        auth_data: data.into(),
-        exchange: exchange.to_vec().into(),
-        ..v1::AuthenticateRequest::default()
-    }
-}
-
-/// A cluster with a SCRAM authenticator and a user `ann` with the password `secret`.
-pub(crate) async fn start(options: Options) -> Result<(Cluster, Vec<Client>)> {
-    let cluster = options.start().await?;
-    let mut clients = Vec::new();
-    for id in cluster.ids() {
-        clients.push(cluster.client(id).await?);
-    }
-    let client = clients.first().context("no node")?;
-    create_scram_with_user(client, "ann", "secret").await?;
-    cluster.agree().await?;
-    Ok((cluster, clients))
-}
-
-pub(crate) fn three() -> Options {
+fn three() -> Options {
     Options::new(node_binary!(), 3)
 }
 
@@ -189,26 +89,6 @@ async fn a_scram_exchange_survives_a_leader_change() -> Result<()> {
     last.set_consistency(v1::Consistency::Linearizable);
     let response = authenticate(&client, last).await?;
     assert_eq!(response.decision(), v1::Decision::Allow);
-    cluster.passed()
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_scram_exchange_survives_a_key_rotation() -> Result<()> {
-    let (cluster, clients) = start(Options::new(node_binary!(), 2).set("cluster", "exchange_key_s", 15)).await?;
-    let sealed_by = |exchange: &Exchange| exchange.challenge.exchange.get(1..5).map(<[u8]>::to_vec);
-    // Start just after a rotation, so that the next one happens during the exchange.
-    let first = Exchange::begin(&clients[0], "SCRAM-SHA-256", "ann", "secret").await?;
-    let exchange = wait_at_most("a new exchange key", ROTATION, async || {
-        let exchange = Exchange::begin(&clients[0], "SCRAM-SHA-256", "ann", "secret").await?;
-        Ok((sealed_by(&exchange) != sealed_by(&first)).then_some(exchange))
-    })
-    .await?;
-    wait_at_most("the next key", ROTATION, async || {
-        let other = Exchange::begin(&clients[1], "SCRAM-SHA-256", "ann", "secret").await?;
-        Ok((sealed_by(&other) != sealed_by(&exchange)).then_some(()))
-    })
-    .await?;
-    assert_eq!(exchange.finish(&clients[1]).await?.decision(), v1::Decision::Allow);
     cluster.passed()
 }
 

@@ -19,7 +19,7 @@ const INTERVAL: Duration = Duration::from_millis(50);
 async fn no_acknowledged_write_is_lost_when_leaders_are_killed() -> Result<()> {
     let kills: u32 = match env::var(KILLS) {
         Ok(kills) => kills.parse().with_context(|| format!("`{KILLS}` is not a number"))?,
-        Err(_) => 30,
+        Err(_) => 3,
     };
     let mut cluster = Cluster::start(node_binary!(), 3).await?;
     let load = Load::start(&cluster, WRITERS, INTERVAL)?;

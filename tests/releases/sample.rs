@@ -19,7 +19,9 @@ pub(crate) const RELEASES: [&str; 4] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
 const DATE: &str = "2027-01-07T12:00:00Z";
 
 pub(crate) fn data(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("data/releases").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("cluster-tests/data/releases")
+        .join(name)
 }
 
 /// Unpacks the data folder of a format, such as `format-1`, to `to`.

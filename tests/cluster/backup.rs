@@ -3,28 +3,15 @@
 use std::fs;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use cluster_tests::calls::{self, all_log_in, create_user, is_allowed};
+use cluster_tests::command_line::{local, restore, run, succeed};
 use cluster_tests::load::Load;
 use cluster_tests::{Cluster, Options, node_binary, wait_for};
 
-use crate::cli::{run, succeed};
-
 /// Written by version 0.1.0, with the user `ada` and the password `lovelace`. Never replace it: later versions must read it.
-const FIRST_FORMAT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/promises/backup-format-2.snap");
+const FIRST_FORMAT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/backup-format-2.snap");
 const ITS_ROOT_KEY: &str = "the root key of a test, not a secret";
-
-/// Runs a command on the machine of a node.
-async fn local(cluster: &Cluster, id: u64, arguments: &[&str], root_key: &str) -> Result<String> {
-    let config = cluster.node(id)?.config_file().display().to_string();
-    let output = run(&[arguments, &["--config", &config]].concat(), &[("KEY", root_key)], "").await?;
-    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8(output.stdout)?.trim().to_owned())
-}
-
-pub(super) async fn restore(cluster: &Cluster, id: u64, source: &str, root_key: &str) -> Result<String> {
-    local(cluster, id, &["restore", source, "--root-key", "env:KEY"], root_key).await
-}
 
 fn refused(result: Result<String>, why: &str) {
     assert!(
@@ -138,6 +125,7 @@ async fn a_backup_of_the_first_release_is_restored_and_gets_a_new_admin_key() ->
     assert!(!data.join("restoring-interrupted").exists());
     let endpoints = format!("http://127.0.0.1:1,http://{}", cluster.node(1)?.api);
     let events = run(
+        &cluster,
         &["audit", "list", "--output", "json"],
         &[("PORTCULLIS_API_KEY", &key), ("PORTCULLIS_ENDPOINT", &endpoints)],
         "",
@@ -186,6 +174,7 @@ async fn a_restore_is_refused_if_the_node_would_not_work_afterwards() -> Result<
             ("OTHER", "another key, which is not a secret either"),
         ];
         let output = run(
+            &cluster,
             &["restore", FIRST_FORMAT, "--root-key", "env:KEY", "--config", &config],
             &variables,
             "",
@@ -210,7 +199,7 @@ async fn a_restore_says_how_the_other_nodes_return() -> Result<()> {
     let config = folder.path().join("node.toml").display().to_string();
     fs::write(&config, format!("[node]\ndata_dir = {:?}", folder.path().join("data")))?;
     let arguments = ["restore", FIRST_FORMAT, "--root-key", "env:KEY", "--config", &config];
-    let output = run(&arguments, &[("KEY", ITS_ROOT_KEY)], "").await?;
+    let output = run(&cluster, &arguments, &[("KEY", ITS_ROOT_KEY)], "").await?;
     let printed = String::from_utf8(output.stdout)?;
     assert!(printed.contains("portcullis cluster join-token"), "{printed}");
     assert!(!printed.contains("initial nodes"), "{printed}");
