@@ -32,7 +32,9 @@ async fn wait_for_success(dev: Child) -> Result<String> {
         .await
         .context("`dev` timed out")??;
     let printed = String::from_utf8(stdout)?;
-    eprintln!("{printed}{}", String::from_utf8_lossy(&stderr));
+    let notes = String::from_utf8(stderr)?;
+    eprintln!("{printed}{notes}");
+    assert_eq!(notes.contains("This build is unoptimised."), cfg!(debug_assertions));
     assert!(status.success(), "{status}");
     Ok(printed)
 }

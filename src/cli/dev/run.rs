@@ -67,6 +67,10 @@ pub(in crate::cli) async fn run(options: DevOptions) -> anyhow::Result<ExitCode>
     let program = std::env::current_exe().context("cannot find this program")?;
     let folder = layout.folder.display();
     note(&format!("Starting {} in {folder}", count(options.nodes.into(), "node")));
+    // Of Cargo's profiles, only the unoptimised one has these assertions.
+    if cfg!(debug_assertions) {
+        note("This build is unoptimised. To install or measure, build with --release.");
+    }
     let mut processes = Processes::start(&mut layout.nodes, &program)?;
 
     let mut passed = false;
