@@ -2,7 +2,9 @@
 
 use std::{env, error::Error, fs, path::PathBuf};
 
+use heck::{ToSnakeCase as _, ToUpperCamelCase as _};
 use prost_build::Config;
+use protox::prost_reflect::DescriptorPool;
 
 const ROOT: &str = "../../proto";
 
@@ -21,10 +23,18 @@ const PROTOS: &[&str] = &[
     "portcullis/peer/v1/peer.proto",
 ];
 
-/// Messages that carry a password, a hash or a key: `pb.rs` implements a `Debug` for them that hides all fields.
+/// Messages that carry a password, a hash or a key: `redaction.rs` implements a `Debug` for them that hides it.
+/// A test there finds the messages that this list lacks.
 const SECRET_MESSAGES: &[&str] = &[
     ".portcullis.v1.AuthenticateRequest",
+    ".portcullis.v1.AuthenticateResponse",
     ".portcullis.v1.NewPassword",
+    ".portcullis.v1.UserPassword",
+    ".portcullis.v1.ImportUsersHeader",
+    ".portcullis.v1.InviteAccountResponse",
+    ".portcullis.v1.SignInSettings",
+    ".portcullis.v1.TestSignInRequest",
+    ".portcullis.v1.BackupResponse",
     ".portcullis.v1.GeneratedPassword",
     ".portcullis.v1.ImportUsersRequest",
     ".portcullis.v1.ExportUsersResponse",
@@ -44,6 +54,10 @@ const SECRET_MESSAGES: &[&str] = &[
     ".portcullis.peer.v1.SnapshotChunk",
     ".portcullis.peer.v1.LeaderRequest",
     ".portcullis.peer.v1.NodeRequest",
+    ".portcullis.peer.v1.NodeResponse",
+    ".portcullis.peer.v1.LeaderResponse",
+    ".portcullis.peer.v1.JoinRequest",
+    ".portcullis.peer.v1.JoinResponse",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -55,13 +69,24 @@ fn main() -> Result<(), Box<dyn Error>> {
         descriptors.encode_to_vec()
     };
     fs::write(out.join("descriptors.bin"), &encoded)?;
+    fs::write(
+        out.join("printers.rs"),
+        printers(&DescriptorPool::decode(encoded.as_slice())?),
+    )?;
 
     let mut config = Config::new();
     config.btree_map(["."]).bytes(["."]);
     config.extern_path(".google.protobuf", "::pbjson_types");
     config.skip_debug(SECRET_MESSAGES.iter().copied());
     // `skip_debug` also skips the types inside a message.
-    config.type_attribute(".portcullis.v1.Authenticator.OnFailure", "#[derive(Debug)]");
+    for inner in [
+        "Authenticator.OnFailure",
+        "ImportUsersHeader.Format",
+        "ImportUsersHeader.OnConflict",
+        "ImportUsersHeader.PasswordType",
+    ] {
+        config.type_attribute(format!(".portcullis.v1.{inner}"), "#[derive(Debug)]");
+    }
     tonic_prost_build::configure()
         .compile_well_known_types(true)
         .compile_fds_with_config(descriptors, config)?;
@@ -71,4 +96,25 @@ fn main() -> Result<(), Box<dyn Error>> {
         .btree_map(["."])
         .build(&[".portcullis.v1"])?;
     Ok(())
+}
+
+/// Writes a table for the tests. It has the name of each message, and the function `print` for its generated type.
+fn printers(pool: &DescriptorPool) -> String {
+    let mut rows = String::new();
+    for message in pool.all_messages().filter(|message| !message.is_map_entry()) {
+        let full_name = message.full_name();
+        let Some((parents, name)) = full_name
+            .strip_prefix("portcullis.")
+            .and_then(|path| path.rsplit_once('.'))
+        else {
+            continue;
+        };
+        let modules: Vec<_> = parents.split('.').map(|parent| parent.to_snake_case()).collect();
+        rows += &format!(
+            "({full_name:?}, print::<pb::{}::{}>),\n",
+            modules.join("::"),
+            name.to_upper_camel_case()
+        );
+    }
+    format!("&[{rows}]")
 }

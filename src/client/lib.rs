@@ -5,6 +5,7 @@ pub mod pb;
 mod batch_counts;
 mod client;
 mod import_losses;
+mod redaction;
 mod retry;
 
 pub use self::client::{CLI_AGENT, Client, ClientError, Connection};

@@ -1,7 +1,5 @@
 //! The generated gRPC code.
 
-use std::fmt;
-
 use portcullis_model::auth::{AclRule, Timestamp};
 
 /// The public API.
@@ -129,64 +127,5 @@ impl v1::Finding {
             found: found.into(),
             advice: advice.into(),
         }
-    }
-}
-
-/// Implements `Debug` for messages that can hold secrets. It prints their name only.
-macro_rules! hide_fields {
-    ($($message:ty),* $(,)?) => {$(
-        impl fmt::Debug for $message {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(stringify!($message))
-            }
-        }
-    )*};
-}
-
-hide_fields!(
-    v1::AuthenticateRequest,
-    v1::NewPassword,
-    v1::GeneratedPassword,
-    v1::ImportUsersRequest,
-    v1::ExportUsersResponse,
-    v1::CreateOperatorResponse,
-    v1::CreateAccountRequest,
-    v1::UpdateAccountRequest,
-    v1::CreateSetupTokenResponse,
-    v1::InitClusterResponse,
-    v1::InitClusterRequest,
-    v1::JoinToken,
-    v1::RootKey,
-    v1::Authenticator,
-    v1::SiteWithToken,
-    v1::FollowRequest,
-    v1::FetchRecordsResponse,
-    v1::fetch_records_response::Range,
-    peer::v1::RaftRequest,
-    peer::v1::SnapshotChunk,
-    peer::v1::LeaderRequest,
-    peer::v1::NodeRequest,
-);
-
-#[cfg(test)]
-mod tests {
-    use super::{peer, v1};
-
-    #[test]
-    fn messages_with_secrets_print_no_fields() {
-        let authenticator = v1::Authenticator {
-            settings: Some(pbjson_types::Struct {
-                fields: [("password".to_owned(), "hush".to_owned().into())].into(),
-            }),
-            ..Default::default()
-        };
-        let raft = peer::v1::RaftRequest {
-            payload: bytes::Bytes::from_static(b"hush"),
-            ..Default::default()
-        };
-        assert_eq!(
-            format!("{authenticator:?} {raft:?}"),
-            "v1::Authenticator peer::v1::RaftRequest"
-        );
     }
 }
