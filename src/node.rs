@@ -7,6 +7,7 @@ mod listeners;
 mod local_node;
 pub mod restore;
 mod servers;
+mod socket_path;
 mod start;
 mod storage;
 
@@ -25,7 +26,7 @@ use portcullis_server::login::LoginService;
 use portcullis_server::telemetry::Traces;
 use portcullis_store::Store;
 use portcullis_store::journal::Journal;
-use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
+use rustix::process::{Resource, Rlimit, setrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
@@ -80,7 +81,10 @@ fn protect_secrets() -> rustix::io::Result<()> {
             maximum: Some(0),
         },
     )?;
-    set_dumpable_behavior(DumpableBehavior::NotDumpable)
+    // Other systems have only the limit above, and decide by themselves who may debug a process.
+    #[cfg(target_os = "linux")]
+    rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable)?;
+    Ok(())
 }
 
 /// Why a node has stopped in order.

@@ -10,6 +10,11 @@ use crate::process::Node;
 use crate::shim;
 
 const SOURCE: &str = include_str!("shim/clock.c");
+const PRELOAD_VARIABLE: &str = if cfg!(target_os = "macos") {
+    "DYLD_INSERT_LIBRARIES"
+} else {
+    "LD_PRELOAD"
+};
 
 /// The library. It must exist whenever the node starts.
 #[derive(Debug)]
@@ -25,7 +30,7 @@ impl ShiftedClock {
         let library = folder.path().join("clock.so");
         shim::compile(SOURCE, &library)?;
         let offset = time.as_second() - Timestamp::now().as_second();
-        node.set_environment("LD_PRELOAD", &library);
+        node.set_environment(PRELOAD_VARIABLE, &library);
         node.set_environment("CLOCK_OFFSET", Path::new(&offset.to_string()));
         Ok(Self {
             offset: SignedDuration::from_secs(offset),

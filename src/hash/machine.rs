@@ -5,10 +5,28 @@ use std::path::Path;
 
 /// Bytes that this process may use, if the system says so.
 pub(super) fn memory() -> Option<u64> {
-    // systemd can hide /proc/meminfo, but not this call.
+    #[cfg(target_os = "linux")]
+    let machine = Some(memory_from_kernel());
+    #[cfg(not(target_os = "linux"))]
+    let machine = memory_from_getconf();
+    cgroup_limit(Path::new("/")).into_iter().chain(machine).min()
+}
+
+/// systemd can hide /proc/meminfo, but not this call.
+#[cfg(target_os = "linux")]
+fn memory_from_kernel() -> u64 {
     let system = rustix::system::sysinfo();
-    let machine = (system.totalram as u64).saturating_mul(system.mem_unit.into());
-    cgroup_limit(Path::new("/")).into_iter().chain([machine]).min()
+    (system.totalram as u64).saturating_mul(system.mem_unit.into())
+}
+
+/// The function behind this POSIX command would need unsafe code.
+#[cfg(any(test, not(target_os = "linux")))]
+fn memory_from_getconf() -> Option<u64> {
+    let number = |name: &str| -> Option<u64> {
+        let output = std::process::Command::new("getconf").arg(name).output().ok()?;
+        String::from_utf8_lossy(&output.stdout).trim().parse().ok()
+    };
+    number("_PHYS_PAGES")?.checked_mul(number("PAGESIZE")?)
 }
 
 /// Reads the system's files below `root`.
@@ -50,6 +68,14 @@ mod tests {
         let path = root.join(path);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, text).unwrap();
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn the_portable_way_finds_the_memory_that_the_kernel_reports() {
+        let kernel = super::memory_from_kernel();
+        // The memory of a virtual machine can change between the two calls.
+        assert!(super::memory_from_getconf().unwrap().abs_diff(kernel) < kernel / 10);
     }
 
     #[test]

@@ -2,8 +2,7 @@
 //!
 //! The socket needs no API key and no TLS. A caller that can open it can also read the data folder.
 
-use std::fs::{File, Permissions};
-use std::os::fd::AsRawFd as _;
+use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,6 +18,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::timeout;
 
+use super::socket_path::SocketPath;
+
 const MAX_CONNECTIONS: usize = 8;
 const MAX_MESSAGE_BYTES: u64 = 4096;
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -31,15 +32,10 @@ pub enum ControlRequest {
     RecoverAdmin,
 }
 
-/// The path of a socket has at most 107 bytes. The path through an open folder is always short enough.
-fn socket_in(folder: &File) -> PathBuf {
-    format!("/proc/self/fd/{}/control.sock", folder.as_raw_fd()).into()
-}
-
 /// Sends a request to the node with this data folder. Returns one line: the result or the error.
 pub async fn send_request(data_dir: &Path, request: ControlRequest) -> io::Result<Result<String, String>> {
-    let folder = File::open(data_dir)?;
-    let mut stream = UnixStream::connect(socket_in(&folder)).await?;
+    let socket = SocketPath::new(data_dir)?;
+    let mut stream = UnixStream::connect(socket.path()).await?;
     send(&mut stream, &request).await?;
     receive(&mut stream).await
 }
@@ -62,11 +58,10 @@ pub(super) async fn serve(data_dir: PathBuf, admin: Admin) -> Result<(), String>
 }
 
 fn bind(data_dir: &Path) -> io::Result<UnixListener> {
-    let folder = File::open(data_dir)?;
-    let socket = socket_in(&folder);
-    let _missing = fs::remove_file(&socket);
-    let listener = UnixListener::bind(&socket)?;
-    fs::set_permissions(&socket, Permissions::from_mode(0o600))?;
+    let socket = SocketPath::new(data_dir)?;
+    let _missing = fs::remove_file(socket.path());
+    let listener = UnixListener::bind(socket.path())?;
+    fs::set_permissions(socket.path(), Permissions::from_mode(0o600))?;
     Ok(listener)
 }
 

@@ -12,6 +12,7 @@ use crate::sample::{RELEASES, SampleNode, data, has_all_lines};
 use crate::site::{CENTRE, SITE};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "three metrics of the process need /proc")]
 async fn the_routes_and_metrics_of_each_release_are_served() -> Result<()> {
     let mut node = SampleNode::with_folder(CENTRE).await?;
     // Only a port with a certificate has its metrics.

@@ -13,6 +13,18 @@ __attribute__((constructor)) static void read_offset(void) {
     offset_seconds = text ? atol(text) : 0;
 }
 
+#ifdef __APPLE__
+static int shifted_time(clockid_t clock, struct timespec *time) {
+    int result = clock_gettime(clock, time);
+    if (result == 0 && clock == CLOCK_REALTIME) {
+        time->tv_sec += offset_seconds;
+    }
+    return result;
+}
+
+/* The loader of macOS calls the first function in place of the second, except in this library. */
+__attribute__((used, section("__DATA,__interpose"))) static const void *replacement[] = {(void *)shifted_time, (void *)clock_gettime};
+#else
 int clock_gettime(clockid_t clock, struct timespec *time) {
     int result = (int)syscall(SYS_clock_gettime, clock, time);
     if (result == 0 && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE)) {
@@ -20,3 +32,4 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
     }
     return result;
 }
+#endif

@@ -1,23 +1,19 @@
 //! Hands certificates and keys to the MongoDB driver.
 
-use std::fs::File;
 use std::io;
 use std::io::Write as _;
-use std::os::fd::AsRawFd as _;
-use std::path::PathBuf;
 
 use mongodb::options::{Tls, TlsOptions};
-use rustix::fs::{MemfdFlags, memfd_create};
+use tempfile::NamedTempFile;
 
 use crate::backend::Context;
 use crate::ssl::Ssl;
 
-/// In-memory files with certificates and the key, because the driver accepts only file names. They never reach the disk and disappear when
-/// closed.
+/// Files with certificates and the key, because the driver accepts only file names. They disappear with this value.
 pub(super) struct TlsFiles {
     accepts_any_certificate: bool,
-    authorities: File,
-    certificate: Option<File>,
+    authorities: NamedTempFile,
+    certificate: Option<NamedTempFile>,
 }
 
 impl TlsFiles {
@@ -27,11 +23,11 @@ impl TlsFiles {
         let certificate = if certificate.is_empty() {
             None
         } else {
-            Some(memory_file(&certificate).map_err(|error| error.to_string())?)
+            Some(private_file(&certificate).map_err(|error| error.to_string())?)
         };
         Ok(Self {
             accepts_any_certificate: ssl.trusts_anyone(),
-            authorities: memory_file(&material.trusted_pem()?).map_err(|error| error.to_string())?,
+            authorities: private_file(&material.trusted_pem()?).map_err(|error| error.to_string())?,
             certificate,
         })
     }
@@ -39,32 +35,59 @@ impl TlsFiles {
     pub(super) fn options(&self) -> Tls {
         let mut options = TlsOptions::default();
         options.allow_invalid_certificates = Some(self.accepts_any_certificate);
-        options.ca_file_path = Some(path_of(&self.authorities));
-        options.cert_key_file_path = self.certificate.as_ref().map(path_of);
+        options.ca_file_path = Some(self.authorities.path().into());
+        options.cert_key_file_path = self.certificate.as_ref().map(|file| file.path().into());
         Tls::Enabled(options)
     }
 }
 
-fn memory_file(contents: &str) -> io::Result<File> {
-    let mut file = File::from(memfd_create("portcullis-tls", MemfdFlags::CLOEXEC)?);
+/// On Linux, the key never reaches the disk. Other systems get a temporary file that only its owner can read.
+fn private_file(contents: &str) -> io::Result<NamedTempFile> {
+    #[cfg(target_os = "linux")]
+    let file = memory_file()?;
+    #[cfg(not(target_os = "linux"))]
+    let file = NamedTempFile::new()?;
+    filled(file, contents)
+}
+
+fn filled(mut file: NamedTempFile, contents: &str) -> io::Result<NamedTempFile> {
     file.write_all(contents.as_bytes())?;
     Ok(file)
 }
 
-/// A path that only this process can open.
-fn path_of(file: &File) -> PathBuf {
-    PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()))
+/// Only this process can open the path of the file.
+#[cfg(target_os = "linux")]
+fn memory_file() -> io::Result<NamedTempFile> {
+    use std::os::fd::AsRawFd as _;
+
+    let file = rustix::fs::memfd_create("portcullis-tls", rustix::fs::MemfdFlags::CLOEXEC)?;
+    let mut path = tempfile::TempPath::try_from_path(format!("/proc/self/fd/{}", file.as_raw_fd()))?;
+    path.disable_cleanup(true);
+    Ok(NamedTempFile::from_parts(file.into(), path))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{memory_file, path_of};
+    use std::fs;
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
 
     #[test]
-    fn a_memory_file_can_be_read_by_its_path_several_times() {
-        let file = memory_file("pem").unwrap();
+    fn a_private_file_can_be_read_by_its_path_several_times() {
+        let file = private_file("pem").unwrap();
         for _ in 0..2 {
-            assert_eq!(std::fs::read_to_string(path_of(&file)).unwrap(), "pem");
+            assert_eq!(fs::read_to_string(file.path()).unwrap(), "pem");
         }
+    }
+
+    #[test]
+    fn the_portable_file_is_private_and_disappears() {
+        let file = filled(NamedTempFile::new().unwrap(), "pem").unwrap();
+        let path = file.path().to_owned();
+        assert_eq!(fs::read_to_string(&path).unwrap(), "pem");
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o077, 0);
+        drop(file);
+        assert!(!path.exists());
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
 /// Wall time, in milliseconds since the Unix epoch.
@@ -69,10 +70,33 @@ impl Clock for SystemClock {
     }
 
     fn instant(&self) -> Instant {
-        let t = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-        Instant(Duration::new(
-            u64::try_from(t.tv_sec).unwrap_or(0),
-            u32::try_from(t.tv_nsec).unwrap_or(0),
-        ))
+        read(ELAPSED_TIME)
+    }
+}
+
+/// On Linux, only this clock counts the time while the machine is suspended. On macOS, the monotonic clock does.
+#[cfg(target_os = "linux")]
+const ELAPSED_TIME: ClockId = ClockId::Boottime;
+#[cfg(not(target_os = "linux"))]
+const ELAPSED_TIME: ClockId = ClockId::Monotonic;
+
+fn read(clock: ClockId) -> Instant {
+    Instant(Duration::try_from(clock_gettime(clock)).unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_clock_of_this_system_and_the_portable_one_count_elapsed_time() {
+        for clock in [ELAPSED_TIME, ClockId::Monotonic] {
+            let before = read(clock);
+            let started = std::time::Instant::now();
+            while started.elapsed() < Duration::from_millis(5) {
+                std::thread::park_timeout(Duration::from_millis(5));
+            }
+            assert!(read(clock).0 - before.0 >= Duration::from_millis(4), "{clock:?}");
+        }
     }
 }

@@ -5,7 +5,6 @@ use std::thread;
 
 use futures_util::future::join_all;
 use futures_util::poll;
-use rustix::fs::{CWD, Mode, mkfifoat};
 
 use super::*;
 
@@ -39,7 +38,8 @@ async fn an_authenticator_that_takes_long_to_open_delays_only_its_own_logins() {
     let dir = tempfile::tempdir().unwrap();
     let secret = dir.path().join("shared");
     // Reading a pipe blocks until something is written.
-    mkfifoat(CWD, &secret, Mode::RUSR | Mode::WUSR).unwrap();
+    let made = std::process::Command::new("mkfifo").arg(&secret).status();
+    assert!(made.unwrap().success());
     let slow = AuthenticatorRecord {
         key: record("tcp:slow", "jwt").key,
         ..with_named_secret("jwt")

@@ -300,7 +300,11 @@ mod tests {
     fn a_pipe_for_rejected_rows_keeps_its_mode() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("pipe");
-        rustix::fs::mkfifoat(rustix::fs::CWD, &path, rustix::fs::Mode::RWXU).unwrap();
+        let made = std::process::Command::new("mkfifo")
+            .args(["-m", "700"])
+            .arg(&path)
+            .status();
+        assert!(made.unwrap().success());
         let reader = OpenOptions::new().read(true).write(true).open(&path).unwrap();
         open_rejects(&path, false).unwrap();
         assert_eq!(reader.metadata().unwrap().permissions().mode() & 0o777, 0o700);
