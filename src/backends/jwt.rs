@@ -5,8 +5,6 @@ mod claims;
 mod download;
 mod fetch_state;
 mod fetcher;
-#[cfg(fuzzing)]
-#[path = "jwt/tests/fuzzing.rs"]
 mod fuzzing;
 mod id_token;
 mod identity_claims;
@@ -25,9 +23,7 @@ use portcullis_model::auth::{
 
 pub(super) use self::cache::remove_unused_files;
 pub(super) use self::claims::{find as find_claim, parse_time};
-#[cfg(fuzzing)]
 pub use self::fuzzing::check_token;
-#[cfg(fuzzing)]
 pub use self::fuzzing::check_token_parts;
 pub(super) use self::id_token::{ExpectedIdToken, IdToken, ProviderKeys};
 use self::keys::{KeySet, SignatureCheck};

@@ -74,9 +74,7 @@ pub use self::guesses::{
     Attempt, AttemptResult, GuessCopies, GuessCounts, GuessLimiter, GuessReservation, LimitedAddress, LinkAnswer,
     LinkName, NameLock, limited_network,
 };
-#[cfg(fuzzing)]
 pub use self::jwt::check_token;
-#[cfg(fuzzing)]
 pub use self::jwt::check_token_parts;
 pub use self::mask::{HIDDEN, mask_constants, mask_query};
 pub use self::openid::{
@@ -85,7 +83,6 @@ pub use self::openid::{
 };
 pub use self::parsed::ParsedSettings;
 pub use self::reconcile::Reconciler;
-#[cfg(fuzzing)]
 pub use self::scram::rewrite_scram_message;
 pub use self::secrets::{SecretReference, named_secrets, names_a_secret};
 pub use self::settings::Settings;

@@ -5,8 +5,6 @@
 //! that mechanism pass to the next authenticator, like clients of any other method.
 
 mod exchange;
-#[cfg(fuzzing)]
-#[path = "scram/tests/fuzzing.rs"]
 mod fuzzing;
 mod http;
 mod messages;
@@ -25,7 +23,6 @@ use portcullis_model::fields::to_json;
 use sha2::{Digest as _, Sha256};
 
 use self::exchange::{CompletedExchanges, ScramExchange};
-#[cfg(fuzzing)]
 pub use self::fuzzing::rewrite_scram_message;
 use self::http::KeyLookup;
 use self::messages::ClientFirst;

@@ -8,7 +8,6 @@ mod name_patterns;
 mod output;
 mod rabbitmq;
 
-#[cfg(fuzzing)]
 pub use self::emqx::read_every_format;
 pub use self::emqx::{EmqxFiles, emqx};
 pub use self::mosquitto::mosquitto;

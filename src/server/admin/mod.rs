@@ -86,7 +86,6 @@ pub use self::users::bulk::{
 };
 pub use self::users::create::UserDraft;
 pub use self::users::file::as_spreadsheet_text;
-#[cfg(fuzzing)]
 pub use self::users::import::count_rows;
 pub use self::users::import::{
     ImportFormat, ImportJobs, ImportOptions, NodeImport, PasswordType, RowEstimate, Upload, attribute_name,

@@ -4,11 +4,9 @@ use portcullis_backends::acl_conf::{AclFile, parse_terms};
 
 use super::{acl, archive, binary_term, hocon, mnesia};
 
-/// Gives the bytes to each reader.
-pub fn read_every_format(bytes: &[u8]) {
+/// Gives the bytes to each reader. Returns the names of the readers that have accepted them.
+pub fn read_every_format(bytes: &[u8]) -> Vec<&'static str> {
     let text = String::from_utf8_lossy(bytes);
-    let _ = hocon::parse(&text);
-    let _ = AclFile::read(&text, "");
     let terms = parse_terms(&text)
         .unwrap_or_default()
         .into_iter()
@@ -16,6 +14,16 @@ pub fn read_every_format(bytes: &[u8]) {
     for term in terms.chain(binary_term::decode(bytes).ok()) {
         let _ = acl::convert_stored_rule(&term, "", &mut Vec::new());
     }
-    let _ = mnesia::read_rows(bytes, &mut |_, _| Ok(()));
-    let _ = archive::read(bytes, &mut |_, file| mnesia::read_rows(file, &mut |_, _| Ok(())));
+    let archive = archive::read(bytes, &mut |_, file| {
+        // Only some files of an archive are tables.
+        let _ = mnesia::read_rows(file, &mut |_, _| Ok(()));
+        Ok(())
+    });
+    let readers = [
+        hocon::parse(&text).is_ok().then_some("HOCON"),
+        AclFile::read(&text, "").is_ok().then_some("acl.conf"),
+        mnesia::read_rows(bytes, &mut |_, _| Ok(())).is_ok().then_some("Mnesia"),
+        archive.is_ok().then_some("archive"),
+    ];
+    readers.into_iter().flatten().collect()
 }

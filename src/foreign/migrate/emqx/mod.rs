@@ -13,7 +13,6 @@ mod condition;
 mod convert;
 mod export;
 mod external_sources;
-#[cfg(fuzzing)]
 mod fuzzing;
 mod hashes;
 mod hocon;
@@ -30,5 +29,4 @@ mod user_row;
 mod version;
 
 pub use self::convert::{EmqxFiles, emqx};
-#[cfg(fuzzing)]
 pub use self::fuzzing::read_every_format;

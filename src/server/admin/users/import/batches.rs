@@ -423,7 +423,6 @@ fn algorithm_name(algorithm: &Algorithm) -> String {
 }
 
 /// Reads a file for the fuzz targets. Returns the number of good and bad rows; `None` if it cannot be read to its end.
-#[cfg(fuzzing)]
 pub fn count_rows(format: super::ImportFormat, password_type: super::PasswordType, file: &[u8]) -> Option<(u64, u64)> {
     let options = ImportOptions {
         format,

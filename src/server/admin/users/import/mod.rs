@@ -22,7 +22,6 @@ mod writing;
 pub use portcullis_foreign::user_files::{ImportFormat, attribute_name};
 
 pub use self::batches::check_user_file;
-#[cfg(fuzzing)]
 pub use self::batches::count_rows;
 pub use self::estimate::RowEstimate;
 pub use self::jobs::{ImportJobs, NodeImport, Upload};

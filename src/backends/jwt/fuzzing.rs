@@ -23,7 +23,7 @@ pub fn check_token(text: &[u8]) -> Option<bool> {
         ..Credentials::default()
     };
     let now = Timestamp(1_700_000_000_000);
-    Some(settings.claims.check(&claims, &client, now).is_ok())
+    Some(settings.claims.check(&claims, &client, None, now).is_ok())
 }
 
 /// Encodes header and payload first, so that the fuzzer reaches the JSON parser.
