@@ -17,6 +17,7 @@ pub mod line;
 pub mod load; // background writes during faults
 pub mod manual; // the pages of the manual
 pub mod mqtt; // a small MQTT client
+pub mod needs; // which test needs which program
 pub mod other_version; // requests of a node with another version
 pub mod ports; // free ports
 pub mod power_cut; // a disk that drops what was not synced

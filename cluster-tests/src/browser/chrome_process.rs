@@ -13,6 +13,7 @@ use thirtyfour::{ChromiumLikeCapabilities as _, DesiredCapabilities, LoggingPref
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
+use crate::needs::require_listed;
 use crate::ports::PortBlock;
 use crate::wait::wait_for;
 
@@ -55,6 +56,7 @@ impl ChromeProcess {
     /// Starts both with a new profile and these additional flags, and opens a WebDriver session.
     pub(super) async fn start(flags: &[&str]) -> Result<(Self, WebDriver)> {
         for (file, package) in [(DRIVER, "chromium-driver"), (CHROMIUM, "chromium-headless-shell")] {
+            require_listed(package)?;
             ensure!(
                 Path::new(file).exists(),
                 "`{file}` is missing: install the Debian package `{package}`"

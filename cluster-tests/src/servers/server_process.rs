@@ -1,5 +1,6 @@
 //! A server process: start, kill, freeze.
 
+use crate::needs::require_listed;
 use crate::wait::wait_at_most;
 use std::fs::{self, File};
 use std::os::unix::fs::{PermissionsExt as _, chown};
@@ -19,6 +20,7 @@ const START: Duration = Duration::from_secs(60);
 
 /// Finds an installed program.
 pub fn find(program: &str, package: &str) -> Result<PathBuf> {
+    require_listed(package)?;
     let mut folders: Vec<PathBuf> = FOLDERS.iter().map(PathBuf::from).collect();
     // Packages with one folder per version.
     if let Ok(versions) = fs::read_dir("/usr/lib/postgresql") {
@@ -31,13 +33,14 @@ pub fn find(program: &str, package: &str) -> Result<PathBuf> {
         .with_context(|| format!("`{program}` is missing: install the Debian package `{package}`"))
 }
 
-/// Finds a program that Debian does not have. `cluster-tests/run` installs its package from conda-forge.
+/// Finds a program that Debian does not have. `cluster-tests/install` installs its package from conda-forge.
 pub fn find_conda(program: &str, package: &str) -> Result<PathBuf> {
+    require_listed(package)?;
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/tests-conda");
     let path = Path::new(folder).join(package).join("bin").join(program);
     ensure!(
         path.is_file(),
-        "`{program}` is missing: install micromamba, so that `cluster-tests/run` can install `{package}` from conda-forge"
+        "`{program}` is missing: install micromamba, so that `cluster-tests/install` can install `{package}` from conda-forge"
     );
     Ok(path)
 }

@@ -34,7 +34,7 @@ impl Scramp {
         let python = root.join("target/tests-python/bin/python");
         ensure!(
             python.exists(),
-            "`target/tests-python` is missing: `cluster-tests/run` makes it, with scramp"
+            "`target/tests-python` is missing: `cluster-tests/install` makes it, with scramp"
         );
         let mut process = Command::new(python)
             .arg(root.join("cluster-tests/data/scram.py"))

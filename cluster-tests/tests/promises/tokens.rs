@@ -409,7 +409,7 @@ async fn new_tokens_of_two_other_implementations_work(cluster: &Cluster) -> Resu
     let python = root.join("target/tests-python/bin/python");
     ensure!(
         python.exists(),
-        "`target/tests-python` is missing: `cluster-tests/run` makes it, with PyJWT, jwcrypto and cryptography"
+        "`target/tests-python` is missing: `cluster-tests/install` makes it, with PyJWT, jwcrypto and cryptography"
     );
     let output = Command::new(python)
         .arg(root.join("cluster-tests/data/tokens.py"))

@@ -138,10 +138,11 @@ pub(super) fn values<'a>(lines: &'a str, key: &str) -> Vec<&'a str> {
 
 /// A program from a Python package.
 pub(super) fn python_program(name: &str) -> Result<PathBuf> {
+    cluster_tests::needs::require_listed("python3-venv")?;
     let path = Path::new(ROOT).join("target/tests-python/bin").join(name);
     ensure!(
         path.exists(),
-        "`{name}` is missing: `cluster-tests/run --all` installs it"
+        "`{name}` is missing: `cluster-tests/install --all` installs it"
     );
     Ok(path)
 }
