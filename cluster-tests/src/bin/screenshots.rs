@@ -73,6 +73,7 @@ async fn visit_pages(test: &BrowserTest, server: &mut AuthServer, span: Duration
     };
     wait(span * 3 / 4).await?;
     pictures(test, "overview-healthy", "/", "").await?;
+    pictures(test, "status-by-node", "/authenticators", "").await?;
     server.stop().await;
     wait(span).await?;
     let postgresql = "/authenticators/new/password_based/postgresql";
@@ -128,6 +129,10 @@ async fn pictures(test: &BrowserTest, name: &str, page: &str, button: &str) -> R
     test.open(1, page).await?;
     if name == "try" {
         test.browser.fill("Password or token", "its password").await?;
+    }
+    if name == "status-by-node" {
+        let open_second_status = "document.querySelectorAll('details.nodes')[1].open = true";
+        test.browser.run_script(open_second_status, vec![]).await?;
     }
     if !button.is_empty() {
         test.browser.submit(button).await?;

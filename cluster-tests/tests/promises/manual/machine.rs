@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use cluster_tests::conformance::Server as _;
 use cluster_tests::manual::{Page, Terminal, in_repository};
 use cluster_tests::ports::PortBlock;
-use cluster_tests::servers::{Launch, OpenLdap, PostgreSql, Redis, ServerProcess, find, openldap, redis};
+use cluster_tests::servers::{Launch, OpenLdap, PostgreSql, Redis, ServerProcess, find, find_conda, openldap, redis};
 use cluster_tests::{node_binary, wait_for};
 use tempfile::TempDir;
 use tokio::net::TcpStream;
@@ -64,6 +64,12 @@ impl Machine {
             _block: block,
         };
         machine.install(plugin_folder)?;
+        if commands.contains("grpcurl ") {
+            symlink(
+                find_conda("grpcurl", "grpcurl")?,
+                machine.folder.path().join("target/debug/grpcurl"),
+            )?;
+        }
         if !page.markdown.contains(NO_DEV) {
             let nodes = if page.markdown.contains(THREE_NODES) { 3 } else { 1 };
             machine.start_dev(nodes).await?;
@@ -78,10 +84,10 @@ impl Machine {
 
     fn install(&mut self, plugin_folder: &Path) -> Result<()> {
         let home = self.folder.path().to_owned();
-        for subfolder in ["target/release", "deploy", ".config"] {
+        for subfolder in ["target/debug", "deploy", ".config"] {
             fs::create_dir_all(home.join(subfolder))?;
         }
-        symlink(node_binary!(), home.join("target/release/portcullis"))?;
+        symlink(node_binary!(), home.join("target/debug/portcullis"))?;
         symlink(plugin_folder, home.join("deploy/mosquitto"))?;
         // No program may reach its default port, where the developer's own server can listen.
         for client in ["mosquitto_pub", "mosquitto_sub"] {
@@ -90,7 +96,7 @@ impl Machine {
         self.set("PORTCULLIS_ENDPOINT", self.real_command("http://127.0.0.1:7600"));
         self.set("PGHOST", home.display());
         let path = std::env::var("PATH")?;
-        self.set("PATH", format!("{}/target/release:{path}:/usr/sbin", home.display()));
+        self.set("PATH", format!("{}/target/debug:{path}:/usr/sbin", home.display()));
         self.set("HOME", home.display());
         self.set("CFLAGS", "-O0");
         self.set("REPOSITORY", in_repository("").display());
@@ -101,6 +107,10 @@ impl Machine {
     }
 
     async fn start_dev(&mut self, nodes: u16) -> Result<()> {
+        let endpoints: Vec<_> = (0..nodes)
+            .map(|index| format!("http://127.0.0.1:{}", DEV_PORT + 10 * index))
+            .collect();
+        self.set("PORTCULLIS_ENDPOINT", self.real_command(&endpoints.join(",")));
         let mut arguments = vec!["--ignore-environment".to_owned()];
         arguments.extend(self.variables.iter().map(|(name, value)| format!("{name}={value}")));
         let command = self.real_command(&format!("portcullis dev --nodes {nodes} --base-port {DEV_PORT}"));
