@@ -1,5 +1,7 @@
 # Installs the Debian package under a real systemd. GUIDE has the commands of the guide.
+export PORTCULLIS_MAINTAINER='Build & Test <test@example.org>'
 "$ROOT/deploy/package" deb tarball plugin components
+[ "$(dpkg-deb --field portcullis_*.deb Maintainer)" = "$PORTCULLIS_MAINTAINER" ]
 sha256sum --check SHA256SUMS
 dpkg-deb --extract portcullis_*.deb unpacked
 fails grep -q symtab <(readelf --sections --wide unpacked/usr/bin/portcullis)
