@@ -3,6 +3,7 @@ export PORTCULLIS_MAINTAINER='Build & Test <test@example.org>'
 "$ROOT/deploy/package" deb tarball plugin components
 [ "$(dpkg-deb --field portcullis_*.deb Maintainer)" = "$PORTCULLIS_MAINTAINER" ]
 sha256sum --check SHA256SUMS
+"$ROOT/.ci/check-notices" files .
 dpkg-deb --extract portcullis_*.deb unpacked
 fails grep -q symtab <(readelf --sections --wide unpacked/usr/bin/portcullis)
 prints "$(echo portcullis-*.debug)" readelf --string-dump=.gnu_debuglink unpacked/usr/bin/portcullis
@@ -18,6 +19,7 @@ jq -r '.components[].purl' portcullis-*.components.cdx.json >components
 for component in cargo/sled cargo/rustls deb/debian/libssl3 deb/debian/mosquitto; do grep -q "^pkg:$component@" components; done
 fails grep -E 'cargo/(portcullis|proptest)' components
 "$ROOT/deploy/package" mosquitto
+"$ROOT/.ci/check-notices" image "$NAME-mosquitto"
 # The plugin has loaded if it asks for its options.
 echo 'plugin /usr/local/lib/mosquitto/portcullis.so' >mosquitto.conf
 docker create --name "$NAME-broker" --network none "$NAME-mosquitto"

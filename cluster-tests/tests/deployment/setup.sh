@@ -46,5 +46,6 @@ prints() {
 
 prepare_compose() {
   "$ROOT/deploy/package" image
+  "$ROOT/.ci/check-notices" image "$NAME"
   cp "$ROOT/deploy/docker/compose.yaml" .
 }
