@@ -20,6 +20,7 @@ jobs:
           - cluster-tests/upgrade
           - cluster-tests/history
           - cluster-tests/fuzz/run
+          - .ci/mosquitto-image
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container:

@@ -1,6 +1,6 @@
 # Mosquitto's own image, which is based on Alpine, with the plugin. In the source of Portcullis, run:
 #   docker build -t mosquitto-with-portcullis -f deploy/mosquitto/alpine.Dockerfile deploy/mosquitto
-ARG MOSQUITTO=eclipse-mosquitto:2
+ARG MOSQUITTO=eclipse-mosquitto:2.1.2-alpine
 
 FROM $MOSQUITTO AS build
 # The image has no headers of Mosquitto. Those of Alpine's version will do, because one build serves 2.0 and 2.1.
