@@ -45,6 +45,7 @@ clusterDomain: cluster.local
 # Further keys of the node configuration, which deploy/portcullis.toml explains. For example:
 #   config:
 #     telemetry: { format: json }
+# Pods with IPv6 need other `listen` addresses: see "IPv6" in docs/install-kubernetes.md.
 config: {}
 # How long a stopping node still answers logins, so that the Service can drop it first.
 drainSeconds: 10
