@@ -52,7 +52,7 @@ def add_second_factor(node: Node, name: str) -> dict[str, str]:
 
 
 class Vault:
-    """A real OpenID provider. `cluster-tests/install` installs it."""
+    """A real OpenID provider. `cluster-tests/install --all` installs it."""
 
     def __init__(self) -> None:
         self.address = free_address()
