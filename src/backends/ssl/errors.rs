@@ -3,7 +3,8 @@
 /// Parts of the errors of rustls, and what they mean. Some drivers keep only the text of an error.
 const EXPLANATIONS: [(&[&str], &str); 9] = [
     (
-        &["UnknownIssuer", "BadSignature"],
+        // The last one means that a trusted CA has the name of the issuer, but another type of key.
+        &["UnknownIssuer", "BadSignature", "SignatureAlgorithmForPublicKey"],
         "no trusted CA has signed the server's certificate. Put the certificate of its CA into `ssl.cacertfile`",
     ),
     (

@@ -55,6 +55,7 @@ fn certificates_of_the_database_manuals_are_accepted_and_forged_ones_are_not() {
         (VerifyPeer, "root.crt", "", "client.crt", misnamed),
         (VerifyCa, "root.crt", "", "client.crt", None),
         (VerifyCa, "impostor.crt", "", "server.crt", unknown),
+        (VerifyCa, "impostor.crt", "", "version-3.crt", unknown),
         (VerifyNone, "impostor.crt", "", "server.crt", None),
         (
             VerifyPeer,
