@@ -167,6 +167,10 @@ async fn only_admins_manage_accounts(cluster: &Cluster) -> Result<()> {
 async fn no_file_of_a_node_contains_passwords_or_tokens() -> Result<()> {
     let (cluster, first) = Options::new(node_binary!(), 3)
         .set("telemetry", "log", "debug,portcullis=trace")
+        // Each heartbeat writes hundreds of such lines. At the usual pace, a busy machine falls behind and loses its quorum.
+        .with_steady_leader()
+        .set("raft", "heartbeat_ms", 1000)
+        .set("cluster", "freshness_probe_ms", 1000)
         // The reserve file for a full disk is large and empty: skip it.
         .set("node", "min_free_bytes", 0)
         .start_without_authenticators()

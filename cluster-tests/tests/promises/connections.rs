@@ -112,8 +112,14 @@ async fn a_node_serves_clients_and_monitoring_during_a_connection_flood() -> Res
 async fn a_node_at_its_file_limit_closes_idle_connections() -> Result<()> {
     let cluster = Cluster::start(node_binary!(), 1).await?;
     let pid = cluster.node(1)?.pid().context("the node does not run")?;
-    let open = std::fs::read_dir(format!("/proc/{}/fd", pid.as_raw_nonzero()))?.count();
-    let limit = Some(open as u64 + 20);
+    // Only root may list the open files of a node.
+    let metrics = reqwest::get(format!("http://{}/metrics", cluster.node(1)?.http))
+        .await?
+        .text()
+        .await?;
+    let open = metrics.lines().find_map(|line| line.strip_prefix("process_open_fds "));
+    let open: u64 = open.context("the node does not count its files")?.parse()?;
+    let limit = Some(open + 20);
     let limit = Rlimit {
         current: limit,
         maximum: limit,
