@@ -8,7 +8,7 @@ pub(super) fn memory() -> Option<u64> {
     #[cfg(target_os = "linux")]
     let machine = Some(memory_from_kernel());
     #[cfg(not(target_os = "linux"))]
-    let machine = memory_from_getconf();
+    let machine = memory_from_commands(number_printed_by);
     cgroup_limit(Path::new("/")).into_iter().chain(machine).min()
 }
 
@@ -19,14 +19,20 @@ fn memory_from_kernel() -> u64 {
     (system.totalram as u64).saturating_mul(system.mem_unit.into())
 }
 
-/// The function behind this POSIX command would need unsafe code.
+/// The functions behind these commands would need unsafe code.
 #[cfg(any(test, not(target_os = "linux")))]
-fn memory_from_getconf() -> Option<u64> {
-    let number = |name: &str| -> Option<u64> {
-        let output = std::process::Command::new("getconf").arg(name).output().ok()?;
-        String::from_utf8_lossy(&output.stdout).trim().parse().ok()
-    };
-    number("_PHYS_PAGES")?.checked_mul(number("PAGESIZE")?)
+fn memory_from_commands(ask: impl Fn(&str, &[&str]) -> Option<u64>) -> Option<u64> {
+    match ask("getconf", &["_PHYS_PAGES"]) {
+        Some(pages) => pages.checked_mul(ask("getconf", &["PAGESIZE"])?),
+        // The `getconf` of macOS does not know that name.
+        None => ask("/usr/sbin/sysctl", &["-n", "hw.memsize"]),
+    }
+}
+
+#[cfg(any(test, not(target_os = "linux")))]
+fn number_printed_by(program: &str, arguments: &[&str]) -> Option<u64> {
+    let output = std::process::Command::new(program).args(arguments).output().ok()?;
+    String::from_utf8_lossy(&output.stdout).trim().parse().ok()
 }
 
 /// Reads the system's files below `root`.
@@ -74,8 +80,20 @@ mod tests {
     #[cfg(target_os = "linux")]
     fn the_portable_way_finds_the_memory_that_the_kernel_reports() {
         let kernel = super::memory_from_kernel();
+        let portable = super::memory_from_commands(super::number_printed_by).unwrap();
         // The memory of a virtual machine can change between the two calls.
-        assert!(super::memory_from_getconf().unwrap().abs_diff(kernel) < kernel / 10);
+        assert!(portable.abs_diff(kernel) < kernel / 10);
+    }
+
+    /// The mock knows the names that Apple's `system_cmds` 1026 has.
+    #[test]
+    fn the_portable_way_finds_the_memory_on_a_mock_of_macos() {
+        let macos = |program: &str, arguments: &[&str]| match (program, arguments) {
+            ("getconf", ["PAGESIZE"]) => Some(16_384),
+            ("/usr/sbin/sysctl", ["-n", "hw.memsize"]) => Some(8 << 30),
+            _ => None,
+        };
+        assert_eq!(super::memory_from_commands(macos), Some(8 << 30));
     }
 
     #[test]
