@@ -10,6 +10,7 @@
 )]
 
 mod backup;
+mod core_dumps;
 mod dev;
 mod formation;
 mod forwarding;
