@@ -1,12 +1,16 @@
 //! Runs commands of the program against a test cluster.
 
 use std::process::{Output, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
-use crate::{Cluster, TIMEOUT, isolated_command};
+use crate::{Cluster, isolated_command};
+
+/// This is long enough for a restore on a busy machine.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Runs a command to its end, with this standard input.
 pub async fn output_of(command: &mut Command, input: &str) -> Result<Output> {
@@ -20,7 +24,7 @@ pub async fn output_of(command: &mut Command, input: &str) -> Result<Output> {
     // A command with invalid arguments does not read its input.
     let _closed_early = stdin.write_all(input.as_bytes()).await;
     drop(stdin);
-    Ok(tokio::time::timeout(TIMEOUT, child.wait_with_output())
+    Ok(tokio::time::timeout(COMMAND_TIMEOUT, child.wait_with_output())
         .await
         .context("the command timed out")??)
 }

@@ -7,7 +7,7 @@ use crate::manual::in_repository;
 /// Every Linux that builds the program has these packages.
 const BASIC_PACKAGES: [&str; 3] = ["coreutils", "openssl", "util-linux"];
 
-/// Fails unless `needs.txt` says that the running test needs this package. Only nextest tells a test its name.
+/// Fails unless `needs.txt` says that the running test needs this package. Only nextest gives a test its name.
 pub fn require_listed(package: &str) -> Result<()> {
     let Ok(test) = std::env::var("NEXTEST_TEST_NAME") else {
         return Ok(());

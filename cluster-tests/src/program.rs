@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use crate::manual::in_repository;
 
-/// The path of the program under test. Cargo tells a test only about the programs of its own package.
+/// The path of the program under test. Cargo gives a test only the programs of its own package.
 #[macro_export]
 macro_rules! node_binary {
     () => {

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Output, Stdio};
+use std::process::Output;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use cluster_tests::clock::ShiftedClock;
+use cluster_tests::command_line::output_of;
 use cluster_tests::{Cluster, Options, node_binary, wait_for};
 use serde_json::Value;
-use tokio::io::AsyncWriteExt as _;
 
 /// The folders with the surface, the metrics and the routes of each release.
 pub(crate) const RELEASES: [&str; 4] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
@@ -102,20 +102,12 @@ impl SampleNode {
 
     /// Runs the command line with the address of the node and the admin key.
     pub(crate) async fn run(&self, arguments: &[&str], input: &str) -> Result<Output> {
-        let mut child = cluster_tests::isolated_command(node_binary!())
+        let mut command = cluster_tests::isolated_command(node_binary!());
+        command
             .args(arguments)
             .env("PORTCULLIS_ENDPOINT", format!("http://{}", self.cluster.node(1)?.api))
-            .env("PORTCULLIS_API_KEY", &self.admin_key)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn()?;
-        let mut stdin = child.stdin.take().context("no standard input")?;
-        // Most commands end without reading their input.
-        let _closed_early = stdin.write_all(input.as_bytes()).await;
-        drop(stdin);
-        Ok(tokio::time::timeout(4 * cluster_tests::TIMEOUT, child.wait_with_output()).await??)
+            .env("PORTCULLIS_API_KEY", &self.admin_key);
+        output_of(&mut command, input).await
     }
 
     pub(crate) async fn succeed(&self, arguments: &[&str], input: &str) -> Result<String> {
