@@ -6,6 +6,7 @@ mod rollback;
 mod storage_suite;
 mod test_cluster;
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -264,4 +265,15 @@ async fn a_learner_does_not_get_a_vote_until_it_has_caught_up() {
     cluster.reconnect(2);
     wait_until("it has caught up", || cluster.store(2).applied().index >= revision).await;
     leader.check_change(VoterChange::Add(2)).await.unwrap();
+}
+
+/// `cargo test` runs all tests in one process, where the nodes of earlier tests would take the CPU from later ones.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_nodes_of_a_test_end_with_its_cluster() {
+    let cluster = TestCluster::start(&[1, 2, 3]).await;
+    let nodes = [1, 2, 3].map(|id| Arc::downgrade(&cluster.node(id).node));
+    drop(cluster);
+    for node in nodes {
+        wait_until("the node has ended", || node.strong_count() == 0).await;
+    }
 }

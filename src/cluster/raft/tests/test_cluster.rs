@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -63,8 +63,8 @@ fn copy(from: &Path, to: &Path) {
 /// The folders remain when nodes are stopped.
 #[derive(Clone)]
 pub(super) struct TestCluster {
-    dir: Arc<TempDir>,
     nodes: Arc<Mutex<BTreeMap<u64, TestNode>>>,
+    dir: Arc<TempDir>,
     disconnected: Arc<Mutex<BTreeSet<u64>>>,
     /// Of nodes that are started from now on.
     pub(super) settings: Settings,
@@ -82,7 +82,9 @@ struct TestNode {
 #[derive(Clone)]
 struct TestTransport {
     from: u64,
-    cluster: TestCluster,
+    /// Each node owns its transport, so a strong reference would keep the nodes running after their test.
+    nodes: Weak<Mutex<BTreeMap<u64, TestNode>>>,
+    disconnected: Arc<Mutex<BTreeSet<u64>>>,
 }
 
 impl TestCluster {
@@ -131,7 +133,8 @@ impl TestCluster {
         let disk = Disk::open(&dir, self.min_free);
         let transport = TestTransport {
             from: id,
-            cluster: self.clone(),
+            nodes: Arc::downgrade(&self.nodes),
+            disconnected: self.disconnected.clone(),
         };
         let started = Handle::start_with(
             &self.settings,
@@ -305,12 +308,15 @@ impl TestCluster {
     fn folder(&self, id: u64) -> PathBuf {
         self.dir.path().join(id.to_string())
     }
+}
 
-    fn connect(&self, from: u64, to: u64) -> Result<Handle, PeerError> {
+impl TestTransport {
+    fn connect(&self, to: u64) -> Result<Handle, PeerError> {
+        let nodes = self.nodes.upgrade().unwrap_or_default();
         let disconnected = self.disconnected.lock();
-        let nodes = self.nodes.lock();
+        let nodes = nodes.lock();
         match nodes.get(&to) {
-            Some(node) if !disconnected.contains(&from) && !disconnected.contains(&to) => Ok(node.handle.clone()),
+            Some(node) if !disconnected.contains(&self.from) && !disconnected.contains(&to) => Ok(node.handle.clone()),
             _ => Err(PeerError::Unreachable {
                 id: to,
                 address: String::new(),
@@ -329,10 +335,10 @@ impl Transport for TestTransport {
         timeout: Duration,
     ) -> Result<Bytes, PeerError> {
         let id = to.id;
-        let handle = self.cluster.connect(self.from, id)?;
+        let handle = self.connect(id)?;
         let response = tokio::time::timeout(timeout, handle.receive(message_type, payload)).await;
         // A response is lost if the node was disconnected in the meantime.
-        self.cluster.connect(self.from, id)?;
+        self.connect(id)?;
         let response = response.map_err(|_| PeerError::Timeout { id })?;
         response.map_err(|why| PeerError::Failed { id, why })
     }
@@ -344,7 +350,7 @@ impl Transport for TestTransport {
         mut chunks: mpsc::Receiver<Bytes>,
         _idle_timeout: Duration,
     ) -> Result<Bytes, PeerError> {
-        let handle = self.cluster.connect(self.from, to.id)?;
+        let handle = self.connect(to.id)?;
         let (sender, received) = mpsc::channel(1);
         tokio::spawn(async move {
             while let Some(chunk) = chunks.recv().await {
