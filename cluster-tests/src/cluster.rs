@@ -176,7 +176,8 @@ impl Cluster {
     pub async fn initialize(&mut self) -> Result<String> {
         let (first, this) = (self.first_id(), &*self);
         if self.options.nodes == 1 {
-            let created = wait_for("the node to form a cluster", async || {
+            // An unoptimised node under valgrind needs more than the usual time to start.
+            let created = crate::wait_at_most("the node to form a cluster", 6 * crate::TIMEOUT, async || {
                 let init_key = fs::read_to_string(this.node(first)?.data_dir().join("init.key"))?
                     .trim()
                     .to_owned();

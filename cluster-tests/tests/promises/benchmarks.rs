@@ -1,13 +1,12 @@
 //! Benchmarks.
+//!
+//! Their deadline is in `.config/nextest.toml`, because nextest also ends the nodes that `figures` has started.
 
 use std::process::Stdio;
-use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use cluster_tests::node_binary;
 use tokio::process::Command;
-
-const DEADLINE: Duration = Duration::from_secs(280);
 
 #[tokio::test]
 async fn every_benchmark_runs() -> Result<()> {
@@ -17,9 +16,7 @@ async fn every_benchmark_runs() -> Result<()> {
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    let output = tokio::time::timeout(DEADLINE, figures)
-        .await
-        .context("the benchmarks timed out")??;
+    let output = figures.await?;
     eprintln!("{}", String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{}", output.status);
     Ok(())
@@ -41,7 +38,7 @@ async fn a_row_has_the_median_and_the_range_of_three_rounds() -> Result<()> {
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    let output = tokio::time::timeout(DEADLINE, figures).await??;
+    let output = figures.await?;
     assert!(output.status.success(), "{output:?}");
     let rounds = numbers_in(&output.stderr, "decisions through");
     let mut ratios: Vec<f64> = rounds.iter().map(|round| round[2]).collect();
