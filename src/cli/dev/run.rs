@@ -67,7 +67,7 @@ pub(in crate::cli) async fn run(options: DevOptions) -> anyhow::Result<ExitCode>
     let program = std::env::current_exe().context("cannot find this program")?;
     let folder = layout.folder.display();
     note(&format!("Starting {} in {folder}", count(options.nodes.into(), "node")));
-    // Of Cargo's profiles, only the unoptimised one has these assertions.
+    // Code cannot ask whether it is optimised, but only our unoptimised profile has debug assertions.
     if cfg!(debug_assertions) {
         note("This build is unoptimised. To install or measure, build with --release.");
     }
