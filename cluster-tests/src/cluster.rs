@@ -2,11 +2,13 @@
 
 mod joining;
 mod options;
+mod turn;
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -36,6 +38,7 @@ pub struct Cluster {
     folder: TempDir,
     options: Options,
     passed: bool,
+    _turn: Option<Arc<turn::Turn>>,
 }
 
 impl Cluster {

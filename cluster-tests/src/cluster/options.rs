@@ -7,6 +7,7 @@ use anyhow::Result;
 use toml::Value;
 
 use super::Cluster;
+use super::turn::Turn;
 
 /// Options for a test cluster.
 #[derive(Clone, Debug)]
@@ -101,6 +102,7 @@ impl Options {
 
     /// Prepares folders, ports, proxies and configuration files without starting nodes.
     pub async fn prepare(self) -> Result<Cluster> {
+        let turn = if self.nodes > 1 { Some(Turn::take().await) } else { None };
         let mut cluster = Cluster {
             nodes: BTreeMap::new(),
             spare_nodes: BTreeMap::new(),
@@ -110,6 +112,7 @@ impl Options {
             folder: tempfile::Builder::new().prefix("portcullis-").tempdir()?,
             options: self,
             passed: false,
+            _turn: turn,
         };
         let first_spare = cluster.first_id() + cluster.options.nodes;
         for id in cluster.first_id()..first_spare {
