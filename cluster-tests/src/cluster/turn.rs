@@ -11,7 +11,7 @@ use crate::wait::pause;
 
 static CURRENT: Mutex<Weak<Turn>> = Mutex::new(Weak::new());
 
-/// All clusters of a test share its turn, which ends with the last of them.
+/// The right of one test to run clusters. The next test gets it when this test has dropped all its clusters.
 #[derive(Debug)]
 pub(super) struct Turn {
     /// Each test has a runtime of its own.
