@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
-use crate::TIMEOUT;
+use crate::{TIMEOUT, wait_for};
 
 const CONNECT: u8 = 0x10;
 pub(crate) const CONNACK: u8 = 0x20;
@@ -21,6 +21,8 @@ const RETAIN_FLAG: u8 = 0x01;
 const SESSION_EXPIRY_PROPERTY: u8 = 0x11;
 pub(crate) const AUTH_METHOD_PROPERTY: u8 = 0x15;
 pub(crate) const AUTH_DATA_PROPERTY: u8 = 0x16;
+/// This client sends no pings by itself, and a test can leave it idle for minutes.
+const KEEP_ALIVE_SECONDS: u16 = 3600;
 
 /// A CONNECT packet.
 #[derive(Clone, Copy, Debug, Default)]
@@ -93,7 +95,8 @@ impl<'a> Connect<'a> {
         let clean_flag = u8::from(!self.keeps_session) << 1;
         let parts = [
             text("MQTT"),
-            vec![version, username_flag | password_flag | will_flag | clean_flag, 0, 120],
+            vec![version, username_flag | password_flag | will_flag | clean_flag],
+            KEEP_ALIVE_SECONDS.to_be_bytes().to_vec(),
             properties(self.properties()),
             text(self.client_id),
             will.unwrap_or_default(),
@@ -135,9 +138,10 @@ impl<'a> Connect<'a> {
         }
     }
 
+    /// Tries again while the broker closes the connection without a response, as it does if a node answers late.
     pub async fn is_denied(self, broker: SocketAddr) -> Result<bool> {
-        let code = self.send(broker).await?.reason_code().await?;
-        Ok(code.is_some_and(|code| code != 0))
+        let response = async || self.send(broker).await?.reason_code().await;
+        Ok(wait_for("a decision of the broker", response).await? != 0)
     }
 }
 
