@@ -1,6 +1,6 @@
 //! Clients that stay connected to Mosquitto during an upgrade, with the released plugin and with that of this source.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use cluster_tests::calls::{create_authenticator, create_operator, message, set_rules};
 use cluster_tests::mqtt::{Connect, Messages, MqttClient};
 use cluster_tests::servers::Mosquitto;
@@ -122,7 +122,7 @@ impl ConnectedClients {
             Mosquitto::build_plugin(folder.path())?,
         ] {
             let lines = format!(
-                "plugin {}\nplugin_opt_url{urls}\nplugin_opt_api_key {key}\nplugin_opt_timeout_ms 5000",
+                "log_type notice\nplugin {}\nplugin_opt_url{urls}\nplugin_opt_api_key {key}\nplugin_opt_timeout_ms 5000",
                 plugin.display()
             );
             // Without a cache, each question reaches a node. With one, the plugin decides about messages from its leases.
@@ -173,7 +173,12 @@ impl ConnectedClients {
     /// Fails if a client was disconnected, or has lost or gained a topic. Returns the number of clients.
     pub(crate) async fn check(&mut self) -> Result<usize> {
         for client in &mut self.clients {
-            client.check().await.with_context(|| client.id.clone())?;
+            if let Err(error) = client.check().await {
+                for broker in &self.brokers {
+                    eprintln!("--- Mosquitto at {}\n{}", broker.address(), broker.log());
+                }
+                return Err(error.context(client.id.clone()));
+            }
         }
         Ok(self.clients.len())
     }
