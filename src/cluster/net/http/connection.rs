@@ -50,9 +50,11 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// HTTP/2 keep-alive: interval of pings, and timeout for their response.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Limits for reset streams, against floods.
-const MAX_PENDING_RESETS: usize = 20;
-const MAX_LOCAL_RESETS: usize = 256;
+/// The limit of reset streams, for each stream that the port offers. After a pause of the node, a client can have cancelled all its
+/// calls and their retries. More resets are a flood, and end the connection.
+const RESETS_PER_STREAM: usize = 2;
+/// A low limit of streams does not make clients cancel less.
+const MIN_RESETS: usize = 256;
 
 /// Whether the request came over TLS. An extension of every request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,6 +136,7 @@ impl ConnectionServer {
         } else {
             CallExecutor::TaskPerCall
         };
+        let max_resets = MIN_RESETS.max(RESETS_PER_STREAM.saturating_mul(limits.max_streams as usize));
         let mut http_2 = http2::Builder::new(executor);
         http_2
             .timer(TokioTimer::new())
@@ -143,8 +146,8 @@ impl ConnectionServer {
             .initial_connection_window_size(limits.connection_window)
             .keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
-            .max_pending_accept_reset_streams(MAX_PENDING_RESETS)
-            .max_local_error_reset_streams(MAX_LOCAL_RESETS);
+            .max_pending_accept_reset_streams(max_resets)
+            .max_local_error_reset_streams(max_resets);
         http_2
     }
 

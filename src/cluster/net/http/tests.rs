@@ -387,3 +387,54 @@ async fn requests_in_progress_are_finished_at_shutdown() {
     timeout(PATIENCE, server.task).await.unwrap().unwrap().unwrap();
     assert!(TcpStream::connect(server.address).await.is_err());
 }
+
+/// Sends requests that are cancelled at once, and then one that is not. Returns whether that one gets a response.
+/// All frames arrive together, as at a node that was paused.
+async fn answers_after_cancelled_calls(count: u32) -> bool {
+    const HEADERS: u8 = 1;
+    const RST_STREAM: u8 = 3;
+    const SETTINGS: u8 = 4;
+    const END_STREAM_AND_HEADERS: u8 = 5;
+    const CANCEL: [u8; 4] = [0, 0, 0, 8];
+    // `GET http://a/`, compressed with the static table of HPACK.
+    const REQUEST: [u8; 6] = [0x82, 0x86, 0x84, 0x01, 0x01, b'a'];
+    let frame = |kind: u8, flags: u8, stream: u32, payload: &[u8]| {
+        [
+            &[0, 0, payload.len() as u8, kind, flags][..],
+            &stream.to_be_bytes(),
+            payload,
+        ]
+        .concat()
+    };
+    let mut frames = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+    frames.extend(frame(SETTINGS, 0, 0, &[]));
+    let last = 2 * count + 1;
+    for stream in (1..last).step_by(2) {
+        frames.extend(frame(HEADERS, END_STREAM_AND_HEADERS, stream, &REQUEST));
+        frames.extend(frame(RST_STREAM, 0, stream, &CANCEL));
+    }
+    frames.extend(frame(HEADERS, END_STREAM_AND_HEADERS, last, &REQUEST));
+
+    let as_api = |limits: &mut PortLimits| *limits = PortLimits::GRPC;
+    let server = TestServer::with_limits(HttpSettings::default(), Router::new(), as_api).await;
+    let mut connection = server.connect().await;
+    let response = async {
+        connection.write_all(&frames).await?;
+        loop {
+            let [length @ .., kind] = connection.read_u32().await?.to_be_bytes();
+            let _flags = connection.read_u8().await?;
+            if connection.read_u32().await? == last && kind == HEADERS {
+                return std::io::Result::Ok(());
+            }
+            let length = length.iter().fold(0, |sum, byte| sum * 256 + usize::from(*byte));
+            connection.read_exact(&mut vec![0; length]).await?;
+        }
+    };
+    timeout(PATIENCE, response).await.unwrap().is_ok()
+}
+
+#[tokio::test]
+async fn a_thousand_cancelled_calls_keep_the_connection_and_a_flood_ends_it() {
+    assert!(answers_after_cancelled_calls(1000).await);
+    assert!(!answers_after_cancelled_calls(100_000).await);
+}
