@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use portcullis_model::auth::{Credentials, NameKind};
+use portcullis_model::auth::{Credentials, NameKind, parse_address};
 use regex::bytes::{Regex, RegexBuilder};
 
 use super::term::Term;
@@ -100,9 +100,9 @@ impl Condition {
         match self {
             Self::Name(kind, name) => (kind.pick(client.names()) == name).into(),
             Self::Pattern(kind, regex) => matches(regex, kind.pick(client.names())),
-            Self::Network(network) => match client.peer_host.parse::<IpAddr>() {
-                Ok(address) => network.contains(&address.to_canonical()).into(),
-                Err(_) => Truth::Unknown,
+            Self::Network(network) => match parse_address(&client.peer_host) {
+                Some(address) => network.contains(&address).into(),
+                None => Truth::Unknown,
             },
             Self::All(parts) => parts.iter().map(|part| part.holds(client)).min().unwrap_or(Truth::Yes),
             Self::Any(parts) => parts.iter().map(|part| part.holds(client)).max().unwrap_or(Truth::No),

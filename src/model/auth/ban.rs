@@ -1,11 +1,12 @@
 //! Bans: user names, client IDs and networks that may neither log in nor use a topic.
 
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use ipnet::{IpNet, Ipv4Net};
 use serde::{Deserialize, Serialize};
 
+use super::address::plain_address;
 use super::clock::Timestamp;
 use super::encoding::{Since, is_unset};
 use super::name_kind::NameKind;
@@ -100,18 +101,10 @@ pub fn network_name(network: IpNet) -> String {
     ClientSelector::Network(network).to_string()
 }
 
-/// Reads an address as brokers and proxies write it: also with a port, brackets or a zone.
-pub fn parse_address(text: &str) -> Option<IpAddr> {
-    let with_port = || text.parse::<SocketAddr>().ok().map(|address| address.ip());
-    let bare = || text.trim_matches(['[', ']', ' ']).split('%').next()?.parse().ok();
-    let address: IpAddr = text.parse().ok().or_else(with_port).or_else(bare)?;
-    Some(address.to_canonical())
-}
-
 /// Reads a network or an address in the one form that matches the addresses of clients.
 pub fn parse_network(text: &str) -> Option<IpNet> {
     let Ok(network) = text.trim().parse::<IpNet>() else {
-        return parse_address(text).map(IpNet::from);
+        return plain_address(text).map(IpNet::from);
     };
     // An IPv4 network can be written as IPv6, as in `::ffff:10.0.0.0/104`.
     if let IpNet::V6(mapped) = network

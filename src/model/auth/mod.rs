@@ -1,6 +1,7 @@
 //! The domain: credentials, chains of authenticators, verdicts and reasons. No I/O, no async runtime.
 
 mod activity;
+mod address;
 mod authenticator;
 mod ban;
 mod ban_doubt;
@@ -46,11 +47,12 @@ mod user_fields;
 mod user_history;
 
 pub use self::activity::{Denial, DeniedLogin, FirstLogin, LoginActivity, LoginCounts, LoginDetails};
+pub use self::address::parse_address;
 pub use self::authenticator::{
     ANONYMOUS, AnonymousRights, AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, OnFailure,
     default_id,
 };
-pub use self::ban::{Ban, ClientSelector, network_name, parse_address, parse_network};
+pub use self::ban::{Ban, ClientSelector, network_name, parse_network};
 pub use self::ban_doubt::BanDoubt;
 pub use self::cause::FailureCause;
 pub use self::chain::{Chain, Decision, Link, LiveChains, LoginOutcome, LoginStep, StepVerdict};

@@ -5,7 +5,8 @@ use std::time::Duration;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::ban::{network_name, parse_address};
+use super::address::parse_address;
+use super::ban::network_name;
 use super::clock::Timestamp;
 use super::encoding::{Since, is_unset};
 use super::guess::GuessLimit;
