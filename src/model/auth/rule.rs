@@ -56,6 +56,12 @@ pub(super) enum RulePart {
     Refuses,
 }
 
+/// The long form of a level that is a short placeholder. Other levels stay as they are.
+fn long_placeholder(level: &str) -> &str {
+    let placeholder = SHORT_PLACEHOLDERS.into_iter().find(|(short, _)| *short == level);
+    placeholder.map_or(level, |(_, long)| long)
+}
+
 impl AclRule {
     /// A rule for every QoS and retain flag.
     pub fn new(permission: RulePermission, action: RuleAction, topic: impl Into<String>) -> Self {
@@ -89,6 +95,9 @@ impl AclRule {
                 return self.topic == access.topic;
             }
         }
+        if self.differs_in_a_level(access, names) {
+            return false;
+        }
         let Some(mut filter) = self.filter(names) else {
             return false;
         };
@@ -102,6 +111,27 @@ impl AclRule {
         } else {
             topic::overlaps(&filter, access.filter())
         }
+    }
+
+    /// Whether a level of plain text already shows that the rule is about other topics. Most rules of a long list are, so their
+    /// placeholders are never filled in.
+    fn differs_in_a_level(&self, access: &Access, names: Placeholders<'_>) -> bool {
+        if access.dots_are_slashes || self.topic.starts_with(EXACT) {
+            return false;
+        }
+        for (own, other) in self.topic.split('/').zip(access.filter().split('/')) {
+            if own == "#" || other == "#" {
+                return false;
+            }
+            let is_plain = !own.bytes().any(|byte| byte == b'$' || byte == b'%');
+            if is_plain && own != other && own != "+" && other != "+" {
+                return true;
+            }
+            if !is_plain && !self.allows() && placeholders::can_span_levels(own, names) {
+                return false;
+            }
+        }
+        false
     }
 
     /// Whether the topic is compared as text. `allow subscribe "eq a/#"` must also allow the messages of that subscription.
@@ -166,10 +196,7 @@ impl AclRule {
         if !self.topic.contains('%') || self.topic.starts_with(EXACT) {
             return self.topic.as_str().into();
         }
-        let levels = self.topic.split('/').map(|level| {
-            let placeholder = SHORT_PLACEHOLDERS.into_iter().find(|(short, _)| *short == level);
-            placeholder.map_or(level, |(_, long)| long)
-        });
+        let levels = self.topic.split('/').map(long_placeholder);
         levels.collect::<Vec<_>>().join("/").into()
     }
 

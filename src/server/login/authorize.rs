@@ -7,7 +7,7 @@ use portcullis_model::auth::{Action, Chain, Permission, Reason};
 
 use super::request::LoginRequest;
 use super::service::{LoginError, LoginService};
-use crate::permissions::{Asker, Basis, ClientPermissions, ExpiryCheck};
+use crate::permissions::{Asker, Basis, ClientPermissions, ExpiryCheck, TOPICS_WITHOUT_BREAK};
 
 /// What a broker checks by itself, so that an authorization can allow more.
 #[derive(Clone, Copy, Debug, Default)]
@@ -125,7 +125,7 @@ impl LoginService {
             expiry = ExpiryCheck::Exact;
         }
         let mut client = self.decider().permissions(request, chain, expiry);
-        let permissions = if client.has_sources() {
+        let permissions = if client.has_sources() || accesses.len() > TOPICS_WITHOUT_BREAK {
             let call = self.decider().source_call(request);
             Box::pin(client.ask_and_decide(accesses, checks.filters_deliveries, call)).await
         } else {

@@ -14,6 +14,9 @@ use super::expiry::{self, Standing};
 use super::question::{ExpiryCheck, Question};
 use super::rules::rules_of;
 
+/// A request with more topics lets other calls run between them.
+pub(crate) const TOPICS_WITHOUT_BREAK: usize = 8;
+
 /// How the node knows who a client is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Basis {
@@ -246,6 +249,9 @@ impl ClientPermissions {
         }
         let mut permissions = Vec::with_capacity(accesses.len());
         for access in accesses {
+            if permissions.len() >= TOPICS_WITHOUT_BREAK {
+                tokio::task::yield_now().await;
+            }
             for rules in &mut self.rules {
                 rules.ask_sources(access, call).await;
             }

@@ -69,6 +69,7 @@ pub(crate) use self::cut_off::is_in_deleted_namespace;
 pub use self::expiry::Standing;
 pub(crate) use self::key::{LoginKey, Purpose};
 pub(crate) use self::lease::{Lease, MissingSource};
+pub(crate) use self::least::TOPICS_WITHOUT_BREAK;
 pub use self::least::{Basis, ClientPermissions};
 pub(crate) use self::memory::{AddedLogin, LoginMemory, NewLogin};
 pub(crate) use self::names::{ban_of, sent_names};

@@ -70,6 +70,13 @@ impl Placeholders<'_> {
     }
 }
 
+/// Whether a level of a denial may stand for several levels once it is filled in. A rule that allows never takes such a value.
+pub(super) fn can_span_levels(level: &str, values: Placeholders<'_>) -> bool {
+    let mut filled = String::new();
+    values.fill(super::long_placeholder(level), false, &mut filled);
+    filled.contains(['/', '#'])
+}
+
 fn attribute_name(placeholder: &str) -> Option<&str> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
     placeholder

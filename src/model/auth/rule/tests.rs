@@ -227,3 +227,30 @@ fn a_wide_subscription_needs_a_permitted_part_that_deliveries_can_enforce() {
         assert_eq!(client.allows_part_of(&subscription, ANN), expected, "{rules}: {filter}");
     }
 }
+
+#[test]
+fn a_rule_for_other_topics_is_dismissed_without_its_placeholders() {
+    for text in ["allow all plant/${username}/7/#", "deny all %u/${clientid}/7/+"] {
+        let access = Access::new(Publish, "plant/ann/8/x");
+        assert!(rule(text).differs_in_a_level(&access, ANN.into()), "{text}");
+    }
+}
+
+proptest::proptest! {
+    #![proptest_config(proptest::prelude::ProptestConfig::with_cases(3000))]
+
+    #[test]
+    fn a_dismissed_rule_would_not_have_matched(
+        text in r"(allow|deny) all ((a|b|\+|%u|\$\{username\}|\$\{client_attrs\.x\})/){0,2}(a|b|#)",
+        filter in r"((a|b|\+)/){0,3}(a|b|#)",
+        username in "a|a/b|#|",
+    ) {
+        let attributes = [("x".to_owned(), "b/a".to_owned())].into();
+        let names = ClientNames { username: &username, ..ANN };
+        let values = Placeholders { attributes: &attributes, ..names.into() };
+        let rule = rule(&text);
+        if rule.differs_in_a_level(&Access::new(Subscribe, &*filter), values) {
+            assert!(rule.filter(values).is_none_or(|filled| !topic::overlaps(&filled, &filter)));
+        }
+    }
+}
