@@ -29,7 +29,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("server/api", "admin audit cluster_settings login permissions words"),
     ("server/adapters", "admin login permissions telemetry"),
     ("server/cluster_settings", ""),
-    ("server/words", "admin audit"),
+    ("server/words", "admin audit login"),
     ("config", ""),
     ("node", "config"),
     ("cli", "config node"),

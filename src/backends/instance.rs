@@ -420,6 +420,10 @@ impl Provider for Instance {
         Some(name)
     }
 
+    fn name_in_exchange(&self, credentials: &Credentials) -> Option<String> {
+        self.provider()?.name_in_exchange(credentials)
+    }
+
     fn presence(&self, name: &LookupName<'_>) -> UserPresence {
         self.provider()
             .map_or(UserPresence::Remote, |provider| provider.presence(name))

@@ -188,6 +188,14 @@ impl Provider for ScramAuthenticator {
         Some(LookupName::new(LookupSource::Username, name.user_id.to_owned())?.in_namespace(namespace))
     }
 
+    fn name_in_exchange(&self, credentials: &Credentials) -> Option<String> {
+        if credentials.exchange.is_empty() {
+            return Some(ClientFirst::parse(&credentials.auth_data).ok()?.username);
+        }
+        let keys = self.context.keys.shared_keys()?;
+        Some(ScramExchange::decrypt(&credentials.exchange, &keys).ok()?.username)
+    }
+
     fn presence(&self, name: &LookupName<'_>) -> UserPresence {
         match self.users {
             ScramUsers::BuiltIn(_) => name.presence_in(&*self.context.users, &self.key),

@@ -8,7 +8,8 @@ use clap::Args;
 use portcullis_client::Client;
 use portcullis_client::pb::v1::permission::Source;
 use portcullis_client::pb::v1::{
-    Access, Action, AuthenticateRequest, AuthenticateResponse, Consistency, Decision, Permission, Reason,
+    Access, Action, AuthenticateRequest, AuthenticateResponse, Consistency, Decision, ExplainResponse, Permission,
+    Reason,
 };
 use portcullis_hash::{ScramClient, ScramHash};
 use portcullis_model::text::printable;
@@ -53,7 +54,7 @@ pub(super) struct LoginOptions {
     #[arg(long, conflicts_with_all = ["password_stdin", "token_stdin"])]
     no_password: bool,
     /// Use SCRAM with this hash instead of sending the password
-    #[arg(long, value_name = "HASH", value_parser = ["sha256", "sha512"], conflicts_with_all = ["no_password", "explain"])]
+    #[arg(long, value_name = "HASH", value_parser = ["sha256", "sha512"], conflicts_with = "no_password")]
     scram: Option<String>,
     /// Listener of the client, which selects the chain
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
@@ -73,10 +74,10 @@ pub(super) struct LoginOptions {
     #[arg(long)]
     explain: bool,
     /// Explain the login, and whether the client may publish to this topic; repeat for more
-    #[arg(long, value_name = "TOPIC", conflicts_with = "scram")]
+    #[arg(long, value_name = "TOPIC")]
     publish: Vec<String>,
     /// Explain the login, and whether the client may subscribe to this filter; repeat for more
-    #[arg(long, value_name = "FILTER", conflicts_with = "scram")]
+    #[arg(long, value_name = "FILTER")]
     subscribe: Vec<String>,
 }
 
@@ -119,15 +120,39 @@ pub(super) async fn run(mut options: LoginOptions, global: &GlobalOptions) -> an
         ..AuthenticateRequest::default()
     };
 
-    if options.explain || !request.accesses.is_empty() {
-        return explain(&client, request, global).await;
-    }
-    let response = match options.scram {
-        Some(hash) => log_in_with_scram(&client, &hash, request, password).await?,
-        None => client.login().authenticate(request).await?.into_inner(),
+    let accesses = request.accesses.clone();
+    let sender = LoginSender {
+        client,
+        explains: options.explain || !accesses.is_empty(),
     };
+    let outcome = match options.scram {
+        Some(hash) => log_in_with_scram(&sender, &hash, request, password).await?,
+        None => sender.send(request).await?,
+    };
+    if sender.explains {
+        return show_explanation(outcome, &accesses, global);
+    }
+    let response = outcome.decision.unwrap_or_default();
     global.show(&response, result)?;
     Ok(exit_code(&response))
+}
+
+struct LoginSender {
+    client: Client,
+    explains: bool,
+}
+
+impl LoginSender {
+    /// Without an explanation, the response has only the decision.
+    async fn send(&self, request: AuthenticateRequest) -> anyhow::Result<ExplainResponse> {
+        if self.explains {
+            return Ok(self.client.login().explain(request).await?.into_inner());
+        }
+        Ok(ExplainResponse {
+            decision: Some(self.client.login().authenticate(request).await?.into_inner()),
+            ..ExplainResponse::default()
+        })
+    }
 }
 
 fn accesses_to(action: Action, topics: Vec<String>) -> Vec<Access> {
@@ -139,15 +164,17 @@ fn accesses_to(action: Action, topics: Vec<String>) -> Vec<Access> {
     topics.into_iter().map(access).collect()
 }
 
-async fn explain(client: &Client, request: AuthenticateRequest, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
-    let accesses = request.accesses.clone();
-    let explained = client.login().explain(request).await?.into_inner();
+fn show_explanation(
+    explained: ExplainResponse,
+    accesses: &[Access],
+    global: &GlobalOptions,
+) -> anyhow::Result<ExitCode> {
     global.show(&explained, |explained| match explained.permissions.as_slice() {
         [] => explanation(explained),
         permissions => format!(
             "{}\n\n{}",
             explanation(explained),
-            permission_table(&accesses, permissions)
+            permission_table(accesses, permissions)
         ),
     })?;
     if !all_allowed(&explained.permissions) {
@@ -157,11 +184,11 @@ async fn explain(client: &Client, request: AuthenticateRequest, global: &GlobalO
 }
 
 async fn log_in_with_scram(
-    client: &Client,
+    sender: &LoginSender,
     hash: &str,
     request: AuthenticateRequest,
     password: Zeroizing<String>,
-) -> anyhow::Result<AuthenticateResponse> {
+) -> anyhow::Result<ExplainResponse> {
     let hash = match hash {
         "sha512" => ScramHash::Sha512,
         _ => ScramHash::Sha256,
@@ -172,9 +199,10 @@ async fn log_in_with_scram(
         auth_data: scram.first().into(),
         ..request
     };
-    let challenge = client.login().authenticate(first.clone()).await?.into_inner();
+    let outcome = sender.send(first.clone()).await?;
+    let challenge = outcome.decision.clone().unwrap_or_default();
     if challenge.decision() != Decision::Continue {
-        return Ok(challenge);
+        return Ok(outcome);
     }
     let proof = scram.prove(&challenge.auth_data).map_err(anyhow::Error::msg)?;
     let last = AuthenticateRequest {
@@ -182,11 +210,12 @@ async fn log_in_with_scram(
         exchange: challenge.exchange,
         ..first
     };
-    let response = client.login().authenticate(last).await?.into_inner();
+    let outcome = sender.send(last).await?;
+    let response = outcome.decision.clone().unwrap_or_default();
     if response.decision() == Decision::Allow && !proof.is_confirmed_by(&response.auth_data) {
         anyhow::bail!("the server allows the login, but its signature is wrong. Do not trust this server.");
     }
-    Ok(response)
+    Ok(outcome)
 }
 
 fn exit_code(response: &AuthenticateResponse) -> ExitCode {

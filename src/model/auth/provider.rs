@@ -116,6 +116,11 @@ pub trait Provider: Send + Sync {
         None
     }
 
+    /// The name that a client claims inside its authentication data, for the list of denials.
+    fn name_in_exchange(&self, _credentials: &Credentials) -> Option<String> {
+        None
+    }
+
     /// Whether a name from [`Self::lookup_name`] has a user. Must not block.
     fn presence(&self, _name: &LookupName<'_>) -> UserPresence {
         UserPresence::Remote

@@ -94,6 +94,17 @@ fn claimed_namespace<'a>(chain: &Chain, client: &'a Credentials) -> &'a str {
         .unwrap_or(&client.namespace.name)
 }
 
+/// The user name of the connection, or else the name in the client's SCRAM exchange or certificate.
+fn claimed_username(chain: &Chain, client: &Credentials) -> String {
+    if !client.username.is_empty() {
+        return client.username.clone();
+    }
+    let mut links = chain.links.iter();
+    let in_exchange = links.find_map(|link| link.provider.name_in_exchange(client));
+    let claimed = in_exchange.or_else(|| portcullis_backends::claimed_name(&client.cert_pem));
+    claimed.unwrap_or_default()
+}
+
 /// The ID that the client has sent. For a client without one, Mosquitto invents `auto-` and a new UUID at each attempt.
 pub(super) fn own_client_id(client: &Credentials) -> &str {
     let uuid = client.client_id.strip_prefix("auto-").unwrap_or_default();
@@ -143,7 +154,7 @@ impl LoginLog {
         }
     }
 
-    pub(super) fn record(&self, credentials: &Credentials, decision: &Decision, now: Instant) {
+    pub(super) fn record(&self, chain: &Chain, credentials: &Credentials, decision: &Decision, now: Instant) {
         let listener = &*credentials.listener;
         let authenticator = &*decision.authenticator;
         match decision.outcome {
@@ -151,7 +162,7 @@ impl LoginLog {
                 tracing::debug!(listener, authenticator, "login allowed");
                 self.warn_if_open(listener, authenticator);
             }
-            LoginOutcome::Deny(reason) => self.log_denial(credentials, decision, reason, now),
+            LoginOutcome::Deny(reason) => self.log_denial(chain, credentials, decision, reason, now),
             LoginOutcome::Continue(_) => tracing::debug!(listener, authenticator, "login continues"),
         }
     }
@@ -209,12 +220,7 @@ impl LoginLog {
 
     fn denied_login(&self, chain: &Chain, client: &Credentials, decision: &Decision, reason: Reason) -> DeniedLogin {
         let short = |text: &str| first_chars(text, MAX_REPORTED_CHARS);
-        let in_certificate = if client.username.is_empty() && !client.cert_pem.is_empty() {
-            portcullis_backends::claimed_name(&client.cert_pem)
-        } else {
-            None
-        };
-        let sent_name = in_certificate.as_ref().unwrap_or(&client.username);
+        let sent_name = &claimed_username(chain, client);
         let username = short(&self.name(sent_name));
         let sent_id = own_client_id(client);
         let client_id = short(&self.name(sent_id));
@@ -269,7 +275,7 @@ impl LoginLog {
         }
     }
 
-    fn log_denial(&self, credentials: &Credentials, decision: &Decision, reason: Reason, now: Instant) {
+    fn log_denial(&self, chain: &Chain, credentials: &Credentials, decision: &Decision, reason: Reason, now: Instant) {
         let Some(omitted) = self.admit(now) else { return };
         let authenticator = decision.authenticator.as_str();
         let decided = decision.steps.iter().find(|step| step.authenticator == authenticator);
@@ -289,7 +295,7 @@ impl LoginLog {
             })
             .collect();
         tracing::info!(
-            username = self.name(&credentials.username),
+            username = self.name(&claimed_username(chain, credentials)),
             client_id = self.name(&credentials.client_id),
             listener = credentials.listener,
             peer_host = credentials.peer_host,

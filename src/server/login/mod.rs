@@ -32,6 +32,7 @@ pub use self::log::{LoggedNames, LoginLog};
 pub use self::login_test::test_login;
 pub(crate) use self::own_queues::QueueUse;
 pub(crate) use self::readmissions::{OUTAGE_WINDOW, Readmission, WINDOW as READMISSION_WINDOW};
+pub(crate) use self::refusals::STEP as REQUEST_STEP;
 pub(crate) use self::request::check_limits;
 pub use self::request::{CallSpan, LoginRequest};
 pub use self::revocations::{ClientRevocation, RevocationFeed, RevocationNews};

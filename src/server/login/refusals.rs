@@ -7,7 +7,7 @@ use super::request::LoginRequest;
 use super::service::{LoginError, LoginService};
 
 /// A denial shows this name in place of an authenticator.
-const STEP: &str = "Request";
+pub(crate) const STEP: &str = "Request";
 
 impl LoginError {
     /// The cause for operators, with each invalid field.

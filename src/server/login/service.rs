@@ -122,6 +122,7 @@ impl LoginService {
             let mut rules = self.rules_at_login(&request.credentials, &response.decision.authenticator, identity);
             let call = self.decider().source_call(&request);
             for access in &request.accesses {
+                tokio::task::yield_now().await;
                 rules.ask_sources(access, call).await;
                 permissions.push(rules.decide(access, request.credentials.names()));
             }
@@ -215,7 +216,7 @@ impl LoginService {
         }
         let credentials = &request.credentials;
         if !credentials.trace.is_recording() {
-            self.count_and_log(credentials, &decision, chain_started);
+            self.count_and_log(&start.chain, credentials, &decision, chain_started);
             let broker = (request.asker == Asker::Broker).then_some(&*request.operator);
             self.log
                 .add_activity(&start.chain, broker, credentials, &decision, &*self.clock);
@@ -247,9 +248,9 @@ impl LoginService {
         })
     }
 
-    fn count_and_log(&self, credentials: &Credentials, decision: &Decision, started: auth::Instant) {
+    fn count_and_log(&self, chain: &Chain, credentials: &Credentials, decision: &Decision, started: auth::Instant) {
         let now = self.clock.instant();
-        self.log.record(credentials, decision, now);
+        self.log.record(chain, credentials, decision, now);
         let result = match decision.outcome {
             LoginOutcome::Allow(_) => LoginResult::Allowed,
             LoginOutcome::Deny(reason) => LoginResult::Denied(reason),

@@ -3,6 +3,7 @@
 use portcullis_model::auth::{FailureCause, Reason, StepVerdict, default_id};
 
 use super::capitalized;
+use crate::login::REQUEST_STEP;
 
 pub const USER_EXPIRED: &str = "User expired";
 pub const WEAK_HASH: &str = "Weak hash";
@@ -111,6 +112,9 @@ pub const fn verdict(verdict: StepVerdict) -> &'static str {
 pub fn reason_at(why: Reason, id: &str) -> String {
     if id.is_empty() {
         reason(why)
+    } else if id == REQUEST_STEP && why == Reason::BackendUnavailable {
+        // The released API gives this reason to a linearizable login without a quorum.
+        "No quorum".to_owned()
     } else {
         reason(why).replace("Backend", authenticator(id))
     }
