@@ -132,7 +132,7 @@ pub(super) fn read_password(input: &FormData) -> NewPassword {
         password_hash: secret("password_hash"),
         salt: input.text("salt").to_owned(),
         generate: input.has("generate"),
-
+        was_generated: input.filled("suggested") == Some(input.text("password")),
         ..NewPassword::default()
     }
 }

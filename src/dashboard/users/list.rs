@@ -4,7 +4,7 @@ use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_model::auth::{GLOBAL_CHAIN, UserKind, UserOwner};
-use portcullis_server::admin::{User, UserList, op};
+use portcullis_server::admin::{User, UserList, generate_password, op};
 use portcullis_server::words;
 
 use super::editor;
@@ -172,24 +172,10 @@ async fn find_users(session: &Session, owner: &UserOwner, query: &UserListQuery)
     Ok(users)
 }
 
-/// 100 random bits, without characters that look alike. Empty if the system has no random numbers.
-fn generated_password() -> String {
-    const LETTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
-    let mut bytes = [0_u8; 20];
-    if getrandom::fill(&mut bytes).is_err() {
-        return String::new();
-    }
-
-    let letter = |byte: &u8| LETTERS.get(usize::from(*byte) % LETTERS.len()).copied().map(char::from);
-    let groups: Vec<String> = bytes
-        .chunks(5)
-        .map(|group| group.iter().filter_map(letter).collect())
-        .collect();
-    groups.join("-")
-}
-
 fn add_user(owner: &UserOwner) -> Markup {
     let url = urls::of_owner(owner, "/users/new");
+    // The field stays empty if the system has no random numbers.
+    let generated = generate_password().unwrap_or_default();
     html! {
         details.menu {
             summary.button.primary { (icon("add")) "Add user" }
@@ -198,10 +184,11 @@ fn add_user(owner: &UserOwner) -> Markup {
                 div.field {
                     label for="generated" { "Password" }
                     div.with-button {
-                        input id="generated" type="text" name="password" value=(generated_password()) required autocomplete="off" spellcheck="false";
+                        input id="generated" type="text" name="password" value=(*generated) required autocomplete="off" spellcheck="false";
                         button.plain.square type="button" hidden data-copy="#generated" aria-label="Copy password" { (icon("copy")) }
                     }
                     div.help { "Generated. Shown only once." }
+                    input type="hidden" name="suggested" value=(*generated);
                 }
                 @if owner.namespace().is_empty() {
                     (checkbox(Field::new("is_superuser", "Superuser").help("Bypasses all permission checks."), false))

@@ -342,6 +342,7 @@ fn new_password(sent: pb::NewPassword) -> NewPassword {
         server_key: given(sent.server_key),
         algorithm: sent.algorithm,
         generate: sent.generate,
+        was_generated: false,
         certificate_sha256: sent.certificate_sha256,
     }
 }

@@ -1,7 +1,7 @@
 //! New passwords: plain text, a hash, or SCRAM keys. All become a record that can be replicated.
 
 use portcullis_hash::{
-    Algorithm, ScramRecord, generate_password, hash_generated, marked_password, prepare_scram_password,
+    Algorithm, ScramRecord, generate_password, hash_generated, looks_generated, marked_password, prepare_scram_password,
 };
 use portcullis_model::auth::{AuthenticatorRecord, PasswordRecord, Secret, UserOwner, namespace_error};
 use portcullis_model::fields::Violation;
@@ -29,6 +29,8 @@ pub struct NewPassword {
     pub algorithm: String,
     /// The node chooses the password.
     pub generate: bool,
+    /// A node has suggested `password` in a form, so it needs no slow hash either.
+    pub was_generated: bool,
     /// This pins a user of a certificate authenticator to one certificate. Empty: any certificate of the CA.
     pub certificate_sha256: String,
 }
@@ -83,7 +85,7 @@ impl NewPassword {
                 "is for users of a certificate authenticator, and this is another: choose one such as `certificate`",
             )]);
         }
-        if self.generate
+        if (self.generate || self.was_generated)
             && !default.is_scram()
             && let Some(password) = &self.password
         {
@@ -259,6 +261,12 @@ impl Admin {
 
     /// Fills in the password if the request asks for a generated one, and returns it.
     pub(crate) async fn generate(&self, new: &mut NewPassword) -> Result<Option<Secret>, AdminError> {
+        let text = new
+            .password
+            .as_ref()
+            .and_then(|password| str::from_utf8(password.expose()).ok());
+        // Release 0.1.0 cannot check the fast hash.
+        new.was_generated = new.was_generated && text.is_some_and(looks_generated) && !self.has_first_version();
         if !new.generate {
             return Ok(None);
         }
