@@ -73,6 +73,7 @@ impl fmt::Debug for v1::AuthenticateResponse {
             .field("namespace", &self.namespace)
             .field("groups", &self.groups)
             .field("hint", &self.hint)
+            .field("undecided", &self.undecided)
             .finish_non_exhaustive()
     }
 }

@@ -183,11 +183,7 @@ impl Cluster {
 
     /// Whether a majority has answered the leader within an election timeout, as far as this node knows.
     pub fn has_quorum(&self) -> bool {
-        let Some(staleness) = self.freshness().staleness else {
-            return false;
-        };
-        let overdue = staleness.saturating_sub(self.inner.usual_staleness());
-        self.inner.raft.has_quorum(overdue)
+        self.inner.has_quorum()
     }
 }
 
@@ -211,6 +207,13 @@ fn spawn_tasks(inner: &Arc<Inner>, queue: mpsc::Receiver<WaitingRead>) {
 }
 
 impl Inner {
+    pub(super) fn has_quorum(&self) -> bool {
+        let Some(staleness) = self.freshness().staleness else {
+            return false;
+        };
+        self.raft.has_quorum(staleness.saturating_sub(self.usual_staleness()))
+    }
+
     /// The id of the cluster, or an error if this node belongs to none.
     pub(super) fn initialized(&self) -> Result<&str, ClusterError> {
         let id = self.cluster_id.get().map(String::as_str);

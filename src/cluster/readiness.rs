@@ -163,7 +163,7 @@ impl Inner {
     }
 
     /// Whether the leader answers this node, but has not called it for some time.
-    fn is_unreached(&self) -> bool {
+    pub(super) fn is_unreached(&self) -> bool {
         if self.readiness.has_left_as_unreached_leader.load(Ordering::Relaxed) {
             return true;
         }

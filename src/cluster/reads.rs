@@ -20,6 +20,8 @@ pub(super) const MAX_WAITING: usize = 4096;
 const READ_INDEX_TIMEOUT: Duration = Duration::from_millis(900);
 /// Catching up must end before the calls of other nodes that wait for it time out.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often a read that waits for a revision checks whether this node still gets changes.
+const SUPPLY_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A read that waits for the read index, or for the reason why there is none.
 pub(super) type WaitingRead = oneshot::Sender<Result<u64, String>>;
@@ -181,13 +183,36 @@ impl Inner {
             let no_quorum = |why| ReadError::new(Reason::BackendUnavailable, format!("no quorum: {why}"));
             index = index.max(confirmed.map_err(no_quorum)?);
         }
-        let mut applied = self.reads.applied.clone();
-        let applied = applied.wait_for(|applied| *applied >= index).await;
-        applied.map_err(|_| ReadError::new(Reason::NotReady, "this node is stopping"))?;
+        self.wait_until_applied(index).await?;
         if requirement.linearizable {
             self.confirm(began.since(self.started));
         }
         Ok(())
+    }
+
+    /// Fails as soon as this node gets no changes, so that the caller has time to ask another one.
+    async fn wait_until_applied(&self, revision: u64) -> Result<(), ReadError> {
+        let mut applied = self.reads.applied.clone();
+        loop {
+            let reached = applied.wait_for(|applied| *applied >= revision);
+            if let Ok(reached) = tokio::time::timeout(SUPPLY_CHECK_INTERVAL, reached).await {
+                reached.map_err(|_| ReadError::new(Reason::NotReady, "this node is stopping"))?;
+                return Ok(());
+            }
+            if !self.gets_changes() {
+                let own = self.freshness().revision;
+                let why = format!(
+                    "this node has applied revision {own}, and no leader sends it revision {revision}; ask another node"
+                );
+                return Err(ReadError::new(Reason::Stale, why));
+            }
+        }
+    }
+
+    /// A node that lags has no recent confirmation of a quorum, but the changes are on their way.
+    fn gets_changes(&self) -> bool {
+        let is_starting = !self.reads.confirmed_at.exists();
+        is_starting || self.has_quorum() || (self.missing_changes() > 0 && !self.is_unreached())
     }
 
     /// The log index that a linearizable read must wait for. A quorum confirmed it after this call began.

@@ -81,6 +81,7 @@ mod scram_clients;
 mod scram_keys;
 mod scram_users;
 mod secrets_at_rest;
+mod service_calls;
 mod shell;
 mod shutdown;
 mod sites;

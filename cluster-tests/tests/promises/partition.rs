@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use cluster_tests::calls::{
-    create_user, is_allowed, join_token, login, login_linearizable, new_user, reason_of, set_max_staleness, staleness,
-    status,
+    authenticate, create_user, credentials, is_allowed, join_token, login, login_linearizable, new_user, reason_of,
+    set_max_staleness, staleness, status,
 };
 use cluster_tests::proxy::Fault;
 use cluster_tests::{Cluster, node_binary, wait_at_most, wait_for};
@@ -43,7 +43,8 @@ async fn a_leader_in_the_minority_refuses_writes_while_the_majority_continues() 
         );
     }
     let new = cluster.leader_among(&others).await?;
-    create_user(&cluster.client(new).await?, "ada", "lovelace").await?;
+    let ada = create_user(&cluster.client(new).await?, "ada", "lovelace").await?;
+    stock_clients_can_avoid_the_node(&cluster, old, ada.revision).await?;
     let linearizable = login_linearizable(&minority, "ada", "lovelace")
         .await
         .expect_err("there is no quorum");
@@ -54,6 +55,23 @@ async fn a_leader_in_the_minority_refuses_writes_while_the_majority_continues() 
     cluster.agree().await?;
     assert!(is_allowed(&minority, "ada", "lovelace").await?);
     cluster.passed()
+}
+
+async fn stock_clients_can_avoid_the_node(cluster: &Cluster, isolated: u64, missed_revision: u64) -> Result<()> {
+    let mut request = credentials("ada", "lovelace");
+    request.min_revision = missed_revision;
+    let refused = authenticate(&cluster.client(isolated).await?, request)
+        .await
+        .unwrap_err();
+    assert_eq!((refused.code(), &*reason_of(&refused)), (Code::Unavailable, "STALE"));
+    for id in cluster.ids() {
+        assert!(is_serving(cluster, id, "portcullis.v1.Login").await?);
+        wait_for("only the majority to have a quorum", async || {
+            Ok((is_serving(cluster, id, "portcullis.quorum").await? == (id != isolated)).then_some(()))
+        })
+        .await?;
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -110,21 +128,26 @@ async fn the_minority_answers_logins_until_the_staleness_limit() -> Result<()> {
     cluster.passed()
 }
 
+/// Asks gRPC's health service about a name.
+pub(super) async fn is_serving(cluster: &Cluster, id: u64, name: &str) -> Result<bool> {
+    let channel = Endpoint::from_shared(format!("http://{}", cluster.node(id)?.api))?
+        .connect()
+        .await?;
+    let request = HealthCheckRequest { service: name.into() };
+    Ok(HealthClient::new(channel).check(request).await?.get_ref().status() == ServingStatus::Serving)
+}
+
 /// Waits until `/readyz`, the metric, gRPC health, `health` and `cluster status` all give this answer.
 async fn wait_for_readiness(cluster: &Cluster, id: u64, is_ready: bool) -> Result<()> {
     let (node, client) = (cluster.node(id)?, cluster.client(id).await?);
     let config = node.config_file().display().to_string();
-    let channel = Endpoint::from_shared(format!("http://{}", node.api))?.connect().await?;
     let http = reqwest::Client::builder().no_proxy().build()?;
     wait_for("all signs of readiness to agree", async || {
         let get = |path| http.get(format!("http://{}/{path}", node.http)).send();
-        let health = HealthClient::new(channel.clone())
-            .check(HealthCheckRequest::default())
-            .await?;
         let signs = [
             get("readyz").await?.status().is_success(),
             get("metrics").await?.text().await?.contains("\nportcullis_ready 1\n"),
-            health.get_ref().status() == ServingStatus::Serving,
+            is_serving(cluster, id, "").await?,
             run(&["health", "--config", &config], &[], "").await?.status.success(),
             status(&client).await?.ready,
         ];

@@ -3,6 +3,6 @@
 mod channel;
 mod peer;
 
-pub use portcullis_client::{CLI_AGENT, CLIENT_STREAMS, Client, ClientError, Connection, pb};
+pub use portcullis_client::{CLI_AGENT, CLIENT_STREAMS, Client, ClientError, Connection, QUORUM_HEALTH, pb};
 
 pub use self::peer::{PeerError, PeerNode, Peers, Transport};

@@ -7,7 +7,7 @@ use futures_util::StreamExt as _;
 use portcullis_client::pb::v1;
 use portcullis_client::pb::v1::login_server::Login;
 use portcullis_cluster::net::ConnectionEnd;
-use portcullis_model::auth::without_token;
+use portcullis_model::auth::{LoginOutcome, without_token};
 use tonic::{Request, Status, Streaming};
 
 use super::convert::{MessageStream, RpcResult, with_caller};
@@ -20,7 +20,42 @@ use super::pipeline::pipeline;
 use super::revocations;
 use super::settings::Settings;
 use crate::admin::{Admin, AdminError, Caller, Policy, op};
-use crate::login::{BrokerChecks, CallSpan, LoginService};
+use crate::login::{Authorization, BrokerChecks, CallSpan, LoginError, LoginResponse, LoginService};
+
+/// How a caller wants to learn that an authenticator or a rule source has failed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FailureForm {
+    Denial,
+    Error,
+}
+
+impl FailureForm {
+    const fn of(fail_if_undecided: bool) -> Self {
+        if fail_if_undecided { Self::Error } else { Self::Denial }
+    }
+
+    fn of_login(self, result: Result<LoginResponse, LoginError>) -> Result<LoginResponse, LoginError> {
+        if self == Self::Error
+            && let Ok(LoginResponse { decision, .. }) = &result
+            && let LoginOutcome::Deny(reason) = decision.outcome
+            && reason.is_failure()
+        {
+            let message = format!("an authenticator could not decide: {reason}");
+            return Err(LoginError::Undecided { reason, message });
+        }
+        result
+    }
+
+    fn of_topics(self, result: Result<Authorization, LoginError>) -> Result<Authorization, LoginError> {
+        if self == Self::Error
+            && let Some(reason) = result.as_ref().ok().and_then(Authorization::failure)
+        {
+            let message = format!("a rule source could not decide: {reason}");
+            return Err(LoginError::Undecided { reason, message });
+        }
+        result
+    }
+}
 
 pub(super) struct LoginApi {
     login: Arc<LoginService>,
@@ -66,8 +101,9 @@ impl Login for LoginApi {
         let call = call_span("Authenticate", request.metadata());
         let (caller, request) = with_caller(request)?;
         let id = request.id;
+        let on_failure = FailureForm::of(request.fail_if_undecided);
         let mut request = from_caller(&caller, login_request(request, timeout, call));
-        let answer = self.login.authenticate(&mut request).await?;
+        let answer = on_failure.of_login(self.login.authenticate(&mut request).await)?;
         Ok(response(id, &self.node, Ok(answer)).into())
     }
 
@@ -86,8 +122,9 @@ impl Login for LoginApi {
             let login = Arc::clone(&login);
             let node = Arc::clone(&node);
             let id = request.id;
+            let on_failure = FailureForm::of(request.fail_if_undecided);
             let mut request = Box::new(from_caller(&caller, login_request(request, timeout, call.clone())));
-            async move { response(id, &node, login.authenticate(&mut request).await) }
+            async move { response(id, &node, on_failure.of_login(login.authenticate(&mut request).await)) }
         };
         // The timeout of a login starts when it is read. So while many passwords wait to be hashed, each stream may read only its share.
         let login = Arc::clone(&self.login);
@@ -105,13 +142,9 @@ impl Login for LoginApi {
         let timeout = login_timeout(request.metadata(), self.default_timeout);
         let (caller, request) = with_caller(request)?;
         let id = request.id;
-        let decided = self
-            .login
-            .authorize(
-                from_caller(&caller, authorize_request(request, timeout)),
-                BrokerChecks::default(),
-            )
-            .await?;
+        let on_failure = FailureForm::of(request.fail_if_undecided);
+        let request = from_caller(&caller, authorize_request(request, timeout));
+        let decided = on_failure.of_topics(self.login.authorize(request, BrokerChecks::default()).await)?;
         Ok(authorize_response(id, &self.node, Ok(decided)).into())
     }
 
@@ -129,8 +162,12 @@ impl Login for LoginApi {
             let login = Arc::clone(&login);
             let node = Arc::clone(&node);
             let id = request.id;
+            let on_failure = FailureForm::of(request.fail_if_undecided);
             let request = from_caller(&caller, authorize_request(request, timeout));
-            async move { authorize_response(id, &node, login.authorize(request, BrokerChecks::default()).await) }
+            async move {
+                let decided = login.authorize(request, BrokerChecks::default()).await;
+                authorize_response(id, &node, on_failure.of_topics(decided))
+            }
         };
         let max = self.max_pipelined;
         Ok(pipeline(requests, respond, move || max).boxed().into())
@@ -173,10 +210,11 @@ impl Login for LoginApi {
             return Err(AdminError::Forbidden("viewers can explain only logins without a password".into()).into());
         }
         let id = request.id;
+        let on_failure = FailureForm::of(request.fail_if_undecided);
         let request = from_caller(&caller, login_request(request, timeout, CallSpan::default()));
         let explanation = self.login.explain(request).await?;
         let response = v1::ExplainResponse {
-            decision: Some(response(id, &self.node, explanation.response)),
+            decision: Some(response(id, &self.node, on_failure.of_login(explanation.response))),
             steps: explanation.steps.into_iter().map(step).collect(),
             permissions: explanation
                 .permissions

@@ -119,6 +119,7 @@ pub(super) fn authorize_request(sent: v1::AuthorizeRequest, timeout: Duration) -
         peer_host: sent.peer_host,
         accesses: sent.accesses,
         consistency: sent.consistency,
+        min_revision: sent.min_revision,
         namespace: sent.namespace,
         ..Default::default()
     };
@@ -150,6 +151,7 @@ pub(super) fn authorize_response(
             ..
         }) => {
             let chain = client.clients.first().map_or("", |first| &first.chain);
+            response.undecided = permissions.iter().any(|decided| decided.failure().is_some());
             response.permissions = if is_check {
                 permissions
                     .into_iter()
@@ -253,6 +255,7 @@ pub(super) fn response(id: u64, node: &str, result: Result<LoginResponse, LoginE
         LoginOutcome::Deny(denied) => {
             response.decision = v1::Decision::Deny.into();
             response.reason = reason(denied).into();
+            response.undecided = denied.is_failure();
             response.auth_data = decision.last_message.into();
             response.retry_after = retry_after.map(Into::into);
         }

@@ -11,6 +11,7 @@ mod convert;
 mod denials;
 mod error;
 mod guard;
+mod health;
 mod login;
 mod login_messages;
 mod mask;

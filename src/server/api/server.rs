@@ -31,22 +31,21 @@ use portcullis_model::auth::BoxFuture;
 use portcullis_model::tasks::supervise;
 use prost::Message;
 use tokio::net::TcpListener;
-use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::codec::CompressionEncoding::Gzip;
 use tonic::service::Routes;
-use tonic_health::ServingStatus;
-use tonic_health::server::HealthReporter;
+use tonic_health::pb::health_server::HealthServer;
 use tower::Service as _;
 
 use super::Settings;
 use super::convert::RpcResult;
 use super::guard::{Guard, PUBLIC_REQUEST_BYTES};
+use super::health::HealthApi;
 use super::login::LoginApi;
 use crate::admin::Admin;
 use crate::login::LoginService;
 
-const PUBLIC_SERVICES: &[&str] = &[
+pub(super) const PUBLIC_SERVICES: &[&str] = &[
     login_server::SERVICE_NAME,
     users_server::SERVICE_NAME,
     authenticators_server::SERVICE_NAME,
@@ -167,19 +166,18 @@ pub fn public_server(
     parts: PublicParts,
 ) -> Result<(Serving, GuardedServices), ServeError> {
     let PublicParts { admin, login, shutdown } = parts;
-    let cluster = login.cluster.clone();
-    let (health, health_service) = tonic_health::server::health_reporter();
+    let health = HealthApi::new(admin.clone());
     let max = settings.max_message_bytes;
     let guard = Guard {
         admin: admin.clone(),
-        cluster: cluster.clone(),
+        cluster: login.cluster.clone(),
     };
     let login_api = Arc::new(LoginApi::new(login, admin.clone(), settings));
     let logins = LoginServer::from_arc(Arc::clone(&login_api))
         .accept_compressed(Gzip)
         .max_decoding_message_size(max);
     let routes = admin_routes(&admin, max)
-        .add_service(health_service.max_decoding_message_size(PUBLIC_REQUEST_BYTES))
+        .add_service(HealthServer::new(health.clone()).max_decoding_message_size(PUBLIC_REQUEST_BYTES))
         .add_service(reflection().build_v1()?.max_decoding_message_size(PUBLIC_REQUEST_BYTES))
         .add_service(
             reflection()
@@ -219,11 +217,8 @@ pub fn public_server(
     };
     let serving = port.serve(connections, shutdown.clone())?;
     let serving = Box::pin(async move {
-        // The reporter starts with SERVING, so this must come before the first call.
-        set_health(&health, ServingStatus::NotServing).await;
-        let state = (health, cluster.watch_ready(), shutdown);
-        tokio::spawn(supervise("grpc-health", state, |(health, ready, shutdown)| {
-            follow_readiness(health, ready, shutdown)
+        tokio::spawn(supervise("grpc-health", (health, shutdown), |(health, shutdown)| {
+            health.keep_updating(shutdown)
         }));
         serving.await
     });
@@ -263,28 +258,4 @@ fn reflection() -> tonic_reflection::server::Builder<'static> {
     PUBLIC_SERVICES
         .iter()
         .fold(builder, |builder, name| builder.with_service_name(*name))
-}
-
-/// Reports SERVING while this node can decide logins, until shutdown.
-async fn follow_readiness(health: HealthReporter, mut ready: watch::Receiver<bool>, shutdown: CancellationToken) {
-    loop {
-        let status = if *ready.borrow_and_update() {
-            ServingStatus::Serving
-        } else {
-            ServingStatus::NotServing
-        };
-        set_health(&health, status).await;
-        tokio::select! {
-            changed = ready.changed() => if changed.is_err() { break },
-            () = shutdown.cancelled() => break,
-        }
-    }
-    set_health(&health, ServingStatus::NotServing).await;
-}
-
-/// Sets the status of each service and of the whole server, which has an empty name.
-async fn set_health(health: &HealthReporter, status: ServingStatus) {
-    for name in std::iter::once("").chain(PUBLIC_SERVICES.iter().copied()) {
-        health.set_service_status(name, status).await;
-    }
 }

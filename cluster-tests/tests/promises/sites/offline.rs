@@ -27,6 +27,17 @@ async fn a_site_stops_at_its_limit_also_after_a_restart_with_an_earlier_clock() 
     wait_for_login(&pair.at_site, "ada", TOO_OLD).await?;
     let readiness = reqwest::get(format!("http://{}/readyz", pair.site.node(1)?.http)).await?;
     assert!(readiness.status() == 503 && readiness.text().await?.contains(TOO_OLD));
+    for (name, expected) in [
+        ("", false),
+        ("portcullis.v1.Login", false),
+        ("portcullis.v1.Sites", true),
+    ] {
+        assert_eq!(
+            crate::partition::is_serving(&pair.site, 1, name).await?,
+            expected,
+            "`{name}`"
+        );
+    }
     wait_for_state(&pair.at_centre, "EXPIRED").await?;
     wait_for_output(
         &pair.at_centre,
