@@ -7,7 +7,7 @@ mod turn;
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -247,14 +247,30 @@ impl Cluster {
 
     /// Connection settings for a node, with the admin key.
     pub fn connection(&self, id: u64) -> Result<Connection> {
-        let endpoint = format!("http://{}", self.node(id)?.api);
+        let scheme = if self.options.has_api_tls { "https" } else { "http" };
+        let endpoint = format!("{scheme}://{}", self.node(id)?.api);
         let api_key = Some(self.api_key.clone()).filter(|key| !key.is_empty());
         Ok(Connection {
             endpoints: vec![endpoint],
             api_key,
+            ca_pem: fs::read(self.ca_file()).ok(),
             timeout: Duration::from_secs(5),
             ..Connection::default()
         })
+    }
+
+    /// Connection settings with the endpoints of all nodes.
+    pub fn connection_to_all(&self, first: u64) -> Result<Connection> {
+        let mut connection = self.connection(first)?;
+        for id in self.others(first) {
+            connection.endpoints.extend(self.connection(id)?.endpoints);
+        }
+        Ok(connection)
+    }
+
+    /// The file exists only after [`Options::with_api_tls`].
+    pub fn ca_file(&self) -> PathBuf {
+        self.folder.path().join("ca.pem")
     }
 
     /// A client with another API key, or none.

@@ -8,6 +8,7 @@ use toml::Value;
 
 use super::Cluster;
 use super::turn::Turn;
+use crate::authority::Authority;
 
 /// Options for a test cluster.
 #[derive(Clone, Debug)]
@@ -17,6 +18,7 @@ pub struct Options {
     spare_nodes: u64,
     pub(super) first_id: u64,
     pub(super) direct: bool,
+    pub(super) has_api_tls: bool,
     pub(super) settings: Vec<(&'static str, &'static str, Value)>,
 }
 
@@ -45,6 +47,7 @@ impl Options {
             spare_nodes: 0,
             first_id: 1,
             direct: true,
+            has_api_tls: false,
             settings: Vec::new(),
         }
     }
@@ -64,6 +67,12 @@ impl Options {
     /// Keeps the default timers, but puts proxies between the nodes.
     pub fn with_proxies(mut self) -> Self {
         self.direct = false;
+        self
+    }
+
+    /// Serves gRPC with TLS. [`Cluster::ca_file`] has the authority.
+    pub fn with_api_tls(mut self) -> Self {
+        self.has_api_tls = true;
         self
     }
 
@@ -114,6 +123,13 @@ impl Options {
             passed: false,
             _turn: turn,
         };
+        if cluster.options.has_api_tls {
+            let authority = Authority::new("The cluster's authority")?;
+            std::fs::write(cluster.ca_file(), &authority.certificate)?;
+            let (cert, key) = authority.local_server()?.write(cluster.folder.path(), "api")?;
+            let files = Value::try_from(BTreeMap::from([("cert", cert), ("key", key)]))?;
+            cluster.options.settings.push(("api", "tls", files));
+        }
         let first_spare = cluster.first_id() + cluster.options.nodes;
         for id in cluster.first_id()..first_spare {
             let node = cluster.new_node(id)?;

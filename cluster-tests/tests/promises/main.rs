@@ -36,6 +36,7 @@ mod examples; // the programs in `examples`
 mod explanations;
 mod export;
 mod export_round_trip;
+mod failover;
 mod fleets;
 mod full_disk;
 mod guards;

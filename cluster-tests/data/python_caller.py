@@ -1,0 +1,46 @@
+"""Lets a test call the manual's Python program. Each connection is one call."""
+
+import socketserver
+
+import grpc
+from google.protobuf.json_format import MessageToJson
+from portcullis.v1 import nodes_pb2, users_pb2
+from portcullis.v1.nodes_pb2_grpc import NodesStub
+from service import Service
+
+service = Service()
+
+
+def members():
+    request = nodes_pb2.ListNodesRequest()
+    return service.cluster.call(lambda c: NodesStub(c).ListNodes, request)
+
+
+def mark(name):
+    user = users_pb2.User(user_id=name, attributes={"marked": "yes"})
+    service.update_user(user, ["attributes"])
+
+
+OPERATIONS = {
+    "LogIn": lambda name: service.log_in(name, "pw"),
+    "Scram": lambda name: service.log_in_with_scram(name, "pw"),
+    "Create": lambda name: service.create_user(name, "pw"),
+    "Mark": mark,
+    "Status": lambda _name: members(),
+}
+
+
+class Call(socketserver.StreamRequestHandler):
+    def handle(self):
+        operation, name = self.rfile.readline().decode().rstrip("\n").split(" ")
+        try:
+            response = OPERATIONS[operation](name)
+            text = MessageToJson(response) if response else "{}"
+        except grpc.RpcError as error:
+            text = f"{error.code().name}: {error.details()}"
+        self.wfile.write(text.encode())
+
+
+with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Call) as server:
+    print(server.server_address[1], flush=True)
+    server.serve_forever()

@@ -1,0 +1,132 @@
+"""Creates a user, logs it in in three ways, changes it, and deletes it.
+
+Usage: python service.py NEW_USER
+"""
+
+import contextlib
+import secrets
+import sys
+import threading
+import uuid
+
+import grpc
+from cluster import ATTEMPT_SECONDS, Cluster
+from portcullis.v1 import login_pb2, users_pb2
+from portcullis.v1.login_pb2 import AuthenticateRequest, AuthenticateResponse
+from portcullis.v1.login_pb2_grpc import LoginStub
+from portcullis.v1.users_pb2_grpc import UsersStub
+from scramp import ScramClient
+
+PASSWORDS = "password_based:built_in_database"
+SCRAM = "scram:built_in_database"
+
+
+class Service:
+    """Each login sees the changes that this object has made. Threads can share it."""
+
+    def __init__(self) -> None:
+        self.cluster = Cluster()
+        self.revision = 0
+        self.lock = threading.Lock()
+
+    def note_revision(self, revision: int) -> None:
+        with self.lock:
+            self.revision = max(self.revision, revision)
+
+    def authenticate(self, request: AuthenticateRequest) -> AuthenticateResponse:
+        request.fail_if_undecided = True
+        request.min_revision = max(request.min_revision, self.revision)
+        return self.cluster.call(lambda c: LoginStub(c).Authenticate, request)
+
+    def log_in(self, name: str, password: str) -> AuthenticateResponse:
+        request = AuthenticateRequest(username=name, password_text=password)
+        return self.authenticate(request)
+
+    def log_in_with_scram(self, name: str, password: str) -> AuthenticateResponse:
+        # A real service passes these messages on, and never sees the password.
+        device = ScramClient(["SCRAM-SHA-256"], name, password)
+        request = AuthenticateRequest(auth_method="SCRAM-SHA-256")
+        request.auth_data = device.get_client_first().encode()
+        challenge = self.authenticate(request)
+        if challenge.decision != login_pb2.CONTINUE:
+            return challenge
+        device.set_server_first(challenge.auth_data.decode())
+        request.auth_data = device.get_client_final().encode()
+        request.exchange = challenge.exchange
+        request.min_revision = challenge.revision
+        response = self.authenticate(request)
+        if response.decision == login_pb2.ALLOW:
+            device.set_server_final(response.auth_data.decode())
+        return response
+
+    def log_in_many(
+        self, requests: list[AuthenticateRequest]
+    ) -> list[AuthenticateResponse]:
+        for number, request in enumerate(requests):
+            request.id = number
+            request.fail_if_undecided = True
+            request.min_revision = self.revision
+        stream = LoginStub(self.cluster.with_quorum).AuthenticateStream(
+            iter(requests), metadata=self.cluster.metadata, timeout=ATTEMPT_SECONDS
+        )
+        decided: dict[int, AuthenticateResponse] = {}
+        # What the stream leaves undecided is sent again as a single call.
+        with contextlib.suppress(grpc.RpcError):
+            for response in stream:
+                if not response.HasField("error"):
+                    decided[response.id] = response
+        return [decided.get(r.id) or self.authenticate(r) for r in requests]
+
+    def create_user(self, name: str, password: str) -> None:
+        request = users_pb2.CreateUserRequest(
+            user=users_pb2.User(authenticator=PASSWORDS, user_id=name),
+            password=users_pb2.NewPassword(password=password),
+            also_in=[SCRAM],
+            request_id=str(uuid.uuid4()),
+        )
+        user = self.cluster.call(lambda c: UsersStub(c).Create, request)
+        self.note_revision(user.revision)
+
+    def update_user(self, user: users_pb2.User, fields: list[str]) -> None:
+        request = users_pb2.UpdateUserRequest(user=user, request_id=str(uuid.uuid4()))
+        request.update_mask.paths.extend(fields)
+        updated = self.cluster.call(lambda c: UsersStub(c).Update, request)
+        self.note_revision(updated.revision)
+
+    def delete_user(self, name: str) -> None:
+        for authenticator in (PASSWORDS, SCRAM):
+            request = users_pb2.DeleteUserRequest(
+                authenticator=authenticator, user_id=name, request_id=str(uuid.uuid4())
+            )
+            deleted = self.cluster.call(lambda c: UsersStub(c).Delete, request)
+            self.note_revision(deleted.revision)
+
+
+def show(title: str, *responses: AuthenticateResponse) -> None:
+    print(f"{title}:", *(login_pb2.Decision.Name(r.decision) for r in responses))
+
+
+def main(name: str) -> None:
+    service = Service()
+    password = secrets.token_urlsafe()
+    service.create_user(name, password)
+    show("password", service.log_in(name, password))
+    show("SCRAM", service.log_in_with_scram(name, password))
+    right = AuthenticateRequest(username=name, password_text=password)
+    wrong = AuthenticateRequest(username=name, password_text="wrong")
+    show("stream", *service.log_in_many([right, wrong]))
+    service.update_user(users_pb2.User(user_id=name, disabled=True), ["disabled"])
+    show("disabled", service.log_in(name, password))
+    service.update_user(users_pb2.User(user_id=name, disabled=False), ["disabled"])
+    show("enabled", service.log_in(name, password))
+    service.delete_user(name)
+    show("deleted", service.log_in(name, password))
+
+
+if __name__ == "__main__":
+    if len(sys.argv) != 2:
+        sys.exit(__doc__)
+    try:
+        main(sys.argv[1])
+    except grpc.RpcError as error:
+        sys.exit(f"{error.code().name}: {error.details()}")
