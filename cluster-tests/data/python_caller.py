@@ -4,16 +4,11 @@ import socketserver
 
 import grpc
 from google.protobuf.json_format import MessageToJson
-from portcullis.v1 import nodes_pb2, users_pb2
-from portcullis.v1.nodes_pb2_grpc import NodesStub
+from portcullis.v1 import users_pb2
 from service import Service
+from status import read_status
 
 service = Service()
-
-
-def members():
-    request = nodes_pb2.ListNodesRequest()
-    return service.cluster.call(lambda c: NodesStub(c).ListNodes, request)
 
 
 def mark(name):
@@ -26,7 +21,7 @@ OPERATIONS = {
     "Scram": lambda name: service.log_in_with_scram(name, "pw"),
     "Create": lambda name: service.create_user(name, "pw"),
     "Mark": mark,
-    "Status": lambda _name: members(),
+    "Status": lambda _name: read_status(service.cluster).members,
 }
 
 

@@ -213,13 +213,17 @@ impl Reconciler {
         running.iter().map(metrics).collect()
     }
 
+    fn new_metrics(&self) -> Arc<LoginMetrics> {
+        Arc::new(LoginMetrics::starting_at(self.context.clock.now()))
+    }
+
     /// Sets the metrics of an authenticator to zero. Returns whether this node has the authenticator.
     pub fn reset_metrics(&self, key: &AuthenticatorKey) -> bool {
         let mut running = self.running.lock();
         let Some(entry) = running.iter_mut().find(|entry| entry.record.key == *key) else {
             return false;
         };
-        entry.metrics = Arc::default();
+        entry.metrics = self.new_metrics();
         self.chains.replace(self.chains.version(), chains_of(&running));
         true
     }
@@ -332,7 +336,7 @@ impl Reconciler {
             _ => RunningAuthenticator {
                 instance: Instance::open(&record, &self.context, &self.key),
                 record,
-                metrics: before.map(|before| Arc::clone(&before.metrics)).unwrap_or_default(),
+                metrics: before.map_or_else(|| self.new_metrics(), |before| Arc::clone(&before.metrics)),
             },
         }
     }

@@ -282,6 +282,17 @@ pub(super) async fn list_nodes(client: &Client) -> anyhow::Result<ListNodesRespo
 }
 
 pub(super) fn node_list(response: &ListNodesResponse, has_all_columns: bool) -> String {
+    let ready: fn(&Node) -> String = if response.cut_off {
+        |node| {
+            if node.answered {
+                yes_no(node.ready)
+            } else {
+                "unknown".to_owned()
+            }
+        }
+    } else {
+        |node| yes_no(node.ready)
+    };
     let columns: &[Column<Node>] = &[
         ("NODE", |node| node.id.to_string()),
         ("API", |node| node.api_address.clone()),
@@ -290,7 +301,7 @@ pub(super) fn node_list(response: &ListNodesResponse, has_all_columns: bool) -> 
             NodeRole::Unspecified => String::new(),
             role => role.as_str_name().to_ascii_lowercase(),
         }),
-        ("READY", |node| yes_no(node.ready)),
+        ("READY", ready),
         ("TERM", |node| node.term.to_string()),
         ("APPLIED", |node| node.applied_index.to_string()),
         ("LAG", |node| node.lag.to_string()),
@@ -303,6 +314,7 @@ pub(super) fn node_list(response: &ListNodesResponse, has_all_columns: bool) -> 
         ("REMARK", remarks),
     ];
     let leader = match response.leader {
+        0 if response.cut_off => format!("node {} is cut off", response.responding_node),
         0 => "no leader".to_owned(),
         id => format!("leader: node {id}"),
     };

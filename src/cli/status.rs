@@ -9,10 +9,12 @@ use clap::Args;
 use portcullis_client::Client;
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_client::pb::v1::{
-    Authenticator, AuthenticatorStatus, DiagnoseRequest, Finding, GetAuthenticatorStatusRequest, GetSettingsRequest,
-    ListNodesResponse, Node,
+    ClusterStatus, DiagnoseRequest, Finding, GetAuthenticatorStatusRequest, GetClusterStatusRequest,
+    GetSettingsRequest, ListNodesResponse, NamedAuthenticatorStatus, Node,
 };
+use serde::Serialize;
 use tokio::time::{Instant, interval, timeout};
+use tonic::Code;
 
 use super::authenticators::list_all;
 use super::nodes::{list_nodes, node_list};
@@ -20,6 +22,8 @@ use super::options::GlobalOptions;
 use super::output::{OutputFormat, exit_code, join, note, print, table, warn};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const NO_CLUSTER: &str = "the cluster is not initialised, or this node has not joined it yet: start all of \
+                          `cluster.initial_nodes`, or run `portcullis cluster init`";
 
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub(super) struct Absence {
@@ -34,68 +38,76 @@ impl Absence {
     }
 }
 
-struct ClusterOverview {
-    client: Client,
-    members: ListNodesResponse,
-    /// Without `--wait`, the details are read later, so that the members are shown even without a quorum.
-    details: Option<StatusDetails>,
-}
-
-impl ClusterOverview {
-    async fn read(global: &GlobalOptions) -> anyhow::Result<Self> {
-        let client = global.connect().await?;
-        let members = list_nodes(&client).await?;
-        Ok(Self {
-            client,
-            members,
-            details: None,
-        })
+/// Asks for the whole status in one call.
+async fn read_status(client: &Client) -> anyhow::Result<ClusterStatus> {
+    match client.nodes().get_cluster_status(GetClusterStatusRequest {}).await {
+        Err(status) if status.code() == Code::Unimplemented => read_from_older_node(client).await,
+        response => Ok(response?.into_inner()),
     }
 }
 
-/// The parts of the status that need a quorum.
-struct StatusDetails {
-    authenticators: Vec<(Authenticator, AuthenticatorStatus)>,
-    warnings: Vec<String>,
-}
-
-impl StatusDetails {
-    async fn read(client: &Client) -> anyhow::Result<Self> {
-        let mut authenticators = Vec::new();
-        for authenticator in list_all(client, "").await?.authenticators {
-            let request = GetAuthenticatorStatusRequest {
-                chain: authenticator.chain.clone(),
-                id: authenticator.id.clone(),
-            };
-            let status = client.authenticators().get_status(request).await?.into_inner();
-            authenticators.push((authenticator, status));
-        }
-        let settings = client.nodes().get_settings(GetSettingsRequest {}).await?;
-        Ok(Self {
-            authenticators,
-            warnings: settings.into_inner().warnings,
-        })
+/// Release 0.4.0 needs a call for each part, and a quorum for the authenticators.
+async fn read_from_older_node(client: &Client) -> anyhow::Result<ClusterStatus> {
+    let mut whole = ClusterStatus {
+        members: Some(list_nodes(client).await?),
+        findings: client.nodes().diagnose(DiagnoseRequest {}).await?.into_inner().findings,
+        ..ClusterStatus::default()
+    };
+    if lacks_quorum(&whole) {
+        return Ok(whole);
     }
-
-    /// Formats one status for each authenticator.
-    fn summary(&self, members: &ListNodesResponse) -> String {
-        let rows = self.authenticators.iter().map(|(authenticator, status)| {
-            [
-                authenticator.chain.clone(),
-                authenticator.id.clone(),
-                combined_status(status, members),
-            ]
+    for authenticator in list_all(client, "").await?.authenticators {
+        let request = GetAuthenticatorStatusRequest {
+            chain: authenticator.chain.clone(),
+            id: authenticator.id.clone(),
+        };
+        whole.authenticators.push(NamedAuthenticatorStatus {
+            status: Some(client.authenticators().get_status(request).await?.into_inner()),
+            chain: authenticator.chain,
+            id: authenticator.id,
         });
+    }
+    whole.warnings = client
+        .nodes()
+        .get_settings(GetSettingsRequest {})
+        .await?
+        .into_inner()
+        .warnings;
+    Ok(whole)
+}
+
+fn lacks_quorum(status: &ClusterStatus) -> bool {
+    let mut findings = status.findings.iter();
+    findings.any(|finding| finding.check == "quorum" && finding.severity() == Severity::Failure)
+}
+
+/// The JSON output has the fields of the members at its top level.
+#[derive(Serialize)]
+struct StatusOutput<'a> {
+    #[serde(flatten)]
+    members: &'a ListNodesResponse,
+    authenticators: &'a [NamedAuthenticatorStatus],
+}
+
+impl StatusOutput<'_> {
+    /// Formats one status for each authenticator.
+    fn summary(&self) -> String {
+        let rows = self
+            .authenticators
+            .iter()
+            .map(|one| [one.chain.clone(), one.id.clone(), combined_status(one, self.members)]);
         table(["CHAIN", "AUTHENTICATOR", "STATUS"], rows)
     }
 
-    fn table(&self, members: &ListNodesResponse) -> String {
-        let nodes = members.nodes.iter().map(|node| format!("NODE {}", node.id));
+    fn table(&self) -> String {
+        let nodes = self.members.nodes.iter().map(|node| format!("NODE {}", node.id));
         let headings = ["CHAIN", "AUTHENTICATOR"].map(str::to_owned).into_iter().chain(nodes);
-        let rows = self.authenticators.iter().map(|(authenticator, status)| {
-            let on_nodes = members.nodes.iter().map(|node| status_on(node.id, status));
-            let names = [authenticator.chain.clone(), authenticator.id.clone()];
-            names.into_iter().chain(on_nodes).collect::<Vec<_>>()
+        let rows = self.authenticators.iter().map(|one| {
+            let on_nodes = self.members.nodes.iter().map(|node| status_on(node.id, one));
+            [one.chain.clone(), one.id.clone()]
+                .into_iter()
+                .chain(on_nodes)
+                .collect::<Vec<_>>()
         });
         table(headings, rows)
     }
@@ -103,18 +115,19 @@ impl StatusDetails {
 
 /// Shows the cluster and names each problem. Succeeds if every node is ready and every backend answers.
 pub(super) async fn run(global: &GlobalOptions, wait: Option<Duration>, absence: Absence) -> anyhow::Result<ExitCode> {
-    let ClusterOverview {
-        client,
-        members,
-        details,
-    } = match wait {
+    let status = match wait {
         Some(limit) => wait_until_ready(global, limit, absence).await?,
-        None => ClusterOverview::read(global).await?,
+        None => read_status(&global.connect().await?).await?,
     };
-    global.show(&members, |members| node_list(members, global.wide))?;
+    let members = status.members.clone().unwrap_or_default();
+    let output = StatusOutput {
+        members: &members,
+        authenticators: &status.authenticators,
+    };
+    global.show(&output, |output| node_list(output.members, global.wide))?;
+    ensure!(!members.nodes.is_empty(), "{NO_CLUSTER}");
 
-    let diagnosis = client.nodes().diagnose(DiagnoseRequest {}).await?;
-    let findings = diagnosis.into_inner().findings.into_iter();
+    let findings = status.findings.iter().cloned();
     let is_excused = |finding: &Finding| {
         let mut excused = members.nodes.iter().filter(|node| absence.excuses(node));
         excused.any(|node| finding.about == format!("node {}", node.id))
@@ -130,18 +143,12 @@ pub(super) async fn run(global: &GlobalOptions, wait: Option<Duration>, absence:
         .collect();
 
     if global.output == OutputFormat::Table {
-        let details = match details {
-            Some(details) => details,
-            None => StatusDetails::read(&client).await?,
-        };
-        let authenticators = if details.authenticators.is_empty() {
-            "There is no authenticator. See `portcullis authenticator create --help`.".to_owned()
-        } else if global.wide {
-            details.table(&members)
-        } else {
-            details.summary(&members)
-        };
-        print(&format!("\n{authenticators}"))?;
+        if !status.authenticators.is_empty() {
+            let authenticators = if global.wide { output.table() } else { output.summary() };
+            print(&format!("\n{authenticators}"))?;
+        } else if !lacks_quorum(&status) {
+            print("\nThere is no authenticator. See `portcullis authenticator create --help`.")?;
+        }
         if let Some(Finding { found, .. }) = root_key {
             print(&format!("\nroot key: {found}"))?;
         }
@@ -163,7 +170,7 @@ pub(super) async fn run(global: &GlobalOptions, wait: Option<Duration>, absence:
         } else if outages.is_empty() {
             print(&format!("\nevery node is ready, and {backends}"))?;
         }
-        warn(&details.warnings);
+        warn(&status.warnings);
     }
     for Finding {
         about, found, advice, ..
@@ -171,31 +178,23 @@ pub(super) async fn run(global: &GlobalOptions, wait: Option<Duration>, absence:
     {
         note(format!("{about}: {found}. {advice}").trim_end());
     }
-    Ok(exit_code(
-        wait.is_some() || (outages.is_empty() && !members.nodes.is_empty()),
-    ))
+    Ok(exit_code(wait.is_some() || outages.is_empty()))
 }
 
 /// Returns when the next node can be stopped safely. Repeats every request that needs a quorum, because a quorum can be lost for a moment.
-async fn wait_until_ready(
-    global: &GlobalOptions,
-    limit: Duration,
-    absence: Absence,
-) -> anyhow::Result<ClusterOverview> {
+async fn wait_until_ready(global: &GlobalOptions, limit: Duration, absence: Absence) -> anyhow::Result<ClusterStatus> {
     let started = Instant::now();
     let mut ticks = interval(POLL_INTERVAL);
     let check = async || {
         let client = global.connect().await?;
-        ready_members(&client, started, absence).await?;
-        let details = StatusDetails::read(&client).await?;
-        // The first list can lack a new node itself. Only a member returns the details, so this list is complete.
-        let members = ready_members(&client, started, absence).await?;
-        require_cluster_and_copy(&client).await?;
-        anyhow::Ok(ClusterOverview {
-            client,
-            members,
-            details: Some(details),
-        })
+        let waited = started.elapsed();
+        require_ready(&list_nodes(&client).await?, waited, absence)?;
+        // The first list can lack a new node itself. Only a member with a quorum returns the settings, so the next list is complete.
+        client.nodes().get_settings(GetSettingsRequest {}).await?;
+        let status = read_status(&client).await?;
+        require_ready(&status.members.clone().unwrap_or_default(), started.elapsed(), absence)?;
+        require_cluster_and_copy(&status.findings)?;
+        anyhow::Ok(status)
     };
     let mut why = "the node does not answer".to_owned();
     let ready = timeout(limit, async {
@@ -210,10 +209,13 @@ async fn wait_until_ready(
     ready.await.map_err(|_| anyhow!("not ready after {limit:?}: {why}"))
 }
 
-/// Fails unless there is a leader, and every member has reported since `started` that it is ready.
-async fn ready_members(client: &Client, started: Instant, absence: Absence) -> anyhow::Result<ListNodesResponse> {
-    let waited = started.elapsed();
-    let members = list_nodes(client).await?;
+/// Fails unless there is a leader, and every member has reported within the time `waited` that it is ready.
+fn require_ready(members: &ListNodesResponse, waited: Duration, absence: Absence) -> anyhow::Result<()> {
+    ensure!(
+        !members.cut_off,
+        "node {} is cut off from the majority",
+        members.responding_node
+    );
     ensure!(members.leader != 0, "the cluster has no leader");
     for node in members.nodes.iter().filter(|node| !absence.excuses(node)) {
         ensure!(node.ready, "node {}: {}", node.id, node.error);
@@ -225,12 +227,12 @@ async fn ready_members(client: &Client, started: Instant, absence: Absence) -> a
             node.id
         );
     }
-    Ok(members)
+    Ok(())
 }
 
 /// Fails at a site that decides no login, and if initial nodes have formed another cluster. They are no members, but clients reach them.
-async fn require_cluster_and_copy(client: &Client) -> anyhow::Result<()> {
-    for finding in client.nodes().diagnose(DiagnoseRequest {}).await?.into_inner().findings {
+fn require_cluster_and_copy(findings: &[Finding]) -> anyhow::Result<()> {
+    for finding in findings {
         ensure!(
             finding.check != "centre" || finding.severity() != Severity::Failure,
             "{}: {}",
@@ -276,12 +278,14 @@ fn is_outage(finding: &Finding, members: &ListNodesResponse) -> bool {
         && match finding.check.as_str() {
             "node" | "members" | "snapshot" | "audit" | "backend" | "centre" => true,
             "disk" => refuses_writes(),
+            "quorum" => members.cut_off,
+            "leader" => members.leader == 0 && !members.cut_off,
             _ => false,
         }
 }
 
 /// The status of an authenticator on all nodes. The text names nodes only if they differ.
-fn combined_status(status: &AuthenticatorStatus, members: &ListNodesResponse) -> String {
+fn combined_status(status: &NamedAuthenticatorStatus, members: &ListNodesResponse) -> String {
     let mut nodes_by_status = BTreeMap::<String, Vec<String>>::new();
     for node in &members.nodes {
         let nodes = nodes_by_status.entry(status_on(node.id, status)).or_default();
@@ -300,8 +304,9 @@ fn combined_status(status: &AuthenticatorStatus, members: &ListNodesResponse) ->
 }
 
 /// The status of an authenticator on a node.
-fn status_on(node: u64, status: &AuthenticatorStatus) -> String {
-    match status.nodes.iter().find(|status| status.node == node.to_string()) {
+fn status_on(node: u64, status: &NamedAuthenticatorStatus) -> String {
+    let mut nodes = status.status.iter().flat_map(|status| &status.nodes);
+    match nodes.find(|status| status.node == node.to_string()) {
         Some(status) if status.answered => status.status().as_str_name().to_ascii_lowercase(),
         Some(_) => "no report".to_owned(),
         None => String::new(),

@@ -13,6 +13,7 @@ mod centre_line;
 mod disk_space;
 mod error;
 mod forward;
+mod fresh_reports;
 mod freshness;
 mod handle;
 mod init;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use portcullis_client::pb::peer::v1::{FailedTask, NodeReport, ReportRequest};
-use portcullis_client::pb::v1::SnapshotTransfer;
+use portcullis_client::pb::v1::{NodeRole, SnapshotTransfer};
 use portcullis_model::auth::{AuthenticatorReport, BoxFuture, Instant, LoginActivity, Timestamp, TopicDenial};
 use portcullis_model::tasks;
 use portcullis_model::tasks::TaskFailure;
@@ -295,17 +295,40 @@ impl Inner {
         others.map(|(id, member)| member.peer_node(*id)).collect()
     }
 
-    fn report_request(&self) -> ReportRequest {
-        let authenticators = encode(&self.services.authenticators());
+    pub(super) fn record_report(&self, sender: u64, sent: ReportRequest) {
+        let report = NodeReport {
+            id: sender,
+            ..sent.report.unwrap_or_default()
+        };
+        // Another release may describe its authenticators in another format. The rest of its report still counts.
+        let mut authenticators: Vec<AuthenticatorReport> = decode(&sent.authenticators).unwrap_or_default();
+        for (authenticator, since) in authenticators.iter_mut().zip(sent.counted_since_ms) {
+            authenticator.metrics.counted_since = Some(Timestamp(since));
+        }
+        self.reports.record(report, authenticators, self.clock.instant());
+    }
+
+    pub(super) fn report_request(&self) -> ReportRequest {
+        let authenticators = self.services.authenticators();
+        let starts = authenticators
+            .iter()
+            .map(|one| one.metrics.counted_since.unwrap_or_default().0);
         ReportRequest {
             caller: None,
             report: Some(self.report()),
-            authenticators: authenticators.unwrap_or_default(),
+            authenticators: encode(&authenticators).unwrap_or_default(),
+            counted_since_ms: starts.collect(),
+            wants_report: false,
         }
     }
 
     fn report(&self) -> NodeReport {
-        let status = self.raft.status();
+        let mut status = self.raft.status();
+        // In openraft, a leader without a majority keeps its role until it hears of a successor.
+        if status.role == NodeRole::Leader && !self.raft.has_quorum(Duration::ZERO) {
+            status.role = NodeRole::Candidate;
+            status.leader = None;
+        }
         // Index and hash must belong together: the nodes are compared by them.
         let applied = self.store.applied();
         let not_ready = self.not_ready_reason();
@@ -320,6 +343,7 @@ impl Inner {
             applied_index: applied.index,
             snapshot_index: status.snapshot_index,
             purged_index: status.purged_index,
+            has_quorum: Some(self.has_quorum()),
             ready: not_ready.is_empty(),
             not_ready,
             staleness_ms: self.freshness().staleness.map(millis),

@@ -15,7 +15,7 @@ use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
 use super::request::NodeRequest;
 use crate::net::{NodeKey, PeerRank};
-use crate::raft::{decode, encode};
+use crate::raft::encode;
 
 /// No forwarded request can run for longer.
 const MAX_FORWARD_TIMEOUT: Duration = Duration::from_secs(900);
@@ -123,15 +123,20 @@ impl Peer for Cluster {
     async fn report(&self, request: Request<pb::ReportRequest>) -> RpcResult<pb::ReportResponse> {
         let (key, sent) = with_key(request)?;
         self.inner.check_caller(key, sent.caller.as_ref())?;
-        let report = pb::NodeReport {
-            id: sent.caller.unwrap_or_default().from_id,
-            ..sent.report.unwrap_or_default()
-        };
-        // Another release may describe its authenticators in another format. The rest of its report still counts.
-        let authenticators = decode(&sent.authenticators).unwrap_or_default();
-        let now = self.inner.clock.instant();
-        self.inner.reports.record(report, authenticators, now);
-        Ok(Response::new(pb::ReportResponse {}))
+        let wants_report = sent.wants_report;
+        let sender = sent.caller.as_ref().map_or(0, |caller| caller.from_id);
+        self.inner.record_report(sender, sent);
+        let mut report = None;
+        if wants_report {
+            // A report can wait for a backend, which the threads of consensus must not do.
+            let cluster = self.clone();
+            let own = self
+                .inner
+                .api_runtime
+                .spawn(async move { cluster.inner.report_request() });
+            report = AbortOnDropHandle::new(own).await.ok();
+        }
+        Ok(Response::new(pb::ReportResponse { report }))
     }
 }
 

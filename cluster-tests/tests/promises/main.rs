@@ -26,6 +26,7 @@ mod chains;
 mod cli;
 mod client_ids;
 mod cluster_settings;
+mod cluster_status;
 mod confirmations;
 mod connections;
 mod credential_cache;

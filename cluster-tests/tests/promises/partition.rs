@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use cluster_tests::calls::{
-    authenticate, create_user, credentials, is_allowed, join_token, login, login_linearizable, new_user, reason_of,
-    set_max_staleness, staleness, status,
+    authenticate, create_user, credentials, is_allowed, join_token, list_nodes, login, login_linearizable, new_user,
+    reason_of, set_max_staleness, staleness, status,
 };
 use cluster_tests::proxy::Fault;
 use cluster_tests::{Cluster, node_binary, wait_at_most, wait_for};
@@ -17,6 +17,8 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 use crate::cli::{ask, run};
+use crate::shell::Shell;
+use crate::sites::wait_for_output;
 
 /// Much less than the timeout of a write. A busy machine needs more than the usual second.
 const MAX_REFUSAL_TIME: Duration = Duration::from_secs(3);
@@ -50,11 +52,28 @@ async fn a_leader_in_the_minority_refuses_writes_while_the_majority_continues() 
         .expect_err("there is no quorum");
     assert_eq!(linearizable.code(), Code::Unavailable, "{linearizable:?}");
 
+    the_node_says_that_it_is_cut_off(&cluster, old).await?;
+
     cluster.heal();
     cluster.leader().await?;
     cluster.agree().await?;
     assert!(is_allowed(&minority, "ada", "lovelace").await?);
     cluster.passed()
+}
+
+async fn the_node_says_that_it_is_cut_off(cluster: &Cluster, isolated: u64) -> Result<()> {
+    let own = status(&cluster.client(isolated).await?).await?;
+    assert_eq!((own.role(), own.leader), (v1::NodeRole::Candidate, 0));
+    let shell = Shell::new(cluster, isolated)?;
+    let code = wait_for_output(&shell, "status", &format!("node {isolated}: is cut off")).await?;
+    assert_eq!(code, Some(1));
+    wait_for_output(&shell, "status", "Ask the other nodes first").await?;
+    wait_for_output(&shell, "denials", "No quorum").await?;
+
+    let members = list_nodes(&cluster.client(cluster.others(isolated)[0]).await?).await?;
+    let former = members.nodes.iter().find(|node| node.id == isolated).unwrap();
+    assert_ne!(former.role(), v1::NodeRole::Leader);
+    Ok(())
 }
 
 async fn stock_clients_can_avoid_the_node(cluster: &Cluster, isolated: u64, missed_revision: u64) -> Result<()> {

@@ -109,7 +109,7 @@ async fn every_method_checks_role_and_scope(cluster: &Cluster) -> Result<()> {
         Login/WatchRevocations Login/CheckClients";
     const CONSTANTS: &str = "Users/GetImportTemplate Authenticators/ListBackends Users/GetReceipt";
     const READS: &str = "Login/Explain Users/List Users/Get Authenticators/List Authenticators/Get Authenticators/GetStatus \
-        Authenticators/GetRules Nodes/ListNodes Nodes/GetNodeStatus Nodes/Diagnose Nodes/GetSettings \
+        Authenticators/GetRules Nodes/ListNodes Nodes/GetNodeStatus Nodes/Diagnose Nodes/GetClusterStatus Nodes/GetSettings \
         Authenticators/ListVersions Nodes/ListSettingsVersions Audit/ListChanges Denials/List Denials/ListTopics \
         Users/ListNamespaces RuleSets/List RuleSets/Get RuleSets/Check Bans/List \
         Configuration/Dump Denials/ListLimitedAddresses Operators/GetSignIn Operators/ListSignInVersions \

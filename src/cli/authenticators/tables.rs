@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::patch::child;
 use crate::cli::layout::screen;
 use crate::cli::options::GlobalOptions;
-use crate::cli::output::{Column, author, brief, details, fields, list, normalize, span, time, warn, yes_no};
+use crate::cli::output::{Column, author, brief, details, fields, join, list, normalize, span, time, warn, yes_no};
 
 const COLUMNS: &[Column<Authenticator>] = &[
     ("CHAIN", |authenticator| authenticator.chain.clone()),
@@ -125,10 +125,23 @@ pub(super) fn status_list(status: &AuthenticatorStatus) -> String {
         ("P99", |node| span(latency(node).p99.as_ref())),
         ("REMARK", |node| node.error.clone()),
     ];
-    list(
+    let rows = list(
         &brief(columns, &["TOTAL", "P50", "P99"]),
         status.nodes.iter().chain([&total]),
-    )
+    );
+    match screen().stdout {
+        Some(_) => join("\n\n", &[rows, starts_of_counts(&status.nodes)]),
+        None => rows,
+    }
+}
+
+/// A node begins to count again when it restarts.
+fn starts_of_counts(nodes: &[NodeAuthenticatorStatus]) -> String {
+    let lines = nodes.iter().filter_map(|node| {
+        let since = metrics(node).counted_since?;
+        Some(format!("Node {} counts since {}.", node.node, time(Some(&since))))
+    });
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 fn metrics(node: &NodeAuthenticatorStatus) -> Metrics {

@@ -210,13 +210,21 @@ impl Peers {
 
     /// Reports the status of this node to another one. The caller in the request is filled in.
     pub async fn report(&self, to: &PeerNode, report: pb::ReportRequest, timeout: Duration) -> Result<(), PeerError> {
+        self.exchange_reports(to, report, timeout).await.map(drop)
+    }
+
+    pub(crate) async fn exchange_reports(
+        &self,
+        to: &PeerNode,
+        report: pb::ReportRequest,
+        timeout: Duration,
+    ) -> Result<pb::ReportResponse, PeerError> {
         let request = pb::ReportRequest {
             caller: self.caller(to),
             ..report
         };
         let mut client = self.client(to, Traffic::Other);
-        let response = receive(to, timeout, client.report(with_deadline(request, timeout)));
-        response.await.map(drop)
+        receive(to, timeout, client.report(with_deadline(request, timeout))).await
     }
 
     fn client(&self, to: &PeerNode, traffic: Traffic) -> PeerClient {

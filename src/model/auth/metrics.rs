@@ -7,13 +7,15 @@ use hdrhistogram::Histogram;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::clock::Instant;
+use super::clock::{Instant, Timestamp};
 use super::reason::Reason;
 
 /// Seconds over which the current rate is averaged.
 const SHORT_WINDOW: u64 = 5;
 /// Seconds over which the five-minute rate is averaged.
 const LONG_WINDOW: u64 = 300;
+/// The latencies of a snapshot cover one to two periods of this many seconds.
+const LATENCY_PERIOD: u64 = 15;
 /// Longer times count as this one.
 const MAX_NANOS: u64 = 3600 * 1_000_000_000;
 
@@ -34,6 +36,7 @@ pub struct LoginMetrics(Mutex<Counters>);
 
 #[derive(Debug, Default)]
 struct Counters {
+    since: Option<Timestamp>,
     allowed: u64,
     denied: u64,
     not_found: u64,
@@ -71,15 +74,25 @@ pub struct MetricsSnapshot {
     pub rate_last5m: f64,
     /// The highest `rate` so far.
     pub rate_max: f64,
-    /// Latency: median, 99th percentile and maximum.
+    /// Latency of the recent logins: median, 99th percentile and maximum.
     pub p50: Duration,
     pub p99: Duration,
     pub max: Duration,
     /// How often each reason denied or failed a login; only those that did, in the order of [`Reason::ALL`].
     pub reasons: Vec<(Reason, u64)>,
+    /// When the counts began. Nodes send it beside the other fields, whose released encoding cannot grow.
+    #[serde(skip)]
+    pub counted_since: Option<Timestamp>,
 }
 
 impl LoginMetrics {
+    pub fn starting_at(now: Timestamp) -> Self {
+        Self(Mutex::new(Counters {
+            since: Some(now),
+            ..Counters::default()
+        }))
+    }
+
     /// Counts a login that took this long and ended at `now`.
     pub fn record(&self, result: LoginResult, took: Duration, now: Instant) {
         let mut counters = self.0.lock();
@@ -95,19 +108,21 @@ impl LoginMetrics {
             *count += 1;
         }
         counters.rate.record(now.second());
-        counters.latency.record(took);
+        counters.latency.record(took, now.second());
     }
 
     pub fn snapshot(&self, now: Instant) -> MetricsSnapshot {
-        let counters = self.0.lock();
+        let mut counters = self.0.lock();
+        let latency = counters.latency.recent(now.second());
         let Counters {
+            since,
             allowed,
             denied,
             not_found,
             failed,
             reasons,
             rate,
-            latency,
+            ..
         } = &*counters;
         let reasons = Reason::ALL.iter().copied().zip(reasons.0.iter().copied());
         MetricsSnapshot {
@@ -122,6 +137,7 @@ impl LoginMetrics {
             p50: latency.quantile(0.5),
             p99: latency.quantile(0.99),
             max: latency.max,
+            counted_since: *since,
             reasons: reasons.filter(|(_, count)| *count > 0).collect(),
         }
     }
@@ -130,36 +146,74 @@ impl LoginMetrics {
     /// a bound may fall on either side.
     pub fn latency(&self, bounds: &[Duration]) -> (Vec<u64>, Duration) {
         let counters = self.0.lock();
-        let Latency { histogram, sum, .. } = &counters.latency;
-        let within = |bound: &Duration| histogram.count_between(0, nanos(*bound));
-        (bounds.iter().map(within).collect(), *sum)
+        let latency = &counters.latency;
+        let mut all = latency.older.clone();
+        all.add(&latency.previous);
+        all.add(&latency.current);
+        let within = |bound: &Duration| all.histogram.count_between(0, nanos(*bound));
+        (bounds.iter().map(within).collect(), latency.sum)
     }
 }
 
-#[derive(Debug)]
+/// Each login is in one of the three histograms, so that it is recorded only once.
+#[derive(Debug, Default)]
 struct Latency {
+    /// The number of the period that `current` covers.
+    period: u64,
+    current: Times,
+    previous: Times,
+    older: Times,
+    sum: Duration,
+}
+
+impl Latency {
+    fn record(&mut self, took: Duration, second: u64) {
+        self.advance(second);
+        self.current.histogram.saturating_record(nanos(took));
+        self.current.max = self.current.max.max(took);
+        self.sum += took;
+    }
+
+    fn advance(&mut self, second: u64) {
+        let period = self.period.max(second / LATENCY_PERIOD);
+        for _ in 0..(period - self.period).min(2) {
+            self.older.add(&self.previous);
+            self.previous = std::mem::take(&mut self.current);
+        }
+        self.period = period;
+    }
+
+    /// The times of the current and the previous period.
+    fn recent(&mut self, second: u64) -> Times {
+        self.advance(second);
+        let mut recent = self.current.clone();
+        recent.add(&self.previous);
+        recent
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Times {
     /// The times in nanoseconds, with an error of at most 1/16.
     histogram: Histogram<u64>,
-    sum: Duration,
     max: Duration,
 }
 
-impl Default for Latency {
+impl Default for Times {
     #[expect(clippy::expect_used, reason = "the arguments are constant")]
     fn default() -> Self {
         Self {
             histogram: Histogram::new_with_max(MAX_NANOS, 1).expect("the maximum is valid"),
-            sum: Duration::ZERO,
             max: Duration::ZERO,
         }
     }
 }
 
-impl Latency {
-    fn record(&mut self, took: Duration) {
-        self.histogram.saturating_record(nanos(took));
-        self.sum += took;
-        self.max = self.max.max(took);
+impl Times {
+    fn add(&mut self, other: &Self) {
+        // Adding fails only if two histograms have different ranges.
+        let _same_range = self.histogram.add(&other.histogram);
+        self.max = self.max.max(other.max);
     }
 
     fn quantile(&self, quantile: f64) -> Duration {
@@ -272,6 +326,22 @@ mod tests {
         assert!((50..=54).contains(&snapshot.p50.as_millis()), "{:?}", snapshot.p50);
         assert!((99..=100).contains(&snapshot.p99.as_millis()), "{:?}", snapshot.p99);
         assert_eq!(snapshot.max, Duration::from_millis(100));
+    }
+
+    #[test]
+    fn percentiles_are_recent_and_the_histogram_keeps_all_logins() {
+        let metrics = LoginMetrics::default();
+        let clock = TestClock::at(0);
+        let slow = Duration::from_millis(1500);
+        record(&metrics, &clock, 3000);
+        for _ in 0..20 {
+            clock.advance(slow);
+            metrics.record(LoginResult::Allowed, slow, clock.instant());
+        }
+        assert_eq!(metrics.snapshot(clock.instant()).p50, slow);
+        clock.advance(Duration::from_secs(30));
+        assert_eq!(metrics.snapshot(clock.instant()).max, Duration::ZERO);
+        assert_eq!(metrics.latency(&[slow / 2, slow * 2]).0, [3000, 3020]);
     }
 
     fn record(metrics: &LoginMetrics, clock: &TestClock, count: usize) {

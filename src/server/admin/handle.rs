@@ -16,6 +16,7 @@ use portcullis_store::{Command, Outcome, Role, SecretHash, Store, TypedCommand, 
 use tokio::sync::Semaphore;
 
 use super::audit::audit_object;
+use crate::admin::authenticators::peaks::PeakRates;
 use crate::admin::diagnosis::denials::RecentDenials;
 use crate::admin::diagnosis::denied_topics::RecentTopics;
 use crate::admin::error::AdminError;
@@ -113,6 +114,7 @@ pub struct Admin {
     pub(crate) last_algorithm: Arc<ArcSwapOption<CachedAlgorithm>>,
     pub(crate) recent_denials: Arc<Mutex<RecentDenials>>,
     pub(crate) recent_topics: Arc<Mutex<RecentTopics>>,
+    pub(crate) peak_rates: Arc<PeakRates>,
     dashboard_url: Arc<str>,
     /// The longest time for a decision that a broker or proxy asks for. `None` without adapters.
     pub(crate) adapter_timeout: Option<Duration>,
@@ -168,6 +170,7 @@ impl Admin {
             login_test_limit: Arc::new(RateLimit::new(MAX_LOGIN_TESTS)),
             provider_limits: Arc::default(),
             renewals: Arc::default(),
+            peak_rates: Arc::default(),
             audit,
             used_keys: Arc::default(),
             last_algorithm: Arc::default(),

@@ -58,6 +58,7 @@ pub use self::nodes::first_admin::{FirstAdmin, api_key_in_file, secret_in_file};
 pub use self::nodes::health::{ClusterHealth, Quorum};
 pub use self::nodes::members::{MemberStatus, NodeList};
 pub use self::nodes::settings::SettingsView;
+pub use self::nodes::status::{ClusterStatus, StatusRow};
 pub use self::operators::accounts::AccountPatch;
 pub use self::operators::api_keys::NewOperator;
 pub use self::operators::invitations::{Invitation, invitation_link};

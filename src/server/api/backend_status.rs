@@ -69,6 +69,7 @@ fn metrics(snapshot: &MetricsSnapshot) -> pb::Metrics {
         rate: snapshot.rate,
         rate_last5m: snapshot.rate_last5m,
         rate_max: snapshot.rate_max,
+        counted_since: snapshot.counted_since.and_then(known_timestamp),
         latency: Some(pb::Latency {
             p50: Some(snapshot.p50.into()),
             p99: Some(snapshot.p99.into()),

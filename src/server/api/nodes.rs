@@ -8,10 +8,11 @@ use portcullis_client::pb::v1::nodes_server::Nodes;
 use portcullis_cluster::{NodeReport, NodeStatus, TokenUse};
 use tonic::Request;
 
+use super::backend_status::authenticator_status;
 use super::cluster_settings;
 use super::convert::{MessageStream, RpcResult, optional_duration, required, revision_from, with_caller};
 use super::guard::while_key_works;
-use crate::admin::{Admin, AdminError, WholeCluster, op};
+use crate::admin::{Admin, AdminError, NodeList, WholeCluster, op};
 
 #[tonic::async_trait]
 impl Nodes for Admin {
@@ -22,11 +23,29 @@ impl Nodes for Admin {
     async fn list_nodes(&self, request: Request<pb::ListNodesRequest>) -> RpcResult<pb::ListNodesResponse> {
         let (caller, _) = with_caller(request)?;
         let list = self.get_nodes(&self.call(op::ListNodes, caller, WholeCluster)?);
-        let nodes = list.nodes.into_iter();
-        let response = pb::ListNodesResponse {
-            cluster_id: list.cluster_id,
-            leader: list.leader,
-            nodes: nodes.map(|status| node(status, list.leader_log_index)).collect(),
+        Ok(members(list).into())
+    }
+
+    async fn get_cluster_status(&self, request: Request<pb::GetClusterStatusRequest>) -> RpcResult<pb::ClusterStatus> {
+        let (caller, _) = with_caller(request)?;
+        let status = self
+            .get_cluster_status(&self.call(op::Diagnose, caller, WholeCluster)?)
+            .await;
+        let silent = status.members.nodes.iter().filter(|node| !node.answered);
+        let authenticators = status
+            .authenticators
+            .into_iter()
+            .map(|row| pb::NamedAuthenticatorStatus {
+                chain: row.key.chain,
+                id: row.key.id,
+                status: Some(authenticator_status(row.status, row.users)),
+            });
+        let response = pb::ClusterStatus {
+            silent_nodes: silent.map(|node| node.id).collect(),
+            members: Some(members(status.members)),
+            authenticators: authenticators.collect(),
+            findings: status.findings,
+            warnings: status.warnings,
         };
         Ok(response.into())
     }
@@ -192,6 +211,17 @@ fn node(status: NodeStatus, leader_log_index: u64) -> pb::Node {
     }
 }
 
+fn members(list: NodeList) -> pb::ListNodesResponse {
+    let nodes = list.nodes.into_iter();
+    pb::ListNodesResponse {
+        cluster_id: list.cluster_id,
+        leader: list.leader,
+        nodes: nodes.map(|status| node(status, list.leader_log_index)).collect(),
+        responding_node: list.node,
+        cut_off: list.is_cut_off,
+    }
+}
+
 fn with_report(node: pb::Node, report: NodeReport, leader_log_index: u64) -> pb::Node {
     pb::Node {
         error: if node.answered { report.not_ready } else { node.error },
@@ -200,6 +230,7 @@ fn with_report(node: pb::Node, report: NodeReport, leader_log_index: u64) -> pb:
         snapshot_transfer: report.snapshot_transfer,
         // An old report does not prove that the node is still ready.
         ready: report.ready && node.answered,
+        has_quorum: if node.answered { report.has_quorum } else { None },
         term: report.term,
         leader: report.leader,
         last_log_index: report.last_log_index,

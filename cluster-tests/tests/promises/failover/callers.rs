@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
-use cluster_tests::calls::{create_user, list_nodes, login, message};
+use cluster_tests::calls::{create_user, login, message};
 use cluster_tests::command_line::output_of;
 use cluster_tests::manual::in_repository;
 use cluster_tests::scram::Exchange;
@@ -15,6 +15,8 @@ use serde_json::{Value, json, to_value};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
+
+use crate::cluster_status::cluster_status;
 
 pub(super) const PASSWORD: &str = "pw";
 
@@ -105,7 +107,7 @@ async fn call_in_rust(client: &Client, operation: Operation, user: &str) -> Resu
                 message(json!({"user": {"userId": user, "attributes": {"marked": "yes"}}}))?;
             to_value(client.users().update(request).await?.into_inner())?
         }
-        Operation::Status => to_value(list_nodes(client).await?)?,
+        Operation::Status => to_value(cluster_status(client).await?.members)?,
     })
 }
 

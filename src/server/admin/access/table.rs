@@ -125,7 +125,7 @@ operations! {
     // There is no API key before the cluster exists. The request has a secret of its own.
     InitCluster ["Nodes/InitCluster"] on (): Public, Change;
     ListNodes ["Nodes/ListNodes" "Nodes/GetNodeStatus"] on WholeCluster: AtLeast(Viewer), Read;
-    Diagnose ["Nodes/Diagnose"] on WholeCluster: AtLeast(Viewer), Read;
+    Diagnose ["Nodes/Diagnose" "Nodes/GetClusterStatus"] on WholeCluster: AtLeast(Viewer), Read;
     CreateJoinToken ["Nodes/CreateJoinToken"] on WholeCluster: UnlimitedAdmin, Change;
     AddNode ["Nodes/AddNode"] on WholeCluster: AtLeast(Admin), Change;
     RotateIdentity ["Nodes/RotateIdentity"] on WholeCluster: AtLeast(Admin), Change;

@@ -12,6 +12,7 @@ use crate::admin::access::{Call, op};
 use crate::admin::audit::audit_authenticator;
 use crate::admin::authenticators::create::AuthenticatorDraft;
 use crate::admin::authenticators::list::AuthenticatorView;
+use crate::admin::authenticators::peaks::earliest;
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, NodeResult};
 
@@ -44,7 +45,7 @@ pub enum CommonStatus {
 pub struct AuthenticatorStatus {
     pub status: CommonStatus,
     pub nodes: Vec<NodeAuthenticatorStatus>,
-    /// Counters and rates are sums, without the rates of silent nodes. Peaks and latencies are those of the worst node.
+    /// Counters and rates are sums, without the rates of silent nodes. Latencies are those of the slowest answering node.
     pub total: MetricsSnapshot,
 }
 
@@ -68,14 +69,30 @@ impl Admin {
     /// The status of one authenticator, from the latest reports of the nodes. Needs no quorum.
     pub(crate) fn authenticator_status(&self, key: &AuthenticatorKey) -> Result<AuthenticatorStatus, AdminError> {
         self.authenticator_record(key)?;
-        Ok(AuthenticatorStatus::from_reports(&self.cluster.nodes(), key))
+        let nodes = self.cluster.nodes();
+        self.peak_rates.observe(&nodes);
+        Ok(self.status_on(&nodes, key))
+    }
+
+    fn status_on(&self, nodes: &[NodeStatus], key: &AuthenticatorKey) -> AuthenticatorStatus {
+        let mut status = AuthenticatorStatus::new(nodes.iter().map(|node| node_status(node, key)).collect());
+        status.total.rate_max = status.total.rate_max.max(self.peak_rates.of(key));
+        status
     }
 
     /// The authenticators of a chain in their order, each with its status. An empty name means all chains. Needs no quorum.
     pub(crate) fn chain_status(&self, chain: &str) -> Vec<(AuthenticatorView, AuthenticatorStatus)> {
-        let nodes = self.cluster.nodes();
+        self.chain_status_on(&self.cluster.nodes(), chain)
+    }
+
+    pub(in crate::admin) fn chain_status_on(
+        &self,
+        nodes: &[NodeStatus],
+        chain: &str,
+    ) -> Vec<(AuthenticatorView, AuthenticatorStatus)> {
+        self.peak_rates.observe(nodes);
         let with_status = |view: AuthenticatorView| {
-            let status = AuthenticatorStatus::from_reports(&nodes, &view.record.key);
+            let status = self.status_on(nodes, &view.record.key);
             (view, status)
         };
         let views = self.authenticators(Role::Viewer, chain);
@@ -118,10 +135,6 @@ impl Admin {
 }
 
 impl AuthenticatorStatus {
-    fn from_reports(nodes: &[NodeStatus], key: &AuthenticatorKey) -> Self {
-        Self::new(nodes.iter().map(|node| node_status(node, key)).collect())
-    }
-
     pub(crate) fn new(nodes: Vec<NodeAuthenticatorStatus>) -> Self {
         let total = nodes.iter().fold(MetricsSnapshot::default(), add_metrics);
         Self {
@@ -177,22 +190,26 @@ fn common_status(nodes: &[NodeAuthenticatorStatus]) -> CommonStatus {
 
 fn add_metrics(total: MetricsSnapshot, node: &NodeAuthenticatorStatus) -> MetricsSnapshot {
     let metrics = &node.figures;
-    // The counters of a silent node stay true, its rates do not.
-    let rate = if node.answered { metrics.rate } else { 0.0 };
-    let rate_last5m = if node.answered { metrics.rate_last5m } else { 0.0 };
+    // The counters of a silent node stay true, but its rates and latencies do not.
+    let recent = if node.answered {
+        metrics
+    } else {
+        &MetricsSnapshot::default()
+    };
     MetricsSnapshot {
         total: total.total.saturating_add(metrics.total),
         success: total.success.saturating_add(metrics.success),
         failed: total.failed.saturating_add(metrics.failed),
         nomatch: total.nomatch.saturating_add(metrics.nomatch),
         failures: total.failures.saturating_add(metrics.failures),
-        rate: total.rate + rate,
-        rate_last5m: total.rate_last5m + rate_last5m,
+        rate: total.rate + recent.rate,
+        rate_last5m: total.rate_last5m + recent.rate_last5m,
         // The peaks of two nodes may have been at different times.
         rate_max: total.rate_max.max(metrics.rate_max),
-        p50: total.p50.max(metrics.p50),
-        p99: total.p99.max(metrics.p99),
-        max: total.max.max(metrics.max),
+        p50: total.p50.max(recent.p50),
+        p99: total.p99.max(recent.p99),
+        max: total.max.max(recent.max),
+        counted_since: earliest(total.counted_since, metrics.counted_since),
         reasons: add_reasons(&total.reasons, &metrics.reasons),
     }
 }

@@ -261,6 +261,8 @@ impl Admin {
     /// Adds the denials in the last report of each node.
     pub(crate) fn collect_denials(&self) {
         let mut nodes = self.cluster.nodes();
+        // This runs every second, so no peak is missed while no operator looks.
+        self.peak_rates.observe(&nodes);
         nodes.retain(|node| node.answered);
         for node in &nodes {
             let topics = node.denied_topics();

@@ -12,6 +12,8 @@ use crate::admin::diagnosis::backends::check_backends;
 use crate::admin::diagnosis::links::check_links;
 use crate::admin::diagnosis::nodes::{CLUSTER, check_cluster, check_members, check_node};
 use crate::admin::handle::Admin;
+use crate::admin::nodes::health::Quorum;
+use crate::admin::nodes::members::NodeList;
 use crate::admin::nodes::settings::limit_warnings;
 
 /// Operators are warned this long before an API key expires.
@@ -20,13 +22,21 @@ pub const KEY_WARNING: Duration = Duration::from_secs(30 * 24 * 3600);
 impl Admin {
     /// Runs all health checks. They read memory only, so they work without a quorum.
     pub(crate) fn diagnose(&self) -> Vec<Finding> {
-        let list = self.list_nodes();
-        let health = self.cluster_health();
+        self.diagnose_nodes(&self.list_nodes())
+    }
+
+    pub(in crate::admin) fn diagnose_nodes(&self, list: &NodeList) -> Vec<Finding> {
         let settings = self.store.settings();
-        let mut findings = check_cluster(health.quorum, &list.nodes);
-        findings.extend(check_members(&self.cluster.membership().voter_groups, &list.nodes));
+        let voter_groups = self.cluster.membership().voter_groups;
+        let quorum = Quorum::count(&voter_groups, &list.nodes, None);
+        let mut findings = if list.is_cut_off {
+            check_cut_off(list, quorum)
+        } else {
+            check_cluster(quorum, &list.nodes)
+        };
+        findings.extend(check_members(&voter_groups, &list.nodes));
         findings.extend(check_links(&list.nodes));
-        for node in &list.nodes {
+        for node in list.nodes.iter().filter(|node| node.answered || !list.is_cut_off) {
             findings.extend(check_node(node, list.leader_log_index, settings.max_staleness));
         }
         findings.extend(self.check_finalised(&list.nodes));
@@ -52,7 +62,7 @@ impl Admin {
         findings.extend(self.check_key_expiry());
         findings.extend(self.check_key_holders());
         findings.extend(self.check_sign_in());
-        findings.extend(self.check_authenticators(&open_warnings));
+        findings.extend(self.check_authenticators(&list.nodes, &open_warnings));
         findings
     }
 
@@ -114,8 +124,8 @@ impl Admin {
     }
 
     /// Checks the backend and the settings of each authenticator. Leaves out the warnings that are `reported` already.
-    fn check_authenticators(&self, reported: &[String]) -> Vec<Finding> {
-        let mut rows = self.chain_status("");
+    fn check_authenticators(&self, nodes: &[NodeStatus], reported: &[String]) -> Vec<Finding> {
+        let mut rows = self.chain_status_on(nodes, "");
         // A site lacks these on purpose, and has a finding of its own for them.
         rows.retain(|(view, _)| !self.is_withheld(&view.record.key));
         let mut findings = check_backends(&rows);
@@ -148,6 +158,40 @@ fn anonymous_finding(chain: &str, rights: AnonymousRights) -> Finding {
     };
     let advice = format!("Check their rights: `portcullis authorize --listener {chain} publish TOPIC`.");
     Finding::new(Severity::Ok, "security", chain, found, advice)
+}
+
+/// A node that is cut off knows nothing about the cluster, so its only advice is to ask the other nodes.
+fn check_cut_off(list: &NodeList, quorum: Quorum) -> Vec<Finding> {
+    let own = format!("node {}", list.node);
+    let found = format!(
+        "is cut off: {} of {} voters answer it, {} are needed",
+        quorum.answering,
+        quorum.voters,
+        quorum.needed()
+    );
+    let advice = "Ask the other nodes first. If they have a quorum, repair the network of this node. If they do not run, start them.";
+    let mut findings = vec![
+        Finding::new(Severity::Failure, "quorum", &own, found, advice),
+        Finding::new(
+            Severity::Failure,
+            "leader",
+            &own,
+            "knows no leader, and can change nothing",
+            "Send changes to another node.",
+        ),
+    ];
+    for node in list.nodes.iter().filter(|node| !node.answered) {
+        let found = format!("{own} does not know its state");
+        let advice = format!("Ask it at {}.", node.member.api_address);
+        findings.push(Finding::new(
+            Severity::Failure,
+            "node",
+            &format!("node {}", node.id),
+            found,
+            advice,
+        ));
+    }
+    findings
 }
 
 fn check_open_chains(open_warnings: &[String], settings: &ClusterSettings) -> Vec<Finding> {

@@ -87,15 +87,12 @@ impl ClusterHealth {
 impl Admin {
     /// The health of the cluster, from memory.
     pub(crate) fn cluster_health(&self) -> ClusterHealth {
-        let node = self.cluster.node_id();
-        let nodes = self.cluster.nodes();
-        let own = nodes.iter().find(|one| one.id == node);
-        let report = own.and_then(|own| own.report.as_ref());
+        let list = self.list_nodes();
         ClusterHealth {
-            node,
-            cluster_id: self.cluster.cluster_id().unwrap_or_default(),
-            leader: report.map_or(0, |report| report.leader),
-            quorum: Quorum::count(&self.cluster.membership().voter_groups, &nodes, None),
+            node: list.node,
+            cluster_id: list.cluster_id,
+            leader: list.leader,
+            quorum: Quorum::count(&self.cluster.membership().voter_groups, &list.nodes, None),
             staleness: self.cluster.freshness().staleness,
             refuses_logins: self.cluster.check_fresh().is_err(),
             open_chains: self.open_chains(),

@@ -19,6 +19,10 @@ const ROTATION_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct NodeList {
     /// The ID is empty before `init`.
     pub cluster_id: String,
+    /// This node.
+    pub node: u64,
+    /// This node reaches no majority, so it cannot tell whether the silent nodes work.
+    pub is_cut_off: bool,
     /// The ID of the leader, or 0 if this node knows none.
     pub leader: u64,
     /// The last known entry of the leader's log. The lag of a node is measured against it.
@@ -35,18 +39,6 @@ pub struct MemberStatus {
 }
 
 impl Admin {
-    /// All members. Needs no quorum.
-    pub(crate) fn list_nodes(&self) -> NodeList {
-        let nodes = self.cluster.nodes();
-        let leader = self.cluster.report().leader;
-        NodeList {
-            cluster_id: self.cluster.cluster_id().unwrap_or_default(),
-            leader,
-            leader_log_index: log_end(&nodes, leader),
-            nodes,
-        }
-    }
-
     /// One member, and the end of the leader's log. 0 means this node.
     pub(crate) fn node_status(&self, id: u64) -> Result<MemberStatus, AdminError> {
         let id = if id == 0 { self.cluster.node_id() } else { id };
@@ -195,7 +187,7 @@ impl Admin {
 }
 
 /// The end of the leader's log; while the leader is silent, of the longest known log.
-fn log_end(nodes: &[NodeStatus], leader: u64) -> u64 {
+pub(super) fn log_end(nodes: &[NodeStatus], leader: u64) -> u64 {
     let end = |node: &NodeStatus| node.report.as_ref().map_or(0, |report| report.last_log_index);
     match nodes.iter().find(|node| node.id == leader && node.answered) {
         Some(node) => end(node),

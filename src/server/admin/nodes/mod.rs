@@ -7,3 +7,4 @@ pub(crate) mod health;
 pub(crate) mod members;
 mod root_key;
 pub(crate) mod settings;
+pub(super) mod status;
