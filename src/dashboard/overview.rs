@@ -135,7 +135,7 @@ fn headline(problem: &StatusText, rates: LoginRates) -> Markup {
     let [allowed, .., errors] = rates;
     let total: f64 = rates.iter().sum();
     let logins = if total == 0.0 {
-        "No logins right now.".to_owned()
+        "No client is logging in.".to_owned()
     } else if errors > 0.0 {
         format!("{} of logins fail.", format::percent(errors, total))
     } else {
@@ -169,7 +169,7 @@ fn worst_problem(health: &ClusterHealth, nodes: &[NodeStatus], backends: &[Authe
 
 fn worst_error(health: &ClusterHealth, backends: &[AuthenticatorDetails]) -> Option<String> {
     if !health.has_quorum() {
-        return Some("The cluster has no quorum.".to_owned());
+        return Some(format!("This node ({}) is cut off.", node_name(health.node)));
     }
     if !health.open_chains.is_empty() {
         return Some("A chain allows every client.".to_owned());
@@ -224,6 +224,17 @@ fn failure_on_one_node(backend: &AuthenticatorDetails) -> Option<String> {
     })
 }
 
+/// Returns `None` for a healthy node. A node that is cut off cannot tell whether the silent ones work.
+fn node_state(node: &NodeStatus, health: &ClusterHealth) -> Option<StatusText> {
+    if health.has_quorum() {
+        Some(StatusText::new(Tone::Error, node_problem(node)?))
+    } else if node.answered {
+        Some(StatusText::new(Tone::Error, "is cut off"))
+    } else {
+        Some(StatusText::new(Tone::Off, "unknown"))
+    }
+}
+
 fn node_strip(app: &AppState, health: &ClusterHealth, nodes: &[NodeStatus]) -> Markup {
     html! {
         ul id="nodes" role="list" {
@@ -231,9 +242,10 @@ fn node_strip(app: &AppState, health: &ClusterHealth, nodes: &[NodeStatus]) -> M
             @for node in nodes {
                 @let rate = app.history().of(&whole_chain("")).rates(Some(node.id)).iter().sum();
                 li {
-                    (pill(node_problem(node).map_or(Tone::Ok, |_| Tone::Error), &node_name(node.id))) " "
+                    @let state = node_state(node, health);
+                    (pill(state.as_ref().map_or(Tone::Ok, |state| state.tone), &node_name(node.id))) " "
                     span.muted {
-                        @if let Some(problem) = node_problem(node) { (problem) } @else {
+                        @if let Some(state) = state { (state.text) } @else {
                             @if node.id == health.leader { "leader · " } (format::number(rate)) "/s"
                         }
                     }

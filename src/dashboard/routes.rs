@@ -92,6 +92,7 @@ fn general_routes() -> Routes {
     Router::new()
         .route("/", get(overview::page))
         .route("/connect", get(connect::programs))
+        .route("/connect/grpc", get(connect::grpc::page))
         .route("/connect/{program}", get(connect::form).post(connect::create_key))
         .route("/login", get(sign_in::form).post(sign_in::sign_in))
         .route("/login/code", post(sign_in::send_code))

@@ -23,7 +23,7 @@ async fn the_overview_leads_from_an_outage_to_a_denied_client_and_to_the_repair(
         test.sign_in(Role::Editor).await?;
         test.open(1, "/").await?;
         browser
-            .wait_for_text("All backends are ready. No logins right now.")
+            .wait_for_text("All backends are ready. No client is logging in.")
             .await?;
         let links = ".section-head a, .backends a, .ranges a";
         let before = positions(browser, links).await?;

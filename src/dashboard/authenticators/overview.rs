@@ -37,7 +37,7 @@ pub(crate) async fn page(
         div.columns.wide {
             div.stack id="by-node" {
                 (table("By node", &["Nodes", ">Allowed", ">Denied", ">Not found", ">Errors", ">p99"], &rows))
-                p.small.muted { (noun) " since the node started or the counters were reset, and their present rate." }
+                p.small.muted { (noun) " since the node started or the counters were reset, and their present rate. Latencies cover the last 15 to 30 seconds." }
             }
             section {
                 div.section-head { h2 { "Why " (noun.to_lowercase()) " were denied" } span.small.muted { "Last " (query.range().label) } }
@@ -73,7 +73,7 @@ pub(crate) fn live(app: &AppState, topic: &str) -> Result<LiveParts, Gone> {
 fn figures(app: &AppState, step: &AuthenticatorDetails) -> Markup {
     let latencies = html! {
         @for (name, time) in [("p50", step.status.total.p50), ("p99", step.status.total.p99)] {
-            div { dt { "Latency " (name) } dd { (format::number(time.as_secs_f64() * 1e3)) small { " ms" } } }
+            div { dt { "Latency " (name) } dd { @if time.is_zero() { "–" } @else { (format::number(time.as_secs_f64() * 1e3)) small { " ms" } } } }
         }
     };
     let rates = app.history().of(step.key()).rates(None);
@@ -99,7 +99,13 @@ fn node_rows(app: &AppState, step: &AuthenticatorDetails) -> Vec<Markup> {
 
     let mut rows = Vec::new();
     for node in &step.status.nodes {
-        let name = pill(on_node(health(node)).tone, &node_name(node.node));
+        let name = html! {
+            (pill(on_node(health(node)).tone, &node_name(node.node)))
+            div.small.muted { "since " @match node.figures.counted_since {
+                Some(since) => (format::moment(app.clock.now(), since)),
+                None => "its start",
+            } }
+        };
         let metrics = if node.answered { Some(&node.figures) } else { None };
         rows.push(row(Some(node.node), name, metrics));
     }

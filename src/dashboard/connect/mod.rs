@@ -2,6 +2,7 @@
 
 mod address;
 mod first_login;
+pub(crate) mod grpc;
 mod pages;
 mod programs;
 

@@ -65,8 +65,15 @@ pub(crate) async fn programs(session: Session) -> Response {
                     }
                 }
             }
+            section.types {
+                div { h2 { "Your own service" } p.small.muted { "Logins, topics and users." } }
+                div {
+                    a href="/connect/grpc" {
+                        span { strong { "gRPC" } " " span.small.muted { "Python, Go, Rust and others" } } (icon("next"))
+                    }
+                }
+            }
         }
-        p.muted { "Your own programs call the gRPC API, with a key of the role client." }
     };
     session.page(
         DashboardPage::new(Section::Connect, "Connect a broker", body)

@@ -155,7 +155,7 @@ fn mark_lines(marks: &[ChangeMark], time: TimeAxis) -> Markup {
         @for (index, mark) in marks.iter().enumerate() {
             @let percent = ((mark.at_ms - time.start_ms) as f64 * 100.0 / time.length_ms as f64).min(100.0);
             @let x = format!("{percent:.1}%");
-            line.change x1=(x) x2=(x) y1=(if index == 0 { -12 } else { 0 }) y2=(HEIGHT) { title { (mark.text) } }
+            line.change x1=(x) x2=(x) y1=(if index == 0 { -12 } else { 4 }) y2=(HEIGHT) { title { (mark.text) } }
             @if index == 0 {
                 @let (dx, anchor) = if percent < 50.0 { (6, "start") } else { (-6, "end") };
                 text.change x=(x) dx=(dx) y="-4" text-anchor=(anchor) { (mark_label(mark)) }

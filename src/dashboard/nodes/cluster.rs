@@ -137,7 +137,11 @@ fn node_row(node: &NodeStatus, list: &NodeList, max_staleness: Duration) -> Mark
         tr id={ "row-" (node_name(node.id)) } {
             th scope="row" { (node_name(node.id)) div.small.muted { (node.member.api_address) } }
             td { (role(node, list.leader)) }
-            td { (health(node, list.leader_log_index, max_staleness)) }
+            td {
+                @if !list.is_cut_off { (health(node, list.leader_log_index, max_staleness)) }
+                @else if node.answered { (pill(Tone::Error, "Cut off")) }
+                @else { (pill(Tone::Off, "Unknown")) }
+            }
             @for number in numbers { td.num { (number.as_deref().unwrap_or("")) } }
             td.num { @if let Some(age) = node.age { (format::age(age)) } }
             td { (report.map_or("", |report| &report.version)) }
@@ -157,6 +161,8 @@ fn clock_state(offset_ms: i64) -> String {
 fn role(node: &NodeStatus, leader: u64) -> &'static str {
     if node.id == leader {
         "leader"
+    } else if node.voter && leader == 0 {
+        "voter"
     } else if node.voter {
         "follower"
     } else {

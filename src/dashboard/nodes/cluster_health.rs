@@ -26,7 +26,7 @@ impl HealthWords for ClusterHealth {
     fn quorum_line(&self) -> Markup {
         let spare = self.quorum.can_lose();
         let (tone, note) = if !self.has_quorum() {
-            (Tone::Error, "no changes possible".to_owned())
+            (Tone::Error, "read-only here".to_owned())
         } else if spare == 0 {
             (Tone::Warn, "can lose no node".to_owned())
         } else {
@@ -90,7 +90,7 @@ fn cluster_banner(health: &ClusterHealth) -> Markup {
             (health.quorum.answering) " of " (health.quorum.voters) " nodes respond. "
             @if health.refuses_logins { "This node decides no logins, because its data is too old. " }
             @else { "Logins continue with the data of this node, until it is too old. " }
-            "Nothing can be changed here."
+            "Nothing can be changed here, so try the dashboard of another node."
         };
         return html! { (banner(Tone::Error, &text, Some(link("/cluster", "Cluster")))) (staleness(health)) };
     }
@@ -117,7 +117,11 @@ fn staleness(health: &ClusterHealth) -> Markup {
 
 /// The mark beside *Cluster* in the menu.
 pub(crate) fn nodes_down(app: &AppState) -> Markup {
-    down_mark("nodes-down", app.history().nodes_down)
+    let count = app.history().nodes_down;
+    if count > 0 && app.admin.list_nodes().is_cut_off {
+        return html! { span.small id="nodes-down" { (pill(Tone::Error, "cut off")) } };
+    }
+    down_mark("nodes-down", count)
 }
 
 /// The mark beside *Authenticators* in the menu.
