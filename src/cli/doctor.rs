@@ -108,6 +108,7 @@ fn state(finding: &Finding) -> &'static str {
 struct ReachedNode {
     client: Client,
     id: u64,
+    has_quorum: bool,
 }
 
 /// Why a node did not return its status.
@@ -129,7 +130,8 @@ async fn probe(global: &GlobalOptions, endpoint: &str) -> Result<ReachedNode, Pr
     match client.nodes().get_node_status(GetNodeStatusRequest { id: 0 }).await {
         Ok(node) => Ok(ReachedNode {
             client,
-            id: node.into_inner().id,
+            id: node.get_ref().id,
+            has_quorum: node.get_ref().has_quorum(),
         }),
         // These codes come from the client, not from the node.
         Err(status) if matches!(status.code(), Code::Cancelled | Code::DeadlineExceeded) => {
@@ -139,17 +141,23 @@ async fn probe(global: &GlobalOptions, endpoint: &str) -> Result<ReachedNode, Pr
     }
 }
 
-/// Checks each `--endpoint` and the API key. Returns the first endpoint that accepts the key.
+/// Checks each `--endpoint` and the API key. Returns the first endpoint that accepts the key, and prefers one with a quorum.
 async fn check_endpoints<'a>(
     global: &GlobalOptions,
     target: &'a TargetCluster,
     findings: &mut Vec<Finding>,
 ) -> Option<(Client, &'a str)> {
     let mut accepted = None;
+    let mut with_quorum = None;
     let mut rejected = None;
-    for endpoint in &target.context.endpoints {
-        let found = match probe(global, endpoint).await {
-            Ok(ReachedNode { client, id }) => {
+    let endpoints = &target.context.endpoints;
+    let probes = join_all(endpoints.iter().map(|endpoint| probe(global, endpoint))).await;
+    for (endpoint, probed) in endpoints.iter().zip(probes) {
+        let found = match probed {
+            Ok(ReachedNode { client, id, has_quorum }) => {
+                if has_quorum {
+                    with_quorum.get_or_insert((client.clone(), endpoint.as_str()));
+                }
                 accepted.get_or_insert((client, endpoint.as_str()));
                 format!("node {id} answers")
             }
@@ -168,6 +176,7 @@ async fn check_endpoints<'a>(
         findings.push(check_encryption(endpoint));
     }
 
+    let accepted = with_quorum.or(accepted);
     if let Some((client, _)) = &accepted {
         findings.push(accepted_key(client).await);
     } else if let Some(status) = rejected {

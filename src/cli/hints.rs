@@ -187,6 +187,13 @@ fn connection_hint(error: &anyhow::Error, target: &TargetCluster) -> Option<Stri
         };
     };
     let is_from_node = status.get_details_error_info().is_some();
+    let lacks_quorum = status
+        .get_details_error_info()
+        .is_some_and(|info| info.reason == "NO_QUORUM");
+    let is_unanswered = status.code() == Code::DeadlineExceeded && !is_from_node;
+    if (lacks_quorum || is_unanswered) && target.context.endpoints.len() == 1 {
+        return Some("Only one node was asked. If there are others, name them all in --endpoint.".into());
+    }
     Some(match (status.code(), &target.origin) {
         (Code::Unauthenticated, _) if target.is_key_given => {
             "The key comes from --api-key, PORTCULLIS_API_KEY or a key file. These take precedence over contexts and `dev`.".into()

@@ -161,21 +161,26 @@ impl GlobalOptions {
         Ok(self.target.get_or_init(|| target))
     }
 
-    /// Connects to the first endpoint that accepts.
     pub(super) async fn connect(&self) -> anyhow::Result<Client> {
         self.connect_with_timeout(DEFAULT_TIMEOUT).await
     }
 
     /// Connects for requests that take longer than others.
     pub(super) async fn connect_with_timeout(&self, timeout: Duration) -> anyhow::Result<Client> {
-        Ok(Client::connect(&self.connection(timeout)?).await?)
+        let connection = self.connection(timeout)?;
+        let client = Client::connect(&connection).await?;
+        // The previous command may have written through another node.
+        if connection.endpoints.len() > 1 {
+            client.see_earlier_writes();
+        }
+        Ok(client)
     }
 
     /// Requests have this timeout unless `--timeout` sets another one. If a node is not ready, they are retried until then.
     pub(super) fn connection(&self, timeout: Duration) -> anyhow::Result<Connection> {
         let context = self.target()?.context.clone();
         Ok(Connection {
-            endpoints: context.endpoints,
+            endpoints: self.target()?.endpoints_of_one_cluster(),
             api_key: context.api_key,
             ca_pem: context.ca.map(String::into_bytes),
             identity_pem: context

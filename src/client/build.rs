@@ -4,7 +4,7 @@ use std::{env, error::Error, fs, path::PathBuf};
 
 use heck::{ToSnakeCase as _, ToUpperCamelCase as _};
 use prost_build::Config;
-use protox::prost_reflect::DescriptorPool;
+use protox::prost_reflect::{DescriptorPool, MethodDescriptor};
 
 const ROOT: &str = "../../proto";
 
@@ -60,6 +60,23 @@ const SECRET_MESSAGES: &[&str] = &[
     ".portcullis.peer.v1.JoinResponse",
 ];
 
+/// Service, name and kind of the methods that our protos do not have. The first stands for all unknown paths.
+const OTHER_METHODS: &[[&str; 3]] = &[
+    ["unknown", "unknown", "Unary"],
+    ["grpc.health.v1.Health", "Check", "Unary"],
+    ["grpc.health.v1.Health", "Watch", "ServerStream"],
+    [
+        "grpc.reflection.v1.ServerReflection",
+        "ServerReflectionInfo",
+        "BidiStream",
+    ],
+    [
+        "grpc.reflection.v1alpha.ServerReflection",
+        "ServerReflectionInfo",
+        "BidiStream",
+    ],
+];
+
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed={ROOT}");
     let out = PathBuf::from(env::var("OUT_DIR")?);
@@ -69,10 +86,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         descriptors.encode_to_vec()
     };
     fs::write(out.join("descriptors.bin"), &encoded)?;
-    fs::write(
-        out.join("printers.rs"),
-        printers(&DescriptorPool::decode(encoded.as_slice())?),
-    )?;
+    let pool = DescriptorPool::decode(encoded.as_slice())?;
+    fs::write(out.join("printers.rs"), printers(&pool))?;
+    fs::write(out.join("methods.rs"), method_table(&pool))?;
 
     let mut config = Config::new();
     config.btree_map(["."]).bytes(["."]);
@@ -96,6 +112,58 @@ fn main() -> Result<(), Box<dyn Error>> {
         .btree_map(["."])
         .build(&[".portcullis.v1"])?;
     Ok(())
+}
+
+/// Writes the table of `methods.rs`, and the function that finds a path in it.
+fn method_table(pool: &DescriptorPool) -> String {
+    let mut rows = Vec::new();
+    let mut arms = String::new();
+    let mut add = |[service, name, kind]: [&str; 3], repetition: &str| {
+        let index = rows.len();
+        arms += &format!("\"/{service}/{name}\" => &METHODS[{index}],\n");
+        rows.push(format!(
+            "Method {{ index: {index}, service: {service:?}, name: {name:?}, kind: MethodKind::{kind}, \
+             repetition: Repetition::{repetition} }},\n"
+        ));
+    };
+    for method in OTHER_METHODS {
+        add(*method, "Never");
+    }
+    for service in pool
+        .services()
+        .filter(|service| service.package_name() == "portcullis.v1")
+    {
+        for method in service.methods() {
+            add(
+                [service.full_name(), method.name(), kind(&method)],
+                &repetition(&method),
+            );
+        }
+    }
+    format!(
+        "pub static METHODS: [Method; {}] = [{}];\n\
+         fn method_at(path: &str) -> &'static Method {{ match path {{ {arms} _ => &METHODS[0] }} }}",
+        rows.len(),
+        rows.concat()
+    )
+}
+
+fn kind(method: &MethodDescriptor) -> &'static str {
+    if method.is_client_streaming() {
+        "BidiStream"
+    } else if method.is_server_streaming() {
+        "ServerStream"
+    } else {
+        "Unary"
+    }
+}
+
+fn repetition(method: &MethodDescriptor) -> String {
+    match method.input().get_field_by_name("request_id") {
+        Some(field) => format!("WithRequestId({})", field.number()),
+        None if method.options().has_field_by_name("idempotency_level") => "Harmless".to_owned(),
+        None => "Never".to_owned(),
+    }
 }
 
 /// Writes a table for the tests. It has the name of each message, and the function `print` for its generated type.

@@ -1,6 +1,7 @@
 //! The client of the public API: endpoints, API key, TLS, deadline, retries.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_model::text;
@@ -9,6 +10,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
+use super::failover::{Failover, Nodes, OwnWrites, Shared};
 use super::pb::v1::audit_client::AuditClient;
 use super::pb::v1::authenticators_client::AuthenticatorsClient;
 use super::pb::v1::bans_client::BansClient;
@@ -20,17 +22,20 @@ use super::pb::v1::operators_client::OperatorsClient;
 use super::pb::v1::rule_sets_client::RuleSetsClient;
 use super::pb::v1::sites_client::SitesClient;
 use super::pb::v1::users_client::UsersClient;
-use super::retry::Retry;
+use super::protocol::SITE_AGENT;
 
 /// Shows the audit log that a call comes from the command line.
 pub const CLI_AGENT: &str = "portcullis-cli";
+/// The limit of TCP's handshake. That of TLS, which needs the node's processor, may take twice as long.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Pings end the streams of a frozen node. They are patient, because they can wait behind data on a slow link.
+const PING_INTERVAL: Duration = Duration::from_secs(10);
+const PING_TIMEOUT: Duration = Duration::from_secs(20);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The limit for the services whose lists can exceed the default of tonic.
 const LARGE_RESPONSE_BYTES: usize = 64 << 20;
 /// A page of records has up to 1 MiB and one further record. The list of a deleted site's users can be longer.
 const SITES_RESPONSE_BYTES: usize = 16 << 20;
-const SITE_AGENT: &str = "portcullis-site";
 const SITE_CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// The centre pings every 20 seconds. So these probes are sent only while the line is down, and show soon that it is back.
 const SITE_KEEPALIVE: Duration = Duration::from_secs(25);
@@ -40,7 +45,8 @@ const SITE_KEEPALIVE_RETRIES: u32 = 5;
 /// How to connect to a cluster.
 #[derive(Clone, Default)]
 pub struct Connection {
-    /// `http://host:port` or `https://host:port`. The first one that accepts a connection is used.
+    /// `http://host:port` or `https://host:port`, all of one cluster. A call goes to the first node with a quorum, and to
+    /// the others if that one fails.
     pub endpoints: Vec<String>,
     /// An API key, which begins with `pck_`.
     pub api_key: Option<String>,
@@ -50,8 +56,8 @@ pub struct Connection {
     pub identity_pem: Option<(Vec<u8>, Vec<u8>)>,
     /// Deadline of each call; zero: ten seconds.
     pub timeout: Duration,
-    /// If set, a call that a node cannot answer yet is retried until its deadline. The function gets the reason if that takes longer than a
-    /// second. Writes to `Users` and `Authenticators` then need a request id.
+    /// With this function or with several endpoints, a call that no node can answer yet is retried until its deadline. The
+    /// function gets the reason if that takes longer than a second.
     pub on_wait: Option<fn(&str)>,
 }
 
@@ -117,66 +123,67 @@ impl tonic::service::Interceptor for Credentialed {
     }
 }
 
-type Service = InterceptedService<Retry, Credentialed>;
+type Service = InterceptedService<Failover, Credentialed>;
 
+/// A client of one cluster. Its clones share their connections, and each call sees the earlier writes of all of them.
 #[derive(Clone)]
 pub struct Client {
     service: Service,
-    endpoint: String,
+    shared: Arc<Shared>,
 }
 
 impl Client {
-    /// Connects to the first endpoint that accepts a connection.
+    /// Returns when a node can be used. It fails if none answers within the timeout.
     pub async fn connect(connection: &Connection) -> Result<Self, ClientError> {
-        Self::connect_with(connection, Ok).await
+        let credentialed = Credentialed::new(connection)?;
+        let prepare = |url: &str| {
+            let endpoint = endpoint(connection, url, CONNECT_TIMEOUT)?;
+            Ok(endpoint
+                .http2_keep_alive_interval(PING_INTERVAL)
+                .keep_alive_timeout(PING_TIMEOUT))
+        };
+        let nodes = Nodes::connect(&connection.endpoints, prepare, credentialed.timeout).await?;
+        Ok(Self::new(nodes, connection, credentialed))
     }
 
-    /// Like [`Self::connect`], for a site on a slow line. Its token takes the place of the API key.
+    /// Like [`Self::connect`], for a site on a slow link. Its token takes the place of the API key. Health checks would cost more
+    /// traffic than the copy, so this client stays with the best node, and the site connects again after an error.
     pub async fn connect_as_site(connection: &Connection) -> Result<Self, ClientError> {
-        let for_slow_line = |endpoint: Endpoint| {
-            endpoint
-                .connect_timeout(SITE_CONNECT_TIMEOUT)
+        let credentialed = Credentialed::new(connection)?;
+        let prepare = |url: &str| {
+            endpoint(connection, url, SITE_CONNECT_TIMEOUT)?
                 .tcp_keepalive(Some(SITE_KEEPALIVE))
                 .tcp_keepalive_interval(Some(SITE_KEEPALIVE_INTERVAL))
                 .tcp_keepalive_retries(Some(SITE_KEEPALIVE_RETRIES))
                 .user_agent(SITE_AGENT)
                 .map_err(|error| invalid("user agent", &deepest_cause(&error)))
         };
-        Self::connect_with(connection, for_slow_line).await
+        let nodes = Nodes::connect(&connection.endpoints, prepare, 2 * SITE_CONNECT_TIMEOUT).await?;
+        Ok(Self::new(nodes.only_best(), connection, credentialed))
     }
 
-    async fn connect_with(
-        connection: &Connection,
-        adjust: fn(Endpoint) -> Result<Endpoint, ClientError>,
-    ) -> Result<Self, ClientError> {
-        let credentialed = Credentialed::new(connection)?;
-        let mut last = invalid("endpoints", "the list is empty");
-        for url in &connection.endpoints {
-            match adjust(endpoint(connection, url)?)?.connect().await {
-                Ok(channel) => {
-                    let retry = Retry {
-                        channel,
-                        timeout: credentialed.timeout,
-                        on_wait: connection.on_wait,
-                    };
-                    return Ok(Self {
-                        service: InterceptedService::new(retry, credentialed),
-                        endpoint: url.clone(),
-                    });
-                }
-                Err(e) => {
-                    last = ClientError::Unreachable {
-                        endpoint: shown_address(url).to_owned(),
-                        why: deepest_cause(&e),
-                    }
-                }
-            }
+    fn new(nodes: Nodes, connection: &Connection, credentialed: Credentialed) -> Self {
+        let shared = Arc::new(Shared {
+            nodes,
+            own_writes: OwnWrites::default(),
+            timeout: credentialed.timeout,
+            on_wait: connection.on_wait,
+        });
+        Self {
+            service: InterceptedService::new(Failover(Arc::clone(&shared)), credentialed),
+            shared,
         }
-        Err(last)
     }
 
+    /// Lets the next calls see the writes of other clients too, such as those of the previous command of a script.
+    /// A node that has long been without a quorum answers with what it has.
+    pub fn see_earlier_writes(&self) {
+        self.shared.own_writes.require_latest();
+    }
+
+    /// The endpoint that gets the next call.
     pub fn endpoint(&self) -> &str {
-        &self.endpoint
+        self.shared.nodes.best_url()
     }
 
     pub fn login(&self) -> LoginClient<Service> {
@@ -224,18 +231,20 @@ impl Client {
     }
 }
 
-fn endpoint(connection: &Connection, url: &str) -> Result<Endpoint, ClientError> {
+fn endpoint(connection: &Connection, url: &str, connect_timeout: Duration) -> Result<Endpoint, ClientError> {
     let name = format!("endpoint `{}`", shown_address(url));
     let invalid_url = |e: tonic::transport::Error| invalid(&name, &deepest_cause(&e));
     let endpoint = Endpoint::from_shared(url.to_owned())
         .map_err(invalid_url)?
         .user_agent(CLI_AGENT)
         .map_err(invalid_url)?
-        .connect_timeout(CONNECT_TIMEOUT)
+        .connect_timeout(connect_timeout)
         .tcp_nodelay(true);
     match endpoint.uri().scheme_str() {
         Some("http") => Ok(endpoint),
-        Some("https") => endpoint.tls_config(tls(connection)?).map_err(invalid_url),
+        Some("https") => endpoint
+            .tls_config(tls(connection)?.timeout(connect_timeout.saturating_mul(2)))
+            .map_err(invalid_url),
         _ => Err(invalid(&name, "it must begin with `http://` or `https://`")),
     }
 }
@@ -259,7 +268,7 @@ fn tls(connection: &Connection) -> Result<ClientTlsConfig, ClientError> {
     Ok(config.identity(Identity::from_pem(cert.as_str(), key.as_str())))
 }
 
-fn invalid(what: &str, why: &str) -> ClientError {
+pub(super) fn invalid(what: &str, why: &str) -> ClientError {
     ClientError::Invalid {
         what: what.to_owned(),
         why: why.to_owned(),
@@ -272,7 +281,7 @@ mod tests {
 
     use tonic::service::Interceptor as _;
 
-    use super::{Client, ClientError, Connection, Credentialed};
+    use super::{Client, Connection, Credentialed};
 
     fn connection(endpoints: &[&str]) -> Connection {
         Connection {
@@ -300,21 +309,6 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_second_endpoint_is_used_when_the_first_is_down() {
-        let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let dead = format!("http://{}", closed.local_addr().unwrap());
-        drop(closed);
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let alive = format!("http://{}", listener.local_addr().unwrap());
-        assert!(Client::connect(&connection(&[&dead, &alive])).await.is_ok());
-        let error = Client::connect(&connection(&[&dead])).await.err().unwrap();
-        assert!(
-            matches!(&error, ClientError::Unreachable { endpoint, .. } if *endpoint == dead),
-            "{error}"
-        );
-    }
-
-    #[tokio::test]
     async fn an_endpoint_without_a_scheme_is_named_in_the_error() {
         let error = Client::connect(&connection(&["127.0.0.1:7600"])).await.err().unwrap();
         assert!(error.to_string().contains("`127.0.0.1:7600`"), "{error}");
@@ -330,11 +324,11 @@ mod tests {
             identity_pem: Some((saved(own.cert.pem()), saved(own.signing_key.serialize_pem()))),
             ..Connection::default()
         };
-        assert!(super::endpoint(&connection, "https://localhost").is_ok());
+        assert!(super::endpoint(&connection, "https://localhost", Duration::MAX).is_ok());
         connection.ca_pem = Some(own.cert.der().to_vec());
-        let error = super::endpoint(&connection, "https://localhost").unwrap_err();
+        let error = super::endpoint(&connection, "https://localhost", Duration::MAX).unwrap_err();
         assert!(error.to_string().starts_with("CA certificate: it is DER"), "{error}");
-        let error = super::endpoint(&connection, "grpc://ann:hush@localhost").unwrap_err();
+        let error = super::endpoint(&connection, "grpc://ann:hush@localhost", Duration::MAX).unwrap_err();
         assert!(!error.to_string().contains("hush"), "{error}");
     }
 }

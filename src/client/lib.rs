@@ -4,11 +4,13 @@ pub mod pb;
 
 mod batch_counts;
 mod client;
+mod failover;
 mod import_losses;
+mod methods;
 mod protocol;
 mod redaction;
-mod retry;
 
 pub use self::client::{CLI_AGENT, Client, ClientError, Connection};
-pub use self::protocol::QUORUM_HEALTH;
-pub use self::retry::CLIENT_STREAMS;
+pub use self::failover::Failover;
+pub use self::methods::{CLIENT_STREAMS, METHODS, Method, MethodKind, Repetition};
+pub use self::protocol::{MinRevision, QUORUM_HEALTH, REVISION_HEADER, SITE_AGENT, grpc_timeout};

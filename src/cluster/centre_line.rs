@@ -8,10 +8,9 @@ use portcullis_client::pb::v1::{
 };
 use portcullis_client::{Client, ClientError, Connection};
 use portcullis_model::text::{deepest_cause, first_chars, printable, shown_address};
-use tokio::time::timeout;
 use tonic::{Code, Request, Response, Status};
 
-/// The time for a handshake, and for a poll beyond its wait.
+/// The time for a poll beyond its wait.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// The largest record takes about half of this time on 32 kbit/s. The probes of TCP notice a dead line much earlier.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -38,49 +37,39 @@ pub struct CentreLine {
 }
 
 impl CentreLine {
-    /// Connects to the only endpoint of `connection`.
+    /// Connects to the first endpoint whose node has a quorum, or else to the first that answers.
     pub async fn connect(connection: &Connection) -> Result<Self, LineError> {
-        let unreachable = |why: &str| LineError::Unreachable {
-            endpoint: shown_address(connection.endpoints.first().map_or("", String::as_str)).to_owned(),
-            why: shown(why),
-        };
-        match timeout(PATIENCE, Client::connect_as_site(connection)).await {
-            Ok(Ok(client)) => Ok(Self { client }),
-            Ok(Err(ClientError::Unreachable { why, .. })) => Err(unreachable(&why)),
-            Ok(Err(error @ ClientError::Invalid { .. })) => Err(LineError::Invalid(error.to_string())),
-            Err(_) => Err(unreachable("no handshake in time")),
+        match Client::connect_as_site(connection).await {
+            Ok(client) => Ok(Self { client }),
+            Err(ClientError::Unreachable { endpoint, why }) => Err(LineError::Unreachable {
+                endpoint,
+                why: shown(&why),
+            }),
+            Err(error @ ClientError::Invalid { .. }) => Err(LineError::Invalid(error.to_string())),
         }
     }
 
     pub async fn poll(&self, request: PollSiteRequest) -> Result<PollSiteResponse, LineError> {
         let limit = Duration::from_millis(request.wait_ms) + PATIENCE;
-        self.answer(limit, self.client.sites().poll(within(limit, request)))
-            .await
+        self.answer(self.client.sites().poll(within(limit, request))).await
     }
 
     pub async fn fetch(&self, request: FetchRecordsRequest) -> Result<FetchRecordsResponse, LineError> {
         let request = within(PAGE_TIMEOUT, request);
-        self.answer(PAGE_TIMEOUT, self.client.sites().fetch(request)).await
+        self.answer(self.client.sites().fetch(request)).await
     }
 
     pub async fn report_logins(&self, request: ReportLoginsRequest) -> Result<(), LineError> {
         let request = within(PAGE_TIMEOUT, request);
-        self.answer(PAGE_TIMEOUT, self.client.sites().report_logins(request))
-            .await?;
+        self.answer(self.client.sites().report_logins(request)).await?;
         Ok(())
     }
 
-    /// The deadline of tonic ends with the head of a response, so the body gets one here.
-    async fn answer<T>(
-        &self,
-        limit: Duration,
-        call: impl Future<Output = Result<Response<T>, Status>>,
-    ) -> Result<T, LineError> {
+    async fn answer<T>(&self, call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, LineError> {
         let endpoint = shown_address(self.client.endpoint()).to_owned();
-        let status = match timeout(limit, call).await {
-            Ok(Ok(response)) => return Ok(response.into_inner()),
-            Ok(Err(status)) => status,
-            Err(_) => Status::deadline_exceeded("no answer in time"),
+        let status = match call.await {
+            Ok(response) => return Ok(response.into_inner()),
+            Err(status) => status,
         };
         let why = match std::error::Error::source(&status) {
             Some(source) => deepest_cause(source),

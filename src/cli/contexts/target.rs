@@ -40,6 +40,16 @@ pub(in crate::cli) struct TargetCluster {
 }
 
 impl TargetCluster {
+    /// The endpoints of `dev` can follow the default one. They belong to another cluster, to which a call must not fail over.
+    pub(in crate::cli) fn endpoints_of_one_cluster(&self) -> Vec<String> {
+        let mut endpoints = self.context.endpoints.clone();
+        let default_listens = || std::net::TcpStream::connect(DEFAULT_ENDPOINT.trim_start_matches("http://")).is_ok();
+        if self.origin == EndpointOrigin::Default && endpoints.len() > 1 && default_listens() {
+            endpoints.truncate(1);
+        }
+        endpoints
+    }
+
     /// `given` is what flags and variables say, and `name` the context that they name.
     pub(in crate::cli) fn find(given: ClusterContext, name: Option<&str>, ignores_dev: bool) -> anyhow::Result<Self> {
         let is_complete = name.is_none() && !given.endpoints.is_empty() && given.api_key.is_some();

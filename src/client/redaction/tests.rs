@@ -45,6 +45,7 @@ const PRINTED_FIELDS: &[&str] = &[
     "ImportReport.passwords_for",
     "MembershipResponse.deleted_keys",
     "NodeReport.root_key_error",
+    "RefusedKey.key_id",
     "RotateRootKeyResponse.secrets_to_change",
     "Site.secrets_of",
     // These name an algorithm.

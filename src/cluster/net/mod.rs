@@ -13,8 +13,8 @@ pub use self::activity::{ConnectionTrust, PeerRank};
 pub use self::connections::{CertificateStatus, ConnectionLimits, Connections, LimitedConnections};
 pub use self::http::{
     BodyDeadline, ClientCertificate, ConnectionEnd, HttpSettings, IsTls, Port, PortLimits, PortRoutes, PortTls,
-    RequestBody, Serving, TrustedProxies, client_address, grpc_timeout, limit_request_body, secret_digest,
-    single_response, take_single_message,
+    RequestBody, Serving, TrustedProxies, client_address, limit_request_body, secret_digest, single_response,
+    take_single_message,
 };
 pub use self::listen::listen;
 pub use self::peer_tls::{NodeCertificate, NodeKey, PeerTls};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use portcullis_client::grpc_timeout;
 use portcullis_client::pb::v1;
 use portcullis_cluster::ReadRequirement;
-use portcullis_cluster::net::grpc_timeout;
 use portcullis_model::auth::{
     Access, Action, Credentials, LoginOutcome, LoginStep, LoginTrace, Permission, Reason, RequestedNamespace, Secret,
     StepVerdict, groups_in,

@@ -1,6 +1,7 @@
 //! Sites with real nodes. `adapters/mosquitto_sites.rs` adds a broker and a thin line.
 
 mod broken_answers;
+mod failover;
 mod files;
 mod life;
 mod offline;

@@ -14,7 +14,7 @@ mod whole_call;
 mod tests;
 
 pub use self::body::{BodyDeadline, limit_request_body};
-pub use self::connection::{ClientCertificate, ConnectionEnd, IsTls, client_address, grpc_timeout};
+pub use self::connection::{ClientCertificate, ConnectionEnd, IsTls, client_address};
 pub use self::forwarded::TrustedProxies;
 pub use self::last_secret::secret_digest;
 pub use self::port::{HttpSettings, Port, PortLimits, PortTls, Serving};

@@ -40,18 +40,16 @@ struct CentreCredentials {
     key_pem: String,
 }
 
-/// One connection for each node of the centre.
-pub(super) fn connections(endpoints: &[String], credentials: &SecretText) -> Vec<Connection> {
+pub(super) fn connection(endpoints: &[String], credentials: &SecretText) -> Connection {
     let credentials: CentreCredentials = serde_json::from_str(credentials.expose()).unwrap_or_default();
     let bytes = |pem: &str| non_empty(pem).map(|pem| pem.as_bytes().to_vec());
-    let connection = |endpoint: &String| Connection {
-        endpoints: vec![endpoint.clone()],
+    Connection {
+        endpoints: endpoints.to_vec(),
         api_key: Some(credentials.token.clone()),
         ca_pem: bytes(&credentials.ca_pem),
         identity_pem: bytes(&credentials.cert_pem).zip(bytes(&credentials.key_pem)),
         ..Connection::default()
-    };
-    endpoints.iter().map(connection).collect()
+    }
 }
 
 fn is_endpoint(text: &str) -> bool {
@@ -112,12 +110,12 @@ async fn ask_centre(command: &command::Follow) -> Result<pb::ScopeState, LineErr
         is_test: true,
         ..pb::PollSiteRequest::default()
     };
-    let asked = connections(&command.endpoints, &command.credentials)
-        .into_iter()
-        .map(|connection| {
-            let test = test.clone();
-            Box::pin(async move { CentreLine::connect(&connection).await?.poll(test).await })
-        });
+    // A node can lack a token that was just created, so each one is asked.
+    let asked = command.endpoints.chunks(1).map(|endpoint| {
+        let connection = connection(endpoint, &command.credentials);
+        let test = test.clone();
+        Box::pin(async move { CentreLine::connect(&connection).await?.poll(test).await })
+    });
     let (response, _others) = futures_util::future::select_ok(asked).await?;
     Ok(response.scope.unwrap_or_default())
 }

@@ -14,7 +14,7 @@ use portcullis_store::sites::{CopyDraft, CopyState, Following, StagedChange};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::feed::{MAX_WAIT, millis};
-use super::follow::connections;
+use super::follow::connection;
 use super::logins::LoginReports;
 use super::pages::FIRST_PAGE_BYTES;
 use crate::admin::error::AdminError;
@@ -89,10 +89,10 @@ pub(super) struct Follower<'a> {
 impl<'a> Follower<'a> {
     /// Returns only if a write at the site fails.
     pub(super) async fn run(admin: &'a Admin, following: Following, report_interval: Duration) {
-        let mut nodes = connections(&following.endpoints, &admin.store.centre_credentials(&following));
+        let mut centre = connection(&following.endpoints, &admin.store.centre_credentials(&following));
         // The sites spread over the nodes of the centre.
-        let spread = random_below(nodes.len() as u64) as usize;
-        nodes.rotate_left(spread);
+        let spread = random_below(centre.endpoints.len() as u64) as usize;
+        centre.endpoints.rotate_left(spread);
         let store = admin.store.clone();
         let mut follower = Self {
             admin,
@@ -108,8 +108,8 @@ impl<'a> Follower<'a> {
             following,
         };
 
-        for node in nodes.iter().cycle() {
-            let noted = match follower.use_node(node).await {
+        while !centre.endpoints.is_empty() {
+            let noted = match follower.use_node(&centre).await {
                 Ok(()) => Ok(()),
                 Err(RoundError::Line(why) | RoundError::Refused { why, .. }) => follower.note_problem(why).await,
                 Err(RoundError::Stuck(why)) => {
@@ -118,6 +118,8 @@ impl<'a> Follower<'a> {
                 }
                 Err(error @ RoundError::Write(_)) => Err(error),
             };
+            // A node with a quorum can fail too, so another one comes first now.
+            centre.endpoints.rotate_left(1);
             back_off(follower.backoff).await;
             follower.backoff = MAX_BACKOFF.min(follower.backoff * 2);
             if let Err(RoundError::Write(error)) = noted {
@@ -127,8 +129,8 @@ impl<'a> Follower<'a> {
     }
 
     /// Returns when another node of the centre should be tried.
-    async fn use_node(&mut self, node: &Connection) -> Result<(), RoundError> {
-        let line = CentreLine::connect(node).await?;
+    async fn use_node(&mut self, centre: &Connection) -> Result<(), RoundError> {
+        let line = CentreLine::connect(centre).await?;
         self.is_new_line = true;
         let mut ticks = interval(MIN_ROUND);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
