@@ -111,6 +111,17 @@ tests:
       - { expr: 'count(ALERTS{alertname="PortcullisBrokerUndecided"})', eval_time: 88m, exp_samples: [] }
   - interval: 1m
     input_series:
+      - { series: 'portcullis_refused_keys_total{job="portcullis",instance="n1"}', values: 0+1x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisKeyRefused",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  # An operator mistypes a key once.
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_refused_keys_total{job="portcullis",instance="n1"}', values: 0x85 1x5 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisKeyRefused"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
       - { series: 'portcullis_hash_jobs_total{job="portcullis",instance="n1",result="refused"}', values: 0+5x90 }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="PortcullisHashingSaturated",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }

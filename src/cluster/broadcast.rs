@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use portcullis_client::pb::peer::v1::{AuditStatus, BulkReport, ImportReport, UndecidedRequests, node_response};
+use portcullis_client::pb::peer::v1::{
+    AuditStatus, BulkReport, ImportReport, RefusedKey, UndecidedRequests, node_response,
+};
 use portcullis_client::pb::v1::Hashing;
 use portcullis_model::auth::{AuthenticatorReport, BoxFuture, LoginActivity};
 
@@ -21,6 +23,10 @@ pub trait NodeServices: Send + Sync {
     fn audit(&self) -> AuditStatus;
 
     fn undecided(&self) -> Vec<UndecidedRequests> {
+        Vec::new()
+    }
+
+    fn refused_keys(&self) -> Vec<RefusedKey> {
         Vec::new()
     }
 

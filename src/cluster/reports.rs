@@ -365,6 +365,7 @@ impl Inner {
             activity: encode(&activity).unwrap_or_default(),
             login_details: encode(&activity.details()).unwrap_or_default(),
             denied_topics: encode(&activity.topics).unwrap_or_default(),
+            refused_keys: self.services.refused_keys(),
             undecided: self.services.undecided(),
             hashes_per_minute: self.services.hashes_per_minute(),
             adapters_url: Some(self.services.adapters_url()),

@@ -206,6 +206,16 @@ fn worst_warning(health: &ClusterHealth, nodes: &[NodeStatus], backends: &[Authe
             return Some(format!("The disk of {} is almost full.", node_name(node.id)));
         }
     }
+    let reports = nodes.iter().filter(|node| node.answered).flat_map(|node| &node.report);
+    if let Some(refused) = reports
+        .flat_map(|report| &report.refused_keys)
+        .max_by_key(|refused| refused.count)
+    {
+        return Some(format!(
+            "An API key from {} was refused (see Cluster).",
+            refused.address
+        ));
+    }
     if let Some(chain) = health.closed_chains.first() {
         return Some(format!("Chain {chain} denies every client."));
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use portcullis_backends::Reconciler;
 use portcullis_client::pb::peer::v1::AuditStatus;
-use portcullis_client::pb::peer::v1::UndecidedRequests;
+use portcullis_client::pb::peer::v1::{RefusedKey, UndecidedRequests};
 use portcullis_cluster::{
     BulkReport, Hashing, ImportReport, NodeRequest, NodeResponse, NodeServices, TypedRequest as _, blocking_io,
 };
@@ -150,6 +150,10 @@ impl NodeServices for LocalNode {
 
     fn undecided(&self) -> Vec<UndecidedRequests> {
         self.log.undecided.report(self.clock.instant())
+    }
+
+    fn refused_keys(&self) -> Vec<RefusedKey> {
+        self.log.refused_keys.report(self.clock.instant())
     }
 
     fn hashes_per_minute(&self) -> u64 {

@@ -79,7 +79,7 @@ impl Node {
         services: GuardedServices,
         pages: AppState,
     ) -> Result<Serving, NodeError> {
-        let monitoring = telemetry::routes(self.metric_sources(connections.clone(), services.admin().clone()));
+        let monitoring = telemetry::routes(self.metric_sources(connections.clone(), &services));
         let mut routes = monitoring.clone();
 
         // JSON must be no way around the client certificates that the gRPC port demands.
@@ -100,7 +100,8 @@ impl Node {
             .map_err(start_error("cannot use `http.tls`"))
     }
 
-    fn metric_sources(&self, connections: Connections, admin: Admin) -> telemetry::Sources {
+    fn metric_sources(&self, connections: Connections, services: &GuardedServices) -> telemetry::Sources {
+        let admin = services.admin().clone();
         let login = &self.login;
         let caches = login.caches.clone();
         let centre = admin.clone();
@@ -109,6 +110,8 @@ impl Node {
             logins: login.metrics.clone(),
             store: self.store.clone(),
             authorizations: login.authorizations.clone(),
+            calls: services.calls(),
+            refused_keys: login.log.refused_keys.clone(),
             undecided: login.log.undecided.clone(),
             readmissions: login.log.readmissions.clone(),
             remembered: Arc::new(move || caches.counts()),

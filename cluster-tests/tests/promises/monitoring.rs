@@ -69,7 +69,7 @@ async fn metrics_are_valid_and_match_the_logins() -> Result<()> {
     let values = regex::Regex::new(r#"="[^"]*"| [^ ]*$"#)?;
     for sample in body
         .lines()
-        .filter(|line| line.contains('{') && !line.contains("_duration_"))
+        .filter(|line| line.contains('{') && !line.contains("_duration_") && !line.contains("_handling_"))
     {
         let series = values.replace_all(sample, "");
         ensure!(

@@ -45,8 +45,23 @@ async fn a_leader_in_the_minority_refuses_writes_while_the_majority_continues() 
         );
     }
     let new = cluster.leader_among(&others).await?;
-    let ada = create_user(&cluster.client(new).await?, "ada", "lovelace").await?;
-    stock_clients_can_avoid_the_node(&cluster, old, ada.revision).await?;
+    let created = cluster
+        .client(new)
+        .await?
+        .users()
+        .create(new_user("ada", "lovelace", ""))
+        .await?;
+    let revision = created.get_ref().revision;
+    stock_clients_can_avoid_the_node(&cluster, old, revision).await?;
+    assert!(
+        created
+            .metadata()
+            .get("portcullis-revision")
+            .unwrap()
+            .to_str()?
+            .parse::<u64>()?
+            >= revision
+    );
     let linearizable = login_linearizable(&minority, "ada", "lovelace")
         .await
         .expect_err("there is no quorum");
@@ -70,6 +85,15 @@ async fn the_node_says_that_it_is_cut_off(cluster: &Cluster, isolated: u64) -> R
     wait_for_output(&shell, "status", "Ask the other nodes first").await?;
     wait_for_output(&shell, "denials", "No quorum").await?;
 
+    // The cut-off node comes first among the endpoints.
+    let endpoints = cluster.connection_to_all(isolated)?.endpoints.join(",");
+    let variables = [
+        ("PORTCULLIS_ENDPOINT", &*endpoints),
+        ("PORTCULLIS_API_KEY", cluster.api_key()),
+    ];
+    let found = run(&["--timeout", "30s", "user", "get", "ada"], &variables, "").await?;
+    assert!(found.status.success(), "{found:?}");
+
     let members = list_nodes(&cluster.client(cluster.others(isolated)[0]).await?).await?;
     let former = members.nodes.iter().find(|node| node.id == isolated).unwrap();
     assert_ne!(former.role(), v1::NodeRole::Leader);
@@ -83,6 +107,18 @@ async fn stock_clients_can_avoid_the_node(cluster: &Cluster, isolated: u64, miss
         .await
         .unwrap_err();
     assert_eq!((refused.code(), &*reason_of(&refused)), (Code::Unavailable, "STALE"));
+    let mut request = tonic::Request::new(credentials("ada", "lovelace"));
+    request
+        .metadata_mut()
+        .insert("portcullis-min-revision", missed_revision.into());
+    let refused = cluster
+        .client(isolated)
+        .await?
+        .login()
+        .authenticate(request)
+        .await
+        .unwrap_err();
+    assert_eq!(reason_of(&refused), "NO_QUORUM");
     for id in cluster.ids() {
         assert!(is_serving(cluster, id, "portcullis.v1.Login").await?);
         wait_for("only the majority to have a quorum", async || {

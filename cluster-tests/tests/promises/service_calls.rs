@@ -1,14 +1,14 @@
 //! What a service that calls gRPC gets from a node, and what operators see of its calls.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use cluster_tests::browser::{PASSWORD, WebClient};
 use cluster_tests::calls::{
-    BUILT_IN, authenticate, create_authenticator, create_scram_with_user, create_user, credentials, ensure_account,
-    get_user, is_allowed, message, reason_of,
+    BUILT_IN, authenticate, create_authenticator, create_operator, create_scram_with_user, create_user, credentials,
+    ensure_account, get_user, is_allowed, login, message, reason_of,
 };
 use cluster_tests::ports::PortBlock;
 use cluster_tests::scram::Exchange;
-use cluster_tests::{Cluster, node_binary};
+use cluster_tests::{Cluster, node_binary, wait_for};
 use portcullis::wire::pb::v1;
 use serde_json::json;
 use tonic::Code;
@@ -118,5 +118,72 @@ async fn only_the_password_that_the_form_suggests_gets_the_fast_hash() -> Result
         assert_eq!(get_user(&client, name).await?.hash, hash, "{name}");
         assert!(is_allowed(&client, name, password).await?);
     }
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_call_is_counted_by_its_status_and_a_refused_key_is_reported() -> Result<()> {
+    let cluster = Cluster::start(node_binary!(), 1).await?;
+    let client = cluster.client(1).await?;
+    let shell = Shell::new(&cluster, 1)?;
+    let key = create_operator(&client, "shop", v1::Role::Client).await?.api_key;
+    let service = cluster.client_with_key(1, Some(key.clone())).await?;
+    login(&service, "ada", "pw").await?;
+    login(&service, &"a".repeat(20_000), "pw").await.unwrap_err();
+    let oversized = login(&service, &"a".repeat(2 << 20), "pw").await.unwrap_err();
+    let ended = service.login().authenticate_stream(tokio_stream::empty()).await?;
+    assert!(ended.into_inner().message().await?.is_none());
+    drop(
+        service
+            .login()
+            .watch_revocations(v1::WatchRevocationsRequest::default())
+            .await?,
+    );
+    shell.text("operator delete shop").await?;
+    for _ in 0..3 {
+        login(&service, "ada", "pw").await.unwrap_err();
+    }
+
+    let url = format!("http://{}", cluster.node(1)?.http);
+    let labels = r#"grpc_type="unary",grpc_service="portcullis.v1.Login",grpc_method="Authenticate""#;
+    wait_for("the counts", async || {
+        let metrics = reqwest::get(format!("{url}/metrics")).await?.text().await?;
+        for sample in [
+            &*format!("grpc_server_started_total{{{labels}}} 6"),
+            &format!("grpc_server_handling_seconds_count{{{labels}}} 6"),
+            &format!(r#"grpc_server_handled_total{{{labels},grpc_code="OK"}} 1"#),
+            r#""Authenticate",grpc_code="InvalidArgument"} 1"#,
+            r#""Authenticate",grpc_code="OutOfRange"} 1"#,
+            r#""Authenticate",grpc_code="Unauthenticated"} 3"#,
+            r#""AuthenticateStream",grpc_code="OK"} 1"#,
+            r#""WatchRevocations",grpc_code="Canceled"} 1"#,
+            "portcullis_refused_keys_total 3",
+        ] {
+            ensure!(
+                metrics.lines().any(|line| line.ends_with(sample)),
+                "{sample} is missing"
+            );
+        }
+        Ok(Some(()))
+    })
+    .await?;
+    assert_eq!(
+        (oversized.code(), &*reason_of(&oversized)),
+        (Code::OutOfRange, "TOO_LARGE")
+    );
+
+    let warning = "3 calls from 127.0.0.1 were refused, because the key is deleted";
+    assert_eq!(wait_for_output(&shell, "status", warning).await?, Some(0));
+    ensure_account(&client, "vera", v1::Role::Viewer, PASSWORD).await?;
+    let web = WebClient::new(url)?.sign_in("vera", PASSWORD).await?;
+    assert!(
+        web.get("/")
+            .await?
+            .body
+            .contains("An API key from 127.0.0.1 was refused")
+    );
+    assert!(web.get("/cluster").await?.body.contains(warning));
+    cluster.wait_for_log(1, "request refused").await?;
+    assert!(!cluster.node(1)?.log().contains(&key));
     cluster.passed()
 }

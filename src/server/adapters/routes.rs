@@ -179,6 +179,14 @@ impl Adapters {
             )
         };
         self.record_refusal(adapter.name(), caller, request, why);
+        if code != Code::Unavailable {
+            let key_id = caller.map(|caller| caller.id.as_str());
+            let address = client_address(request.extensions());
+            self.login
+                .log
+                .refused_keys
+                .add(key_id, address, self.login.clock.instant());
+        }
         if is_grpc {
             Status::new(code, why).into_http()
         } else {

@@ -61,6 +61,7 @@ pub use self::nodes::settings::SettingsView;
 pub use self::nodes::status::{ClusterStatus, StatusRow};
 pub use self::operators::accounts::AccountPatch;
 pub use self::operators::api_keys::NewOperator;
+pub(crate) use self::operators::api_keys::shown_key_id;
 pub use self::operators::invitations::{Invitation, invitation_link};
 pub use self::operators::key_limits::{KeyLimits, certificate_fingerprint, key_scope};
 pub use self::operators::second_factor::Enrolment;

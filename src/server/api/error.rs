@@ -45,6 +45,25 @@ pub(super) fn unauthenticated(message: &str) -> Status {
     status(Code::Unauthenticated, "UNAUTHENTICATED", message)
 }
 
+/// Gives a reason to the errors with which tonic refuses a message before a service sees it.
+pub(super) fn add_missing_reason(headers: &mut http::HeaderMap) {
+    if headers.contains_key(Status::GRPC_STATUS_DETAILS) {
+        return;
+    }
+    let Some(bare) = Status::from_header_map(headers) else {
+        return;
+    };
+    let reason = match bare.code() {
+        Code::OutOfRange | Code::ResourceExhausted => "TOO_LARGE",
+        Code::Internal => "INTERNAL",
+        Code::Unimplemented => "UNIMPLEMENTED",
+        _ => return,
+    };
+    let whole = with_details(bare.code(), reason, bare.message(), vec![], ErrorDetails::new());
+    // The message comes from a header, so it fits one.
+    let _valid = whole.add_header(headers);
+}
+
 fn with_details(
     code: Code,
     reason: &str,

@@ -1,11 +1,12 @@
 //! Finds the caller of each call, and refuses what the table of `admin` forbids before a service reads the request.
 
 use std::fmt::Display;
+use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt as _};
 use http::header::{AUTHORIZATION, USER_AGENT};
 use http::{HeaderMap, Request, Response};
-use portcullis_client::{CLI_AGENT, CLIENT_STREAMS};
+use portcullis_client::{CLI_AGENT, CLIENT_STREAMS, SITE_AGENT};
 use portcullis_cluster::Cluster;
 use portcullis_cluster::net::{RequestBody, client_address, limit_request_body};
 use portcullis_store::Role;
@@ -14,9 +15,11 @@ use tonic_types::StatusExt as _;
 
 use super::convert::role;
 use super::error::{permission_denied, status, unauthenticated};
+use super::own_writes;
 use super::server::Services;
 use crate::admin::{self, Caller};
 use crate::audit::{self, AuditClass, AuditEvent, AuditOutcome};
+use crate::login::LoginLog;
 
 /// The largest request of a method that needs no API key.
 pub const PUBLIC_REQUEST_BYTES: usize = 16 << 10;
@@ -43,6 +46,7 @@ pub struct Interface(pub &'static str);
 pub(super) struct Guard {
     pub(super) admin: admin::Admin,
     pub(super) cluster: Cluster,
+    pub(super) log: Arc<LoginLog>,
 }
 
 impl Guard {
@@ -54,7 +58,8 @@ impl Guard {
         let find_caller = |key: &str| self.admin.authenticate_request(key, request.extensions());
         let name = |id: &str| self.admin.event_by(id).actor;
         let policy = admin::Policy::of_method(method(path));
-        if path.starts_with("/grpc.health.") {
+        // Our own client moves to another node at once, so a node that stops need not wait for it.
+        if path.starts_with("/grpc.health.") && !has_agent(headers, CLI_AGENT) && !has_agent(headers, SITE_AGENT) {
             self.cluster.note_health_check();
         }
         if policy.is_some_and(admin::Policy::is_for_sites)
@@ -66,13 +71,17 @@ impl Guard {
             return Box::pin(pass_on(None, request, next)).await;
         }
         let class = policy.map_or(AuditClass::Unrecorded, |policy| policy.class);
+        let is_behind = own_writes::must_catch_up(&self.cluster, class, &request);
         let (checked, actor) = match authorize(path, policy, headers, find_caller, name, || self.cluster.ready()) {
-            Ok(caller) if class == AuditClass::Unrecorded => return pass_on(caller, request, next).await,
+            Ok(caller) if class == AuditClass::Unrecorded && !is_behind => return pass_on(caller, request, next).await,
             Ok(caller) => {
                 let checked = policy.map_or(Ok(()), |policy| self.admin.check_node_for(policy, caller.as_ref()));
                 (checked.map_err(Status::from), caller)
             }
-            Err(status) => (Err(status), bearer(headers).and_then(find_caller)),
+            Err(status) => {
+                self.note_refusal(&request, &status);
+                (Err(status), bearer(headers).and_then(find_caller))
+            }
         };
         let event = AuditEvent {
             method: method(path).to_owned(),
@@ -87,7 +96,10 @@ impl Guard {
         };
         let call = async {
             let response = match checked {
-                Ok(()) => pass_on(actor, request, next).await,
+                Ok(()) => {
+                    self.pass_on_with_revisions(class, is_behind, actor, request, next)
+                        .await
+                }
                 Err(status) => status.into_http(),
             };
             audit::annotate(|event| set_outcome(event, response.headers()));
@@ -96,14 +108,67 @@ impl Guard {
         // The call is boxed, so that the future of a login stays small.
         Box::pin(self.admin.audit.record_call(class, event, call)).await
     }
+
+    async fn pass_on_with_revisions(
+        &self,
+        class: AuditClass,
+        is_behind: bool,
+        caller: Option<Caller>,
+        request: Request<RequestBody>,
+        next: &Services,
+    ) -> Response<RequestBody> {
+        // A stranger can neither cause work for the leader nor learn the revision.
+        let has_key = caller.is_some();
+        if has_key
+            && is_behind
+            && let Err(error) = Box::pin(self.admin.ensure_linearizable()).await
+        {
+            return Status::from(error).into_http();
+        }
+        let is_change = class == AuditClass::Change;
+        let is_stream = CLIENT_STREAMS.contains(&request.uri().path());
+        let mut response = pass_on(caller, request, next).await;
+        if has_key && (is_change || is_behind) {
+            own_writes::add_revision(&self.cluster, &mut response);
+        }
+        if is_change && is_stream && !response.headers().contains_key(Status::GRPC_STATUS) {
+            return response.map(|body| own_writes::with_final_revision(self.cluster.clone(), body));
+        }
+        response
+    }
+
+    /// Tells operators of an invalid key, and of a program that cannot check logins. Other refusals are only in the audit log.
+    fn note_refusal(&self, request: &Request<RequestBody>, refusal: &Status) {
+        let key = bearer(request.headers());
+        let name = method(request.uri().path());
+        let asks_for_decision = name.starts_with("Login/Authenticate") || name.starts_with("Login/Authorize");
+        let is_noted = match refusal.code() {
+            Code::Unauthenticated => asks_for_decision || key.is_some(),
+            Code::PermissionDenied => asks_for_decision,
+            _ => false,
+        };
+        if is_noted {
+            let now = self.admin.clock.instant();
+            let address = client_address(request.extensions());
+            self.log
+                .refused_keys
+                .add(key.and_then(admin::shown_key_id), address, now);
+            self.log.record_refusal(interface_of(request), refusal.message(), now);
+        }
+    }
+}
+
+fn has_agent(headers: &HeaderMap, name: &str) -> bool {
+    headers
+        .get(USER_AGENT)
+        .is_some_and(|agent| agent.as_bytes().starts_with(name.as_bytes()))
 }
 
 fn interface_of(request: &Request<RequestBody>) -> &'static str {
     if let Some(&Interface(name)) = request.extensions().get::<Interface>() {
         return name;
     }
-    let agent = request.headers().get(USER_AGENT);
-    if agent.is_some_and(|agent| agent.as_bytes().starts_with(CLI_AGENT.as_bytes())) {
+    if has_agent(request.headers(), CLI_AGENT) {
         "cli"
     } else {
         "grpc"
@@ -268,6 +333,20 @@ mod tests {
             .map(|name| format!("/portcullis.v1.{name}"))
             .collect();
         assert_eq!(methods, rules);
+    }
+
+    #[test]
+    fn the_client_may_repeat_every_read() {
+        for known in &portcullis_client::METHODS {
+            let path = format!("/{}/{}", known.service, known.name);
+            if admin::Policy::of_method(method(&path)).is_some_and(|policy| policy.class == AuditClass::Read) {
+                assert_eq!(
+                    known.repetition,
+                    portcullis_client::Repetition::Harmless,
+                    "{path} lacks `idempotency_level`"
+                );
+            }
+        }
     }
 
     #[test]

@@ -39,11 +39,13 @@ use tower::Service as _;
 
 use super::Settings;
 use super::convert::RpcResult;
+use super::counting::CountedCall;
 use super::guard::{Guard, PUBLIC_REQUEST_BYTES};
 use super::health::HealthApi;
 use super::login::LoginApi;
 use crate::admin::Admin;
 use crate::login::LoginService;
+use crate::telemetry::CallCounts;
 
 pub(super) const PUBLIC_SERVICES: &[&str] = &[
     login_server::SERVICE_NAME,
@@ -137,16 +139,22 @@ pub struct GuardedServices {
 struct GuardAndServices {
     guard: Guard,
     services: Services,
+    calls: Arc<CallCounts>,
 }
 
 impl GuardedServices {
     /// Checks the access of a gRPC request, and passes it to its service.
     pub fn call(&self, request: Request<RequestBody>) -> BoxFuture<'static, Response<RequestBody>> {
         let guarded = Arc::clone(&self.guarded);
+        let counted = CountedCall::begin(&guarded.calls, &request);
         Box::pin(async move {
-            let GuardAndServices { guard, services } = &*guarded;
-            guard.check(request, services).await
+            let response = guarded.guard.check(request, &guarded.services).await;
+            counted.end_with(response)
         })
+    }
+
+    pub fn calls(&self) -> Arc<CallCounts> {
+        Arc::clone(&self.guarded.calls)
     }
 
     pub fn admin(&self) -> &Admin {
@@ -171,6 +179,7 @@ pub fn public_server(
     let guard = Guard {
         admin: admin.clone(),
         cluster: login.cluster.clone(),
+        log: Arc::clone(&login.log),
     };
     let login_api = Arc::new(LoginApi::new(login, admin.clone(), settings));
     let logins = LoginServer::from_arc(Arc::clone(&login_api))
@@ -188,6 +197,7 @@ pub fn public_server(
     let services = GuardedServices {
         guarded: Arc::new(GuardAndServices {
             guard,
+            calls: Arc::default(),
             services: Services {
                 logins,
                 login_api,

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::denied_topics::TopicLog;
 use crate::permissions::Basis;
-use crate::telemetry::UndecidedCounts;
+use crate::telemetry::{RefusedKeys, UndecidedCounts};
 
 /// Longer topics are cut off in the log.
 pub(super) const MAX_TOPIC_CHARS: usize = 256;
@@ -55,6 +55,7 @@ pub struct LoginLog {
     activity: Mutex<Activity>,
     pub(super) topics: TopicLog,
     pub undecided: Arc<UndecidedCounts>,
+    pub refused_keys: Arc<RefusedKeys>,
     /// The logins that brokers have allowed by themselves.
     pub readmissions: Arc<AtomicU64>,
 }
@@ -150,6 +151,7 @@ impl LoginLog {
             activity: Mutex::default(),
             topics: TopicLog::new(),
             undecided: Arc::default(),
+            refused_keys: Arc::default(),
             readmissions: Arc::default(),
         }
     }

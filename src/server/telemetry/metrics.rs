@@ -19,13 +19,18 @@ use portcullis_model::tasks;
 use portcullis_store::Store;
 use rustix::time::{ClockId, clock_gettime};
 
+use super::calls::CallCounts;
 use super::exposition::{Exposition, Labels};
 use super::logging::dropped_lines;
+use super::refused_keys::RefusedKeys;
 use super::sites::SiteSamples;
 use super::undecided::{UndecidedCounts, UndecidedKind};
 
 /// Name with labels, type and help text of each metric.
 pub const DESCRIPTIONS: &str = "\
+grpc_server_handled_total{grpc_type,grpc_service,grpc_method,grpc_code} counter Calls of the API that have ended, by status. Calls in JSON count too.
+grpc_server_handling_seconds{grpc_type,grpc_service,grpc_method} histogram Duration of the calls of the API.
+grpc_server_started_total{grpc_type,grpc_service,grpc_method} counter Calls of the API that have begun. A stream counts once.
 portcullis_api_key_expiry_timestamp_seconds gauge When the first API key expires or has expired.
 portcullis_audit_events_lost_total counter Audit events that were dropped because too many were waiting.
 portcullis_audit_failing gauge Whether this node cannot write its audit files.
@@ -68,6 +73,7 @@ portcullis_raft_voter gauge Whether this node votes.
 portcullis_raft_voters gauge Voters of the cluster.
 portcullis_ready gauge Whether this node answers logins.
 portcullis_readmissions_total counter Logins of returning devices that Mosquitto has allowed without a request. The other metrics count them too.
+portcullis_refused_keys_total counter Calls of services and brokers that were refused because of their API key.
 portcullis_rehashes_total{result} counter Password hashes replaced by stronger ones (done) and postponed to the next login (dropped).
 portcullis_remembered{kind} gauge Verified passwords, logins for later questions about topics (rules), and clients that have logged in before, in the memory of this node.
 portcullis_sealed gauge Whether this node lacks the root key.
@@ -89,7 +95,7 @@ process_threads gauge Threads of the process.
 ";
 
 /// Histogram buckets, from lookups in memory to slow backends.
-const BOUNDS: [Duration; 12] = [
+pub(super) const BOUNDS: [Duration; 12] = [
     Duration::from_micros(100),
     Duration::from_micros(500),
     Duration::from_millis(1),
@@ -124,6 +130,8 @@ pub struct Sources {
     pub logins: Arc<LoginMetrics>,
     pub store: Store,
     pub authorizations: Arc<AuthorizationCounts>,
+    pub calls: Arc<CallCounts>,
+    pub refused_keys: Arc<RefusedKeys>,
     pub undecided: Arc<UndecidedCounts>,
     pub readmissions: Arc<AtomicU64>,
     /// Counts verified passwords, and remembered logins.
@@ -170,6 +178,8 @@ impl Sources {
         for (task, status) in tasks::statuses() {
             exposition.add("portcullis_task_failures_total", &[("task", task)], status.failures);
         }
+        self.calls.add_to(&mut exposition);
+        exposition.add("portcullis_refused_keys_total", &[], self.refused_keys.total());
         self.add_logins(&mut exposition);
         self.add_authorizations(&mut exposition);
         self.add_undecided(&mut exposition);

@@ -1,17 +1,21 @@
 //! Logs, metrics and traces.
 
+mod calls;
 mod exposition;
 mod log_limit;
 mod log_queue;
 mod logging;
 mod metrics;
+mod refused_keys;
 mod settings;
 mod sites;
 mod traces;
 mod undecided;
 
+pub use self::calls::CallCounts;
 pub use self::logging::{LogFlush, start};
 pub use self::metrics::{AuthorizationCounts, DESCRIPTIONS as METRICS, RememberedCounts, Sources, routes};
+pub use self::refused_keys::RefusedKeys;
 pub use self::settings::{Settings, SettingsError, TraceSettings};
 pub use self::sites::{CopyAgeSample, SiteSamples};
 pub use self::traces::{LoginSpan, Traces};

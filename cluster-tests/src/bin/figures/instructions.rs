@@ -27,6 +27,7 @@ const ALLOWED_GROWTH: f64 = 1.1;
 #[derive(Clone, Copy)]
 enum Work {
     StreamLogin,
+    SingleLogin,
     EmqxLogin,
     /// The node remembers each client since its login through EMQX, so this must come after that.
     RememberedLogin,
@@ -35,8 +36,9 @@ enum Work {
 }
 
 impl Work {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 6] = [
         Self::StreamLogin,
+        Self::SingleLogin,
         Self::EmqxLogin,
         Self::RememberedLogin,
         Self::TopicCheck,
@@ -47,6 +49,7 @@ impl Work {
     const fn key(self) -> &'static str {
         match self {
             Self::StreamLogin => "stream-login",
+            Self::SingleLogin => "single-login",
             Self::EmqxLogin => "emqx-login",
             Self::RememberedLogin => "remembered-login",
             Self::TopicCheck => "topic-check",
@@ -57,6 +60,7 @@ impl Work {
     const fn title(self) -> &'static str {
         match self {
             Self::StreamLogin => "login on a stream",
+            Self::SingleLogin => "login as a call of its own",
             Self::EmqxLogin => "login through EMQX's adapter",
             Self::RememberedLogin => "login on a stream that the node remembers",
             Self::TopicCheck => "topic check with a ticket on a stream",
@@ -89,6 +93,10 @@ impl Load {
         let each = stream::iter(numbers.clone()).map(Ok);
         match work {
             Work::StreamLogin | Work::RememberedLogin => self.log_in_on_stream(numbers).await,
+            Work::SingleLogin => {
+                each.try_for_each_concurrent(at_once, |number| self.log_in(number))
+                    .await
+            }
             Work::EmqxLogin => {
                 each.try_for_each_concurrent(at_once, |number| self.log_in_as_emqx(number))
                     .await
@@ -109,6 +117,16 @@ impl Load {
             require_allowed(&response)?;
         }
         Ok(())
+    }
+
+    async fn log_in(&self, number: u64) -> Result<()> {
+        require_allowed(
+            self.client
+                .login()
+                .authenticate(self.fleet.login(number))
+                .await?
+                .get_ref(),
+        )
     }
 
     async fn log_in_as_emqx(&self, number: u64) -> Result<()> {

@@ -59,6 +59,7 @@ impl Admin {
         findings.extend(self.check_cold_start(&reports));
         findings.extend(self.check_root_key(&reports));
         findings.extend(reports.into_iter().flat_map(weaknesses));
+        findings.extend(self.check_refused_keys(&list.nodes));
         findings.extend(self.check_key_expiry());
         findings.extend(self.check_key_holders());
         findings.extend(self.check_sign_in());

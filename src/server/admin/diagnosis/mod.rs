@@ -12,6 +12,7 @@ mod group_order;
 mod links;
 pub(crate) mod login_test;
 pub(crate) mod nodes;
+mod refused_keys;
 mod stored_rules;
 mod tasks;
 mod tenant_topics;

@@ -72,6 +72,12 @@ impl NewKey {
     }
 }
 
+/// The ID in a refused key, if it has the form of a generated one. Any other text could be a secret.
+pub(crate) fn shown_key_id(api_key: &str) -> Option<&str> {
+    let (id, _) = split_key(api_key)?;
+    (id.len() == 2 * ID_BYTES && id.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(id)
+}
+
 fn split_key(api_key: &str) -> Option<(&str, &str)> {
     api_key.strip_prefix(PREFIX)?.split_once('_')
 }
