@@ -10,12 +10,13 @@ import threading
 import uuid
 
 import grpc
-from cluster import ATTEMPT_SECONDS, Cluster
 from portcullis.v1 import login_pb2, users_pb2
 from portcullis.v1.login_pb2 import AuthenticateRequest, AuthenticateResponse
 from portcullis.v1.login_pb2_grpc import LoginStub
 from portcullis.v1.users_pb2_grpc import UsersStub
 from scramp import ScramClient
+
+from cluster import ATTEMPT_SECONDS, Cluster
 
 PASSWORDS = "password_based:built_in_database"
 SCRAM = "scram:built_in_database"
@@ -36,7 +37,9 @@ class Service:
     def authenticate(self, request: AuthenticateRequest) -> AuthenticateResponse:
         request.fail_if_undecided = True
         request.min_revision = max(request.min_revision, self.revision)
-        return self.cluster.call(lambda c: LoginStub(c).Authenticate, request)
+        response: AuthenticateResponse
+        response = self.cluster.call(lambda c: LoginStub(c).Authenticate, request)
+        return response
 
     def log_in(self, name: str, password: str) -> AuthenticateResponse:
         request = AuthenticateRequest(username=name, password_text=password)

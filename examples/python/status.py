@@ -3,10 +3,11 @@
 import sys
 
 import grpc
-from cluster import Cluster
 from portcullis.v1.authenticators_pb2 import AuthenticatorStatus, Metrics
 from portcullis.v1.nodes_pb2 import ClusterStatus, GetClusterStatusRequest
 from portcullis.v1.nodes_pb2_grpc import NodesStub
+
+from cluster import Cluster
 
 ATTEMPTS = 8
 

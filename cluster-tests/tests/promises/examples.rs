@@ -1,14 +1,15 @@
-//! The example programs in Go and Rust, against a real node.
+//! The example programs in Go and Rust, against real nodes.
 
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
-use cluster_tests::calls::{create_operator, create_user, set_rules};
+use cluster_tests::calls::{create_operator, create_user, set_rules, status};
 use cluster_tests::manual::in_repository;
+use cluster_tests::proxy::Fault;
 use cluster_tests::servers::find;
-use cluster_tests::{Cluster, node_binary};
+use cluster_tests::{Cluster, Options, node_binary, wait_for};
 use portcullis::wire::pb::v1::Role;
 use tokio::process::Command;
 
@@ -55,11 +56,60 @@ async fn the_example_in_rust_asks_about_a_login_and_a_topic() -> Result<()> {
     check_example(Path::new(env!("CARGO_BIN_EXE_login-example"))).await
 }
 
+/// The bad node comes first among the endpoints, and lacks the user.
+async fn check_failover(program: &Path) -> Result<()> {
+    let mut cluster = Options::new(node_binary!(), 3).with_api_tls().start().await?;
+    let leader = cluster.leader().await?;
+    let bad = cluster.follower().await?;
+    cluster.isolate(bad, Fault::Silence);
+    create_user(&cluster.client(leader).await?, "meter-001", "secret-001").await?;
+    let loses_quorum = async |cluster: &Cluster, id| {
+        let has_lost = async || Ok((!status(&cluster.client(id).await?).await?.has_quorum()).then_some(()));
+        wait_for("the loss of the quorum", has_lost).await
+    };
+    let mut example = Command::new(program);
+    example
+        .env(
+            "PORTCULLIS_ENDPOINT",
+            cluster.connection_to_all(bad)?.endpoints.join(","),
+        )
+        .env("PORTCULLIS_CA_FILE", cluster.ca_file())
+        .env("PORTCULLIS_API_KEY", cluster.api_key())
+        .args(["meter-001", "data"]);
+    let mut logs_in = async |fault: &str| {
+        for _ in 0..5 {
+            let output = output_of(&mut example, "secret-001\n").await?;
+            ensure!(
+                output.status.success() && output.stdout.starts_with(b"login: ALLOW"),
+                "{fault}: {output:?}"
+            );
+        }
+        Ok(())
+    };
+    loses_quorum(&cluster, bad).await?;
+    logs_in("isolated").await?;
+    cluster.node(bad)?.pause()?;
+    logs_in("frozen").await?;
+    for id in cluster.others(leader) {
+        cluster.node_mut(id)?.kill().await?;
+    }
+    loses_quorum(&cluster, leader).await?;
+    logs_in("two killed").await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_example_in_rust_fails_over() -> Result<()> {
+    check_failover(Path::new(env!("CARGO_BIN_EXE_login-example"))).await
+}
+
 /// Generates, checks and builds the example with Debian's Go libraries, so that nothing is downloaded.
 async fn build_go_example(workspace: &Path) -> Result<PathBuf> {
     let folder = workspace.join("src/example.com/login");
     fs::create_dir_all(&folder)?;
-    fs::copy(in_repository("examples/go/main.go"), folder.join("main.go"))?;
+    for file in ["cluster.go", "main.go"] {
+        fs::copy(in_repository("examples/go").join(file), folder.join(file))?;
+    }
     symlink(in_repository("proto"), workspace.join("src/proto"))?;
     for arguments in [&["generate", "main.go"][..], &["vet", "."], &["build"]] {
         let mut go = Command::new(find("go", "golang-go")?);
@@ -73,7 +123,9 @@ async fn build_go_example(workspace: &Path) -> Result<PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_example_in_go_asks_about_a_login_and_a_topic() -> Result<()> {
+async fn the_example_in_go_asks_about_a_login_and_a_topic_and_fails_over() -> Result<()> {
     let workspace = tempfile::tempdir()?;
-    check_example(&build_go_example(workspace.path()).await?).await
+    let program = build_go_example(workspace.path()).await?;
+    check_example(&program).await?;
+    check_failover(&program).await
 }

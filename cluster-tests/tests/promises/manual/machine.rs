@@ -70,6 +70,9 @@ impl Machine {
                 machine.folder.path().join("target/debug/grpcurl"),
             )?;
         }
+        if commands.contains("examples/python") {
+            machine.install_python()?;
+        }
         if !page.markdown.contains(NO_DEV) {
             let nodes = if page.markdown.contains(THREE_NODES) { 3 } else { 1 };
             machine.start_dev(nodes).await?;
@@ -103,6 +106,27 @@ impl Machine {
         for (variable, value) in PATIENT_NODES {
             self.set(variable, value);
         }
+        Ok(())
+    }
+
+    /// The example is a copy, because the page generates code beside it.
+    fn install_python(&mut self) -> Result<()> {
+        let home = self.folder.path();
+        symlink(in_repository("proto"), home.join("proto"))?;
+        let example = home.join("examples/python");
+        fs::create_dir_all(&example)?;
+        for entry in fs::read_dir(in_repository("examples/python"))? {
+            let entry = entry?;
+            if entry.file_type()?.is_file() {
+                fs::copy(entry.path(), example.join(entry.file_name()))?;
+            }
+        }
+        let path = format!(
+            "{}:{}",
+            in_repository("target/tests-python/bin").display(),
+            self.variables["PATH"]
+        );
+        self.set("PATH", path);
         Ok(())
     }
 

@@ -1,5 +1,6 @@
 //! The manual says what the program does.
 
+mod api_reference;
 mod commands;
 mod examples;
 mod jobs;

@@ -38,6 +38,18 @@ fn the_settings_are_current() -> Result<()> {
 }
 
 #[test]
+fn the_api_reference_is_current() -> Result<()> {
+    check("docs/api-reference.md", &super::api_reference::page()?)
+}
+
+#[test]
+fn the_service_config_of_the_manual_is_the_tested_one() -> Result<()> {
+    let tested = fs::read_to_string(in_repository("examples/python/service_config.json"))?;
+    assert!(fs::read_to_string(in_repository("docs/your-service.md"))?.contains(&tested));
+    Ok(())
+}
+
+#[test]
 fn the_metrics_are_current() -> Result<()> {
     let mut lists_by_type = BTreeMap::<&str, String>::new();
     for line in METRICS.lines() {
