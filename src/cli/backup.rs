@@ -8,8 +8,10 @@ use clap::Args;
 use portcullis_client::Client;
 use portcullis_client::pb::v1::BackupRequest;
 
+use super::download;
 use super::input::{can_ask, confirm};
 use super::local::ConfigFile;
+use super::options::GlobalOptions;
 use super::output::{bytes, note, print};
 use super::output_file::OutputFile;
 use crate::node::restore::{PendingRestore, check_backup, check_root_key};
@@ -22,7 +24,7 @@ join tokens unless they are in `cluster.initial_nodes`.
 From a backup, into an empty data folder:
   portcullis restore backup.snap --root-key file:root.key
 
-After the majority is lost for good:
+If the majority is lost for good, and `portcullis status` finds a leader at no node:
   portcullis restore /var/lib/portcullis")]
 pub(super) struct RestoreOptions {
     /// A backup file, `-` for standard input, or the data folder of a stopped node
@@ -40,7 +42,11 @@ pub(super) struct RestoreOptions {
     config: ConfigFile,
 }
 
-pub(super) async fn backup(client: &Client, path: &Path) -> anyhow::Result<()> {
+pub(super) async fn backup(client: &Client, path: &Path, global: &GlobalOptions) -> anyhow::Result<()> {
+    download::until_complete(path, global, async || back_up_once(client, path).await).await
+}
+
+async fn back_up_once(client: &Client, path: &Path) -> anyhow::Result<()> {
     let mut file = OutputFile::create(path)?;
     ensure!(
         !file.is_terminal(),

@@ -181,6 +181,9 @@ fn connection_hint(error: &anyhow::Error, target: &TargetCluster) -> Option<Stri
             (ClientError::Unreachable { .. }, EndpointOrigin::Default) => {
                 Some("Start `portcullis dev`, or name your cluster with --endpoint or `portcullis context add`.".into())
             }
+            (ClientError::Unreachable { .. }, EndpointOrigin::Given) if target.context.endpoints.len() > 1 => {
+                Some("The other endpoints do not answer either. `portcullis doctor` checks each one.".into())
+            }
             (_, EndpointOrigin::Context(name)) => Some(format!("The endpoint comes from the context `{name}`.")),
             (_, EndpointOrigin::Dev(folder)) => Some(format!("`portcullis dev` runs in `{}`.", folder.display())),
             _ => None,

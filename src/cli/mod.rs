@@ -15,6 +15,7 @@ mod contexts;
 mod denials;
 mod dev;
 mod doctor;
+mod download;
 mod error;
 mod help;
 mod hints;

@@ -155,7 +155,7 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
             let request = PromoteNodeRequest { id };
             global.show(nodes.promote_node(request).await?.get_ref(), membership)?;
         }
-        Backup { file } => super::backup::backup(&client, &file).await?,
+        Backup { file } => super::backup::backup(&client, &file, global).await?,
         Finalise => global.show(nodes.finalise(FinaliseRequest {}).await?.get_ref(), finalised)?,
         RotateRootKey(confirmation) => {
             confirm_saved_root_key(confirmation)?;

@@ -136,12 +136,21 @@ impl GlobalOptions {
     pub(super) fn given(&self) -> anyhow::Result<ClusterContext> {
         let pem = |file: &Option<PathBuf>, kind| file.as_deref().map(|file| read_pem(file, kind)).transpose();
         Ok(ClusterContext {
-            endpoints: self.endpoint.clone(),
+            endpoints: self.given_endpoints(),
             api_key: self.given_api_key()?,
             ca: pem(&self.ca, PemKind::Certificates)?,
             cert: pem(&self.cert, PemKind::Certificates)?,
             key: pem(&self.key, PemKind::PrivateKey)?,
         })
+    }
+
+    /// A list can have spaces and a last comma. An empty value stays an error, so that it does not select another cluster.
+    fn given_endpoints(&self) -> Vec<String> {
+        let mut endpoints: Vec<_> = self.endpoint.iter().map(|url| url.trim().to_owned()).collect();
+        if endpoints.iter().any(|url| !url.is_empty()) {
+            endpoints.retain(|url| !url.is_empty());
+        }
+        endpoints
     }
 
     fn given_api_key(&self) -> anyhow::Result<Option<String>> {
@@ -169,8 +178,8 @@ impl GlobalOptions {
     pub(super) async fn connect_with_timeout(&self, timeout: Duration) -> anyhow::Result<Client> {
         let connection = self.connection(timeout)?;
         let client = Client::connect(&connection).await?;
-        // The previous command may have written through another node.
-        if connection.endpoints.len() > 1 {
+        // The previous command may have written through another node. A short timeout leaves no time to wait for an election.
+        if connection.endpoints.len() > 1 && connection.timeout >= DEFAULT_TIMEOUT {
             client.see_earlier_writes();
         }
         Ok(client)

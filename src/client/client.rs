@@ -240,7 +240,15 @@ fn endpoint(connection: &Connection, url: &str, connect_timeout: Duration) -> Re
         .map_err(invalid_url)?
         .connect_timeout(connect_timeout)
         .tcp_nodelay(true);
-    match endpoint.uri().scheme_str() {
+    // The library would take the default port of the scheme in place of an impossible one.
+    let uri = endpoint.uri();
+    let names_port = uri
+        .authority()
+        .is_some_and(|authority| !authority.as_str().ends_with(authority.host()));
+    if names_port && uri.port().is_none() {
+        return Err(invalid(&name, "its port must be a number up to 65535"));
+    }
+    match uri.scheme_str() {
         Some("http") => Ok(endpoint),
         Some("https") => endpoint
             .tls_config(tls(connection)?.timeout(connect_timeout.saturating_mul(2)))
@@ -309,7 +317,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_endpoint_without_a_scheme_is_named_in_the_error() {
+    async fn an_endpoint_without_a_scheme_or_with_an_impossible_port_is_named_in_the_error() {
+        let error = super::endpoint(&connection(&[]), "http://node1:76000", Duration::MAX).unwrap_err();
+        assert!(error.to_string().contains("76000`: its port"), "{error}");
         let error = Client::connect(&connection(&["127.0.0.1:7600"])).await.err().unwrap();
         assert!(error.to_string().contains("`127.0.0.1:7600`"), "{error}");
     }

@@ -104,6 +104,7 @@ pub(super) fn status_list(status: &AuthenticatorStatus) -> String {
     let total = NodeAuthenticatorStatus {
         node: "all".to_owned(),
         status: status.status,
+        answered: true,
         metrics: status.total.clone(),
         ..NodeAuthenticatorStatus::default()
     };
@@ -114,7 +115,14 @@ pub(super) fn status_list(status: &AuthenticatorStatus) -> String {
     };
     let columns: &[Column<NodeAuthenticatorStatus>] = &[
         ("NODE", |node| node.node.clone()),
-        ("STATUS", |node| node.status().as_str_name().to_owned()),
+        ("STATUS", |node| {
+            let name = if node.answered {
+                node.status().as_str_name()
+            } else {
+                "UNKNOWN"
+            };
+            name.to_owned()
+        }),
         ("TOTAL", |node| metrics(node).total.to_string()),
         (allowed, |node| metrics(node).success.to_string()),
         (denied, |node| metrics(node).failed.to_string()),

@@ -10,6 +10,7 @@ use portcullis_client::pb::v1::import_users_header::{Format, PasswordType};
 use portcullis_client::pb::v1::{ExportUsersRequest, ExportUsersResponse, GetImportTemplateRequest, UserFileFormat};
 
 use super::import::{format_of, format_parser, password_type_parser};
+use crate::cli::download;
 use crate::cli::options::{DatabaseOptions, GlobalOptions};
 use crate::cli::output::note;
 use crate::cli::output_file::OutputFile;
@@ -69,10 +70,17 @@ impl FileOptions {
 }
 
 pub(super) async fn export(options: ExportOptions, global: &GlobalOptions) -> anyhow::Result<()> {
+    download::until_complete(&options.output.file, global, async || {
+        export_once(&options, global).await
+    })
+    .await
+}
+
+async fn export_once(options: &ExportOptions, global: &GlobalOptions) -> anyhow::Result<()> {
     let request = ExportUsersRequest {
-        chain: options.database.chain,
-        authenticator: options.database.authenticator,
-        prefix: options.prefix,
+        chain: options.database.chain.clone(),
+        authenticator: options.database.authenticator.clone(),
+        prefix: options.prefix.clone(),
         format: options.output.format()?.into(),
         ..Default::default()
     };

@@ -6,7 +6,6 @@ use std::iter::successors;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, stream};
 use http::{HeaderMap, Request, Response};
 use http_body::Frame;
@@ -132,10 +131,10 @@ impl Attempt {
             }
             if data.len() > BUFFERED_BYTES {
                 let deadline = self.deadline;
-                let late = Box::pin(async move {
+                let late = move || async move {
                     sleep_until(deadline).await;
                     Err(Failure::deadline().status)
-                });
+                };
                 let frames =
                     stream::iter([Ok(Frame::data(Bytes::from(data)))]).chain(BodyStream::new(ending_with(body, late)));
                 return Ok(Outcome::Final(Response::from_parts(
@@ -171,14 +170,18 @@ fn is_second_best(method: &Method, message: &[u8]) -> bool {
     found.unwrap_or(false)
 }
 
-/// A body that ends early with the result of `end`: an error, or trailers.
-pub(super) fn ending_with(body: Body, end: BoxFuture<'static, Result<HeaderMap, Status>>) -> Body {
+/// A body that ends early with the result of `end`: an error, or trailers. That wait begins again after each frame.
+pub(super) fn ending_with<F>(body: Body, end: impl Fn() -> F + Send + 'static) -> Body
+where
+    F: Future<Output = Result<HeaderMap, Status>> + Send + 'static,
+{
     let frames = stream::unfold(Some((body, end)), |open| async move {
-        let (mut body, mut end) = open?;
+        let (mut body, end) = open?;
+        let early_end = end();
         tokio::select! {
             biased;
             frame = body.frame() => Some((frame?, Some((body, end)))),
-            trailers = &mut end => Some((trailers.map(Frame::trailers), None)),
+            trailers = early_end => Some((trailers.map(Frame::trailers), None)),
         }
     });
     Body::new(StreamBody::new(frames.fuse()))

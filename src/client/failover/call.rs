@@ -23,6 +23,8 @@ use crate::protocol::{MinRevision, grpc_timeout};
 
 /// Shorter waits are not reported.
 pub(super) const REPORTED_WAIT: Duration = Duration::from_secs(1);
+/// On a slow link, health checks wait behind a file. So its node is silent only if the file has paused this long too.
+const STREAM_PAUSE: Duration = Duration::from_secs(5);
 
 type CallResult = Result<Response<Body>, Status>;
 
@@ -32,6 +34,23 @@ pub(crate) struct Shared {
     pub(crate) own_writes: OwnWrites,
     pub(crate) timeout: Duration,
     pub(crate) on_wait: Option<fn(&str)>,
+}
+
+impl Shared {
+    /// Waits until the caller should give up a stream at this node.
+    async fn end_of_stream(self: Arc<Self>, node: usize, is_of_logins: bool) -> Result<HeaderMap, Status> {
+        if is_of_logins {
+            // A node can end these streams with OK at any time. So their callers open a new one, which goes to the better node.
+            self.nodes.until_surpassed(node).await;
+            return Ok(HeaderMap::from_iter([(
+                Status::GRPC_STATUS,
+                HeaderValue::from_static("0"),
+            )]));
+        }
+        sleep_until(after(STREAM_PAUSE)).await;
+        self.nodes.until_silent(node).await;
+        Err(Failure::silence().status)
+    }
 }
 
 /// The channel of a [`crate::Client`].
@@ -224,17 +243,9 @@ impl Call {
             return body;
         }
         let shared = Arc::clone(&self.shared);
-        if self.method.service == login_server::SERVICE_NAME {
-            // A node can end these streams with OK at any time. So their callers open a new one, which goes to the better node.
-            let surpassed = Box::pin(async move {
-                shared.nodes.until_surpassed(node).await;
-                Ok(HeaderMap::from_iter([(
-                    Status::GRPC_STATUS,
-                    HeaderValue::from_static("0"),
-                )]))
-            });
-            return ending_with(body, surpassed);
-        }
+        let is_of_logins = self.method.service == login_server::SERVICE_NAME;
+        let body = ending_with(body, move || Arc::clone(&shared).end_of_stream(node, is_of_logins));
+        let shared = Arc::clone(&self.shared);
         let asked = self.min_revision;
         Body::new(body.map_frame(move |frame| {
             if let Some(trailers) = frame.trailers_ref() {

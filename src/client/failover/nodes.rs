@@ -18,6 +18,7 @@ use crate::protocol::QUORUM_HEALTH;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const SILENT_AFTER: Duration = Duration::from_secs(2);
+const MIN_SILENCE: Duration = Duration::from_millis(250);
 /// A new client waits this long for an earlier endpoint before it uses a later one.
 const HEAD_START: Duration = Duration::from_secs(1);
 /// After a failed call, other nodes of the same health come first for this time.
@@ -63,31 +64,53 @@ impl Nodes {
         prepare: impl Fn(&str) -> Result<Endpoint, ClientError>,
         limit: Duration,
     ) -> Result<Self, ClientError> {
-        let last = urls.last().ok_or_else(|| invalid("endpoints", "the list is empty"))?;
+        let (first, others) = urls
+            .split_first()
+            .ok_or_else(|| invalid("endpoints", "the list is empty"))?;
+        let mut endpoints = vec![(first, prepare(first)?)];
+        // Released programs work with a mistake in a later endpoint while an earlier one answers.
+        let mut mistake = None;
+        for url in others {
+            match prepare(url) {
+                Ok(endpoint) => endpoints.push((url, endpoint)),
+                Err(error) => mistake = Some(error),
+            }
+        }
+        Self::connect_to(&endpoints, limit)
+            .await
+            .map_err(|error| mistake.unwrap_or(error))
+    }
+
+    async fn connect_to(endpoints: &[(&String, Endpoint)], limit: Duration) -> Result<Self, ClientError> {
+        let last = endpoints.last().map_or("", |(url, _)| url);
         let unreachable = |why: Option<String>| ClientError::Unreachable {
             endpoint: shown_address(last).to_owned(),
             why: why.unwrap_or_else(|| format!("no answer within {limit:?}")),
         };
-        if urls.len() == 1 {
-            let connected = timeout(limit, prepare(last)?.connect())
+        if let [(_, endpoint)] = endpoints {
+            let connected = timeout(limit, endpoint.connect())
                 .await
                 .map_err(|_| unreachable(None))?;
             let channel = connected.map_err(|error| unreachable(Some(deepest_cause(&error))))?;
-            return Ok(Self::single(last.clone(), channel));
+            return Ok(Self::single(last.to_owned(), channel));
         }
 
         let mut nodes = Self {
             all: Vec::new(),
-            states: watch::Sender::new(vec![NodeState::default(); urls.len()]),
+            states: watch::Sender::new(vec![NodeState::default(); endpoints.len()]),
             checks: JoinSet::new(),
         };
-        for (index, url) in urls.iter().enumerate() {
+        // A client with a short timeout must notice a silent node within that time.
+        let patience = (limit / 2).clamp(MIN_SILENCE, SILENT_AFTER);
+        for (index, (url, endpoint)) in endpoints.iter().enumerate() {
             let node = Node {
                 index,
-                channel: prepare(url)?.connect_lazy(),
-                url: url.clone(),
+                channel: endpoint.connect_lazy(),
+                url: (*url).clone(),
             };
-            nodes.checks.spawn(keep_checking(node.clone(), nodes.states.clone()));
+            nodes
+                .checks
+                .spawn(keep_checking(node.clone(), nodes.states.clone(), patience));
             nodes.all.push(node);
         }
         nodes.wait_for_first_checks(limit).await;
@@ -229,13 +252,13 @@ fn update(states: &watch::Sender<Vec<NodeState>>, node: &Node, change: impl FnOn
     });
 }
 
-async fn keep_checking(node: Node, states: watch::Sender<Vec<NodeState>>) {
+async fn keep_checking(node: Node, states: watch::Sender<Vec<NodeState>>, patience: Duration) {
     let mut ticks = interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
         let mut check = pin!(check(node.channel.clone()));
-        let result = match timeout(SILENT_AFTER, &mut check).await {
+        let result = match timeout(patience, &mut check).await {
             Ok(result) => result,
             Err(_) => {
                 update(&states, &node, |state| state.health = Health::Silent);

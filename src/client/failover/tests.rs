@@ -205,6 +205,13 @@ async fn a_closed_port_and_a_hanging_handshake_are_passed_over() {
 }
 
 #[tokio::test]
+async fn a_mistake_in_a_later_endpoint_does_not_stop_the_client() {
+    let node = ScriptedNode::start(Works).await;
+    let client = Client::connect(&connection(&[&node.url, &"no url".to_owned()])).await;
+    log_in(&client.unwrap()).await.unwrap();
+}
+
+#[tokio::test]
 async fn a_write_leaves_a_frozen_node_with_the_same_request_id_and_a_stream_ends() {
     let (client, first, second) = pair(Stalls, Works).await;
     let logins = stream::iter([v1::AuthenticateRequest::default()]);

@@ -2,6 +2,7 @@
 
 mod callers;
 mod database;
+mod downloads;
 mod load;
 
 use std::cell::Cell;
