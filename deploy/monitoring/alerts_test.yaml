@@ -113,13 +113,13 @@ tests:
     input_series:
       - { series: 'portcullis_refused_keys_total{job="portcullis",instance="n1"}', values: 0+1x90 }
     promql_expr_test:
-      - { expr: 'count(ALERTS{alertname="PortcullisKeyRefused",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+      - { expr: 'count(ALERTS{alertname="PortcullisKeyRefused",alertstate="firing"})', eval_time: 8m, exp_samples: [{ value: 1 }] }
   # An operator mistypes a key once.
   - interval: 1m
     input_series:
-      - { series: 'portcullis_refused_keys_total{job="portcullis",instance="n1"}', values: 0x85 1x5 }
+      - { series: 'portcullis_refused_keys_total{job="portcullis",instance="n1"}', values: 0x5 1x5 }
     promql_expr_test:
-      - { expr: 'count(ALERTS{alertname="PortcullisKeyRefused"})', eval_time: 88m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertname="PortcullisKeyRefused"})', eval_time: 8m, exp_samples: [] }
   - interval: 1m
     input_series:
       - { series: 'portcullis_hash_jobs_total{job="portcullis",instance="n1",result="refused"}', values: 0+5x90 }

@@ -59,7 +59,7 @@ impl Cluster {
         let timeout = if is_silent { TIMEOUT_IF_SILENT } else { TIMEOUT };
         let peer = node.member.peer_node(node.id);
         let Ok(response) = self.inner.peers.exchange_reports(&peer, request, timeout).await else {
-            return Some("no report on request");
+            return Some("no answer just now");
         };
         // Release 0.4.0 answers without a report.
         if let Some(report) = response.report {

@@ -150,10 +150,9 @@ impl Guard {
         if is_noted {
             let now = self.admin.clock.instant();
             let address = client_address(request.extensions());
-            self.log
-                .refused_keys
-                .add(key.and_then(admin::shown_key_id), address, now);
-            self.log.record_refusal(interface_of(request), refusal.message(), now);
+            let key_id = key.and_then(admin::shown_key_id);
+            self.log.refused_keys.add(key_id, address, now);
+            self.log.record_refused_key(key_id, address, refusal.message(), now);
         }
     }
 }

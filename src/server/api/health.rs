@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use portcullis_client::QUORUM_HEALTH;
 use portcullis_client::pb::v1::login_server;
+use portcullis_cluster::Cluster;
 use portcullis_cluster::net::ConnectionEnd;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -46,21 +47,23 @@ impl Ability {
 #[derive(Clone)]
 pub(super) struct HealthApi {
     admin: Admin,
+    cluster: Cluster,
     /// Wakes the open streams, so that none of them needs a timer.
     last_ability: watch::Sender<Ability>,
 }
 
 impl HealthApi {
-    pub(super) fn new(admin: Admin) -> Self {
+    pub(super) fn new(admin: Admin, cluster: Cluster) -> Self {
         Self {
             admin,
+            cluster,
             last_ability: watch::Sender::new(Ability::Nothing),
         }
     }
 
     /// Finds out what this node can do now, and tells the open streams of a change.
     fn update(&self) -> Ability {
-        let cluster = &self.admin.cluster;
+        let cluster = &self.cluster;
         let ability = if cluster.ready().is_err() {
             Ability::Nothing
         } else if self.admin.readiness().is_err() {
@@ -76,7 +79,7 @@ impl HealthApi {
     }
 
     pub(super) async fn keep_updating(self, shutdown: CancellationToken) {
-        let mut ready = self.admin.cluster.watch_ready();
+        let mut ready = self.cluster.watch_ready();
         while !shutdown.is_cancelled() {
             self.update();
             let _unchanged = timeout(CHECK_INTERVAL, ready.changed()).await;

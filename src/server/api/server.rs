@@ -174,7 +174,7 @@ pub fn public_server(
     parts: PublicParts,
 ) -> Result<(Serving, GuardedServices), ServeError> {
     let PublicParts { admin, login, shutdown } = parts;
-    let health = HealthApi::new(admin.clone());
+    let health = HealthApi::new(admin.clone(), login.cluster.clone());
     let max = settings.max_message_bytes;
     let guard = Guard {
         admin: admin.clone(),

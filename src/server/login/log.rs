@@ -1,6 +1,7 @@
 //! The log of logins: denials, at most a configured number each second, and a warning if every login is allowed.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -345,6 +346,13 @@ impl LoginLog {
     pub fn record_refusal(&self, adapter: &str, error: &str, now: Instant) {
         if let Some(omitted) = self.admit(now) {
             tracing::warn!(adapter, error, omitted, "request refused");
+        }
+    }
+
+    pub(crate) fn record_refused_key(&self, key_id: Option<&str>, address: Option<IpAddr>, error: &str, now: Instant) {
+        if let Some(omitted) = self.admit(now) {
+            let address = address.map(|address| address.to_canonical().to_string());
+            tracing::warn!(key_id, address, error, omitted, "request refused");
         }
     }
 

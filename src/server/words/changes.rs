@@ -209,7 +209,7 @@ const CALLS: &[(&str, &str)] = &[
     ("Operators/CreateSetupToken", "asked for a setup token"),
     ("Nodes/InitCluster", "asked to create the cluster"),
     (
-        "Nodes/ListNodes|Nodes/GetNodeStatus|Nodes/Diagnose",
+        "Nodes/ListNodes|Nodes/GetNodeStatus|Nodes/GetClusterStatus|Nodes/Diagnose",
         "checked the nodes",
     ),
     ("Nodes/CreateJoinToken|POST /cluster/join", "asked for a join token"),

@@ -182,7 +182,7 @@ fn check_cut_off(list: &NodeList, quorum: Quorum) -> Vec<Finding> {
         ),
     ];
     for node in list.nodes.iter().filter(|node| !node.answered) {
-        let found = format!("{own} does not know its state");
+        let found = format!("may be healthy, but {own} cannot reach it");
         let advice = format!("Ask it at {}.", node.member.api_address);
         findings.push(Finding::new(
             Severity::Failure,

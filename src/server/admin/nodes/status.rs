@@ -102,7 +102,7 @@ fn remove_former_leaders(nodes: &mut [NodeStatus], leader: u64) {
 fn mark_as_cut_off(nodes: &mut [NodeStatus], own: u64) {
     for node in nodes {
         if !node.answered {
-            node.error = format!("{} at node {own}, which is cut off", node.error);
+            node.error = format!("{}, but node {own} itself is cut off", node.error);
         }
         if node.id == own
             && let Some(report) = &mut node.report
