@@ -41,6 +41,8 @@ def open_channel(endpoints: str, health_name: str) -> grpc.Channel:
         ("grpc.keepalive_timeout_ms", 2000),
         ("grpc.http2.ping_timeout_ms", 2000),
         ("grpc.http2.max_pings_without_data", 0),
+        # Despite its name, the first of these limits a handshake.
+        ("grpc.min_reconnect_backoff_ms", 2000),
         ("grpc.max_reconnect_backoff_ms", 2000),
     ]
     # gRPC takes one DNS name with the addresses of all nodes, or a list of addresses.

@@ -96,6 +96,12 @@ class Service:
         updated = self.cluster.call(lambda c: UsersStub(c).Update, request)
         self.note_revision(updated.revision)
 
+    def set_disabled(self, name: str, disabled: bool) -> None:
+        for authenticator in (PASSWORDS, SCRAM):
+            user = users_pb2.User(authenticator=authenticator, user_id=name)
+            user.disabled = disabled
+            self.update_user(user, ["disabled"])
+
     def delete_user(self, name: str) -> None:
         for authenticator in (PASSWORDS, SCRAM):
             request = users_pb2.DeleteUserRequest(
@@ -118,12 +124,14 @@ def main(name: str) -> None:
     right = AuthenticateRequest(username=name, password_text=password)
     wrong = AuthenticateRequest(username=name, password_text="wrong")
     show("stream", *service.log_in_many([right, wrong]))
-    service.update_user(users_pb2.User(user_id=name, disabled=True), ["disabled"])
-    show("disabled", service.log_in(name, password))
-    service.update_user(users_pb2.User(user_id=name, disabled=False), ["disabled"])
-    show("enabled", service.log_in(name, password))
+
+    both_ways = (service.log_in, service.log_in_with_scram)
+    service.set_disabled(name, True)
+    show("disabled", *(log_in(name, password) for log_in in both_ways))
+    service.set_disabled(name, False)
+    show("enabled", *(log_in(name, password) for log_in in both_ways))
     service.delete_user(name)
-    show("deleted", service.log_in(name, password))
+    show("deleted", *(log_in(name, password) for log_in in both_ways))
 
 
 if __name__ == "__main__":

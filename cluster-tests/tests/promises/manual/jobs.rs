@@ -29,7 +29,7 @@ const PAGES_WITHOUT_FLEET: &[&str] = &["README", "fleet", "getting-started", "in
 
 /// Commands that change nothing. Their output can lag behind a change, so they run until it is right.
 const REPEATABLE: &str = concat!(
-    r"(?-u)mosquitto_[ps]ub |--dry-run|^(?:curl|grep|grpcurl|python status|tail|cat \w)|",
+    r"(?-u)mosquitto_[ps]ub |--dry-run|python status|^(?:curl|grep|tail|cat \w)|",
     r"portcullis (?:login|authorize|denials|status|doctor|health|\w+ (?:list|get|status|changes|history|diff|test))\b"
 );
 /// A longer time or port can push a column out of its table, so repetitions also try terminals of nearly 80 columns.
