@@ -134,7 +134,10 @@ impl OverviewParts {
 fn headline(problem: &StatusText, rates: LoginRates) -> Markup {
     let [allowed, .., errors] = rates;
     let total: f64 = rates.iter().sum();
-    let logins = if total == 0.0 {
+    let logins = if total == 0.0 && problem.tone != Tone::Ok {
+        // Beside a problem, a lack of traffic would read as its effect.
+        String::new()
+    } else if total == 0.0 {
         "No client is logging in.".to_owned()
     } else if errors > 0.0 {
         format!("{} of logins fail.", format::percent(errors, total))
@@ -146,7 +149,7 @@ fn headline(problem: &StatusText, rates: LoginRates) -> Markup {
     } else {
         problem.tone
     };
-    html! { p id="headline" data-say=(problem.text) { (pill(tone, &format!("{} {logins}", problem.text))) } }
+    html! { p id="headline" data-say=(problem.text) { (pill(tone, format!("{} {logins}", problem.text).trim_end())) } }
 }
 
 /// Why a node answers no logins.

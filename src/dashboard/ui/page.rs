@@ -130,10 +130,10 @@ impl Session {
                     div.notices {
                         (flash_banner(self))
                         (page.notice)
-                        @if self.may(op::ViewCluster) { (cluster_health::banners(&self.health)) }
                         (cluster_health::deleted_banner(None))
                         (outdated_banner(&self.context.page_url))
                     }
+                    @if self.may(op::ViewCluster) { (cluster_health::banners(&self.health)) }
                     div.head {
                         div.tight { div.title { (page.title_icon) h1 tabindex="-1" { (page.title) } (page.title_menu) } div.lead { (page.lead) } }
                         div.actions { (page.actions) }
