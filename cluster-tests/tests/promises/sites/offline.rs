@@ -57,7 +57,13 @@ async fn a_site_stops_at_its_limit_also_after_a_restart_with_an_earlier_clock() 
     node.start()?;
     let code = wait_for_output(&pair.at_site, "status", "so it decides no login").await?;
     assert_eq!(code, Some(1));
-    assert!(login(&pair.at_site, "ada").await?.contains(TOO_OLD));
+    // A node tells its status before it is ready.
+    wait_for("the refusal of the site", async || {
+        let outcome = login(&pair.at_site, "ada").await?;
+        assert_ne!(outcome, "ALLOW");
+        Ok(outcome.contains(TOO_OLD).then_some(()))
+    })
+    .await?;
 
     pair.line.set(Fault::None);
     wait_for_login(&pair.at_site, "bob", DISABLED).await?;
