@@ -118,7 +118,7 @@ async fn a_node_without_a_quorum_shows_pages_and_refuses_changes() -> Result<()>
             after == before,
             "the banner moved the switch from {before:?} to {after:?}"
         );
-        let reason = "This node cannot reach a majority of the cluster.";
+        let reason = "This node has no leader, so it cannot make changes.";
         wait_for_page("the switch to be disabled with the reason", async || {
             let switch = test.browser.find("switch", switch).await?;
             ensure!(

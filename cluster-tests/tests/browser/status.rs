@@ -132,7 +132,7 @@ async fn a_wrong_salt_position_is_explained_and_corrected(test: &BrowserTest, da
 /// Counters of a node's row: allowed, denied, not found.
 async fn counters(test: &BrowserTest, row: &str) -> Result<Vec<String>> {
     let script = "
-        const row = [...document.querySelectorAll('#by-node tr')].find((row) => row.cells[0].textContent.endsWith(arguments[0]));
+        const row = [...document.querySelectorAll('#by-node tr')].find((row) => row.cells[0].firstChild.textContent.endsWith(arguments[0]));
         return [1, 2, 3].map((cell) => row.cells[cell].firstChild.data.trim())";
     Ok(serde_json::from_value(
         test.browser.run_script(script, vec![row.into()]).await?,

@@ -127,7 +127,7 @@ async fn every_page_answers_each_role_with_or_without_a_quorum(
     for page in ["/authenticators", "/settings", "/operators", "/cluster"] {
         let body = admin.get(page).await?.body;
         ensure!(
-            body.contains("title=\"This node cannot reach a majority of the cluster.\""),
+            body.contains("title=\"This node has no leader, so it cannot make changes.\""),
             "{page} has enabled controls"
         );
     }

@@ -38,10 +38,9 @@ impl HealthWords for ClusterHealth {
     fn why_read_only(&self) -> Option<&'static str> {
         if self.cluster_id.is_empty() {
             Some("There is no cluster yet.")
-        } else if !self.has_quorum() {
-            Some("This node cannot reach a majority of the cluster.")
-        } else if self.leader == 0 {
-            Some("The cluster is electing a leader.")
+        } else if !self.has_quorum() || self.leader == 0 {
+            // An open page keeps this reason while an election turns into a lost quorum. Its banner says which it is.
+            Some("This node has no leader, so it cannot make changes.")
         } else {
             None
         }
