@@ -1,4 +1,4 @@
-//! Repeats an export or a backup whose node has failed in its middle.
+//! Restarts an export or a backup at another node if the connection breaks.
 
 use std::path::Path;
 

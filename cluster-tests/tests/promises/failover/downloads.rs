@@ -1,4 +1,4 @@
-//! An export whose node falls silent in its middle.
+//! An export restarts at another node if the first one stops responding.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! A site whose centre has a bad node.
+//! A site skips a frozen or isolated node of its centre.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ async fn a_site_passes_over_a_frozen_or_isolated_node_of_its_centre() -> Result<
     centre.agree().await?;
     centre.isolate(bad, Fault::Silence);
     at_centre.script(USERS).await?;
-    // The site begins with a random endpoint, so most of them are the bad node.
+    // The site picks its first endpoint at random. Listing the bad node many times makes it the likely choice.
     let mut endpoints = vec![centre.connection(bad)?.endpoints.concat(); 15];
     endpoints.extend(centre.connection(leader)?.endpoints);
 

@@ -57,7 +57,7 @@ async fn a_site_stops_at_its_limit_also_after_a_restart_with_an_earlier_clock() 
     node.start()?;
     let code = wait_for_output(&pair.at_site, "status", "so it decides no login").await?;
     assert_eq!(code, Some(1));
-    // A node tells its status before it is ready.
+    // `status` works before the node is ready. Until then, logins fail with another error.
     wait_for("the refusal of the site", async || {
         let outcome = login(&pair.at_site, "ada").await?;
         assert_ne!(outcome, "ALLOW");
