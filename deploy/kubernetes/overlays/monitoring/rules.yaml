@@ -67,6 +67,12 @@ spec:
           labels: { severity: warning }
           annotations:
             summary: "Clients of {{ $labels.adapter }} lose connections or messages without a decision. Run `portcullis doctor`."
+        - alert: PortcullisKeyRefused
+          expr: sum by (job) (increase(portcullis_refused_keys_total[5m])) > 3
+          for: 1m
+          labels: { severity: warning }
+          annotations:
+            summary: "A service or broker calls with an API key that the nodes refuse. `portcullis status` names its address."
         - alert: PortcullisHashingSaturated
           expr: rate(portcullis_hash_jobs_total{result="refused"}[5m]) > 0
           for: 1m
