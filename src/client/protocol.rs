@@ -14,6 +14,7 @@ pub static REVISION_HEADER: HeaderName = HeaderName::from_static("portcullis-rev
 /// The header of a request that has its [`MinRevision`].
 pub(super) static MIN_REVISION_HEADER: HeaderName = HeaderName::from_static("portcullis-min-revision");
 const LATEST: &str = "latest";
+static TIMEOUT_HEADER: HeaderName = HeaderName::from_static("grpc-timeout");
 
 /// The changes that a call must see. A node that may lack them first catches up with its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,19 +43,21 @@ impl MinRevision {
 /// Reads the `grpc-timeout` header. tonic does not export its parser.
 pub fn grpc_timeout(headers: &HeaderMap) -> Option<Duration> {
     // The header has at most eight digits and a unit.
-    let text = headers.get("grpc-timeout")?.to_str().ok()?;
-    let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    if digits.len() > 8 || !digits.bytes().all(|b| b.is_ascii_digit()) {
+    let (unit, digits) = headers.get(&TIMEOUT_HEADER)?.as_bytes().split_last()?;
+    if !(1..=8).contains(&digits.len()) {
         return None;
     }
-    let amount: u64 = digits.parse().ok()?;
+    let mut amount = 0;
+    for digit in digits {
+        amount = amount * 10 + u64::from(char::from(*digit).to_digit(10)?);
+    }
     Some(match unit {
-        "H" => Duration::from_secs(amount * 3600),
-        "M" => Duration::from_secs(amount * 60),
-        "S" => Duration::from_secs(amount),
-        "m" => Duration::from_millis(amount),
-        "u" => Duration::from_micros(amount),
-        "n" => Duration::from_nanos(amount),
+        b'H' => Duration::from_secs(amount * 3600),
+        b'M' => Duration::from_secs(amount * 60),
+        b'S' => Duration::from_secs(amount),
+        b'm' => Duration::from_millis(amount),
+        b'u' => Duration::from_micros(amount),
+        b'n' => Duration::from_nanos(amount),
         _ => return None,
     })
 }
