@@ -1,5 +1,6 @@
 //! Tests of consensus with several nodes in one process, with real journals and stores.
 
+mod bytes_of_releases;
 mod compaction;
 mod disks;
 mod rollback;
