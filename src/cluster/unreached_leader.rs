@@ -1,8 +1,8 @@
 //! Hands leadership over if this node leads, but the other voters cannot call it.
 //!
 //! Such a leader still sends its heartbeats, so no voter starts an election. But no other node can forward a write or confirm its
-//! freshness, and so all of them would become stale. It does not hear of its successor either, so it keeps its role until it can be
-//! called again, and is not ready meanwhile.
+//! freshness, and so all of them would become stale. It does not hear of its successor either, so it is not ready until it can be
+//! called again. Meanwhile it can win another election, and then hands over once more.
 
 use std::collections::BTreeSet;
 use std::sync::Weak;
@@ -23,11 +23,16 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) async fn keep_watching(inner: Weak<Inner>) {
     let mut ticks = ticks_every(CHECK_INTERVAL);
     let mut unreached_checks = 0;
+    let mut left_term = None;
     loop {
         ticks.tick().await;
         let Some(inner) = inner.upgrade() else { return };
         let has_left = &inner.readiness.has_left_as_unreached_leader;
-        if !inner.is_unreached_leader() {
+        let status = inner.raft.status();
+        let leads = status.role == NodeRole::Leader;
+        let is_concerned = leads || left_term.is_some();
+        if !is_concerned || !inner.is_unreached_by(status.membership.voters) {
+            left_term = None;
             unreached_checks = 0;
             has_left.store(false, Ordering::Relaxed);
             continue;
@@ -36,9 +41,11 @@ pub(super) async fn keep_watching(inner: Weak<Inner>) {
             unreached_checks += 1;
             continue;
         }
-        if has_left.swap(true, Ordering::Relaxed) {
+        if !leads || left_term == Some(status.term) {
             continue;
         }
+        left_term = Some(status.term);
+        has_left.store(true, Ordering::Relaxed);
 
         let address = &inner.addresses.peer;
         tracing::warn!(address, "the voters cannot reach this node: handing leadership over");
@@ -48,13 +55,9 @@ pub(super) async fn keep_watching(inner: Weak<Inner>) {
 }
 
 impl Inner {
-    fn is_unreached_leader(&self) -> bool {
-        let status = self.raft.status();
-        if status.role != NodeRole::Leader {
-            return false;
-        }
+    fn is_unreached_by(&self, voters: BTreeSet<u64>) -> bool {
         let now = self.clock.instant();
-        let mut others = status.membership.voters;
+        let mut others = voters;
         others.remove(&self.node_id);
         needs_other_leader(
             &others,

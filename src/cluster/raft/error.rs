@@ -48,6 +48,8 @@ impl From<ClientWriteError<TypeConfig>> for ProposeError {
             ClientWriteError::ForwardToLeader(forward) => forward.into(),
             // The next leader may or may not have the entry.
             ClientWriteError::LogEntryDiscarded(_) => Self::NoQuorum,
+            // A new leader must commit an entry of its own first. This error makes the caller try again.
+            ClientWriteError::ChangeMembershipError(ChangeMembershipError::UncommittedLeaderLog(_)) => Self::NoQuorum,
             ClientWriteError::PreconditionFailed(_)
             | ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => Self::Refused(
                 "another change of the members is in progress: run `portcullis cluster status`, then try again"
@@ -72,6 +74,7 @@ impl From<InitializeError<TypeConfig>> for ProposeError {
         let why = match error {
             InitializeError::NotAllowed(_) => "this node already belongs to a cluster",
             InitializeError::NotInMembers(_) => "this node is not among the members",
+            InitializeError::InvalidMembership(error) => return Self::Refused(error.to_string()),
         };
         Self::Refused(why.to_owned())
     }

@@ -25,7 +25,6 @@ use super::log_store::LogStore;
 use super::lost_entries::LostEntries;
 use super::network::ClientFactory;
 use super::proposals::{CommittedProposal, Proposals};
-use super::receiver::no_votes_until;
 use super::rollback::RollbackGuard;
 use super::settings::Settings;
 use super::snapshots::{Snapshots, newest_intact};
@@ -33,7 +32,7 @@ use super::state_machine::StateMachine;
 use super::status::{Status, has_lost_quorum};
 use super::types::{Metrics, Proposal, Raft, RaftEntry, decode, revision};
 use super::watchdog::Watchdog;
-use super::{compaction, heartbeats, watchdog};
+use super::{compaction, watchdog};
 use crate::wire::{Peers, Transport};
 
 /// Consensus has its own threads, so that password hashing and requests cannot delay heartbeats.
@@ -66,8 +65,6 @@ pub(super) struct RaftNode {
     pub(super) disk: Disk,
     pub(super) rollback_guard: RollbackGuard,
     pub(super) settings: Settings,
-    /// A node does not vote for a short time after a restart.
-    pub(super) no_votes_until: Option<Instant>,
     /// When a leader has last called this node.
     pub(super) called_at: Mutex<Option<Instant>>,
     /// Locked while a snapshot is received.
@@ -92,7 +89,6 @@ impl RaftNode {
         api_threads: runtime::Handle,
     ) -> Result<Self, ProposeError> {
         let config = settings.to_config()?;
-        let contents = journal.contents().map_err(ProposeError::stopped)?;
         let snapshots = Snapshots::open(snapshots).map_err(ProposeError::stopped)?;
         store.watch_disk(disk.clone());
         let machine = StateMachine::open(store.clone(), journal.clone(), snapshots.clone());
@@ -110,10 +106,6 @@ impl RaftNode {
         let rollback_guard = RollbackGuard::open(&raft, &journal, &disk).map_err(ProposeError::stopped)?;
         tokio::spawn(rollback_guard.clone().run(transport));
         tokio::spawn(supervise("disk-space", disk.clone(), watchdog::update_disk));
-        let state = (raft.clone(), Duration::from_millis(settings.heartbeat_ms));
-        tokio::spawn(supervise("heartbeats", state, |(raft, period)| {
-            heartbeats::run(raft, period)
-        }));
         let state = (raft.clone(), journal.clone(), snapshots.clone(), settings.clone());
         tokio::spawn(supervise(
             "compaction",
@@ -125,7 +117,6 @@ impl RaftNode {
             proposals: Proposals::start(raft.clone()),
             status_changes: watchdog::watch_status(&raft),
             watchdog: Watchdog::start(api_threads, &raft, &journal).map_err(ProposeError::stopped)?,
-            no_votes_until: no_votes_until(&contents, &settings),
             called_at: Mutex::default(),
             receiving: tokio::sync::Mutex::default(),
             is_stopping: AtomicBool::new(false),
@@ -246,7 +237,7 @@ impl Handle {
         if std::env::var("PLANTED_FAULT").is_ok_and(|fault| fault == "read-without-quorum") {
             return Ok(self.status().applied_index);
         }
-        // A lease would be faster but unsafe: a voter that has restarted may have helped to elect another leader.
+        // A lease would be faster, but reads would then depend on the clocks and timers of all voters.
         let raft = self.node.raft.clone();
         let confirm = async move { raft.get_read_log_id(ReadPolicy::ReadIndex).await };
         let (read, _) = self.with_quorum(timeout, confirm).await?;
@@ -355,7 +346,9 @@ impl Handle {
 
     /// Returns the reason when consensus fails for good. The process must end then.
     pub async fn failed(&self) -> String {
-        // This channel closes when consensus ends. Unlike the full metrics, it does not wake this thread for each write.
+        // Both channels close when consensus ends. The metrics have the reason, but would wake this thread for each write.
+        let mut snapshots = self.node.raft.watch_snapshot_progress();
+        while snapshots.changed().await.is_ok() {}
         let mut changes = self.node.raft.server_metrics();
         while changes.changed().await.is_ok() {}
         let why = match self.metrics().running_state {

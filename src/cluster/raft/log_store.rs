@@ -8,13 +8,15 @@ use std::ops::{Bound, Range, RangeBounds};
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use openraft::storage::{IOFlushed, RaftLogStorage};
-use openraft::{LogState, OptionalSend, RaftLogReader};
+use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader};
 use portcullis_store::journal::{Journal, JournalContents};
 
-use super::types::{LogId, RaftEntry, TypeConfig, Vote, decode, decode_optional, encode, revision};
+use super::types::{LogId, Proposal, RaftEntry, TypeConfig, Vote, decode, decode_optional, encode, revision};
 
 /// How many bytes of log are read at a time.
 const READ_BYTES: usize = 1 << 20;
+/// A larger proposal waits for its turn to be applied in the journal, and not in memory.
+const MAX_COLLECTED_BYTES: usize = 4 << 10;
 
 #[derive(Clone)]
 pub(super) struct LogStore {
@@ -24,6 +26,18 @@ pub(super) struct LogStore {
 impl LogStore {
     pub(super) fn new(journal: Journal) -> Self {
         Self { journal }
+    }
+
+    /// Reads the proposal of a committed entry, if `entries_stream` has left it out. No real proposal is empty.
+    pub(super) fn complete(&self, entry: RaftEntry) -> io::Result<RaftEntry> {
+        if !matches!(&entry.payload, EntryPayload::Normal(Proposal(bytes)) if bytes.is_empty()) {
+            return Ok(entry);
+        }
+        let index = entry.log_id.index();
+        match self.read(index..index.saturating_add(1))?.pop() {
+            Some(whole) if whole.log_id == entry.log_id => Ok(whole),
+            _ => Err(io::Error::other(format!("the committed entry {index} is missing"))),
+        }
     }
 
     /// Reads at least one entry of the range, if there is any.
@@ -60,7 +74,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
         self.read(start..end)
     }
 
-    /// Keeps only one part of the range in memory, because the entries to apply after a long absence may not fit there.
+    /// openraft collects these entries before it applies them, whatever their size. So large proposals are left out, and the state
+    /// machine gets each from [`LogStore::complete`].
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<RaftEntry>> + OptionalSend
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
@@ -72,7 +87,14 @@ impl RaftLogReader<TypeConfig> for LogStore {
                 if read.is_empty() && range.start < range.end {
                     read.extend(store.read(range.clone())?);
                 }
-                let Some(entry) = read.pop_front() else { return Ok(None) };
+                let Some(mut entry) = read.pop_front() else {
+                    return Ok(None);
+                };
+                if let EntryPayload::Normal(proposal) = &mut entry.payload
+                    && proposal.len() > MAX_COLLECTED_BYTES
+                {
+                    *proposal = Proposal(Bytes::new());
+                }
                 range.start = entry.log_id.index().saturating_add(1);
                 Ok(Some((entry, (store, range, read))))
             },

@@ -160,7 +160,7 @@ impl Handle {
         self.change_members(change, Some(is_unchanged), timeout).await
     }
 
-    /// Takes the second step of a change of the voters. openraft leaves it out if the leader is lost after the first one.
+    /// Takes the second step of a change of the voters, if a leader of a release up to 0.4.0 was lost after the first one.
     pub async fn complete_change(&self, timeout: Duration) -> Result<(), ProposeError> {
         let membership = self.metrics().membership_config;
         if membership.get_joint_config().len() < 2 {
@@ -173,14 +173,17 @@ impl Handle {
             .await
     }
 
-    /// Takes only the first step of a promotion: openraft takes the second one when its future is polled again.
+    /// Takes only the first of the two steps in which releases up to 0.4.0 promote a node.
     #[cfg(test)]
     pub(crate) async fn begin_promotion(&self, id: u64) {
-        let change = self
+        let old = self.status().membership;
+        let new_voters = old.voters.iter().copied().chain([id]).collect();
+        let joint = openraft::Membership::new(vec![old.voters, new_voters], old.members).unwrap();
+        let _may_fail_in_an_election = self
             .node
             .raft
-            .change_membership(ChangeMembers::AddVoterIds([id].into()), true);
-        assert!(futures_util::poll!(Box::pin(tokio::task::unconstrained(change))).is_pending());
+            .append_membership(joint, openraft::EntryPayload::Blank, [])
+            .await;
     }
 
     pub async fn remove_learner(&self, id: u64, timeout: Duration) -> Result<(), ProposeError> {

@@ -12,31 +12,25 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use super::commit_notices::CommitNotices;
 use super::compaction;
+use super::messages::{
+    self, AppendRequest, AppendResponse, HandOverRequest, HandOverResponse, InstallSnapshotRequest, Trailer,
+    message_type,
+};
 use super::partial_snapshot::{FileStart, PartialSnapshot};
 use super::snapshots::Snapshot;
 use super::status::Member;
-use super::types::{SnapshotMeta, TypeConfig, Vote, decode, encode};
+use super::types::{TypeConfig, Vote, decode, encode};
 use crate::wire::{PeerError, PeerNode, Transport};
-
-/// The numbers of message types on the wire. Never reuse one.
-pub(super) mod message_type {
-    pub(in crate::raft) const APPEND_ENTRIES: u32 = 1;
-    pub(in crate::raft) const VOTE: u32 = 2;
-    pub(in crate::raft) const PRE_VOTE: u32 = 3;
-    pub(in crate::raft) const TRANSFER_LEADER: u32 = 4;
-    pub(in crate::raft) const EXCHANGE_MARKS: u32 = 5;
-    pub(in crate::raft) const READ_PARTIAL_SNAPSHOT: u32 = 6;
-}
 
 /// These parts of openraft warn of each message that a node misses. The cluster logs once that the node is unreachable.
 pub const REPEATING_LOG_TARGETS: &[&str] = &[
@@ -54,21 +48,13 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// While a node refuses a snapshot, its file is checked at most this often.
 const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
-type AppendResults<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
-
-/// Announces a snapshot. The offset at which the transfer begins follows it, and then the file from there on.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct InstallSnapshotRequest {
-    pub(super) vote: Vote,
-    pub(super) meta: SnapshotMeta,
-    pub(super) bytes: u64,
-}
+type AppendResults<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
 /// Creates a client for each node.
 #[derive(Clone)]
 pub(super) struct ClientFactory<T> {
     transport: T,
-    /// How long a follower may take to write entries. This can be longer than a heartbeat.
+    /// How long a follower may take to answer entries or a heartbeat.
     append_timeout: Duration,
     notices: CommitNotices,
 }
@@ -120,6 +106,17 @@ impl<T: Transport> RaftClient<T> {
         decode(&response).map_err(|error| Unreachable::new(&error))
     }
 
+    async fn ask_for_vote(
+        &self,
+        message_type: u32,
+        request: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let request = messages::VoteRequest::from(request);
+        let response: messages::VoteResponse = self.send(message_type, &request, option.hard_ttl()).await?;
+        Ok(response.into())
+    }
+
     /// How many bytes of this file the node has kept from an interrupted transfer.
     async fn received_bytes(&self, path: &Path) -> io::Result<u64> {
         let transport = &self.factory.transport;
@@ -153,14 +150,14 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for RaftClient<T> {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let timeout = if request.entries.is_empty() {
-            option.hard_ttl()
-        } else {
-            self.factory.append_timeout.max(option.hard_ttl())
-        };
-        Ok(self.send(message_type::APPEND_ENTRIES, &request, timeout).await?)
+        _option: RPCOption,
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        let request = AppendRequest::from(request);
+        let timeout = self.factory.append_timeout;
+        let response: AppendResponse = self.send(message_type::APPEND_ENTRIES, &request, timeout).await?;
+        Ok(response
+            .into_result(request.range())
+            .map_err(|error| Unreachable::new(&error))?)
     }
 
     fn stream_append<'s, S>(
@@ -180,7 +177,7 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for RaftClient<T> {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        Ok(self.send(message_type::VOTE, &request, option.soft_ttl()).await?)
+        self.ask_for_vote(message_type::VOTE, request, option).await
     }
 
     /// openraft's default implementation would grant the vote without sending anything.
@@ -189,7 +186,7 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for RaftClient<T> {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        Ok(self.send(message_type::PRE_VOTE, &request, option.soft_ttl()).await?)
+        self.ask_for_vote(message_type::PRE_VOTE, request, option).await
     }
 
     async fn transfer_leader(
@@ -198,7 +195,9 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for RaftClient<T> {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let timeout = option.hard_ttl();
-        Ok(self.send(message_type::TRANSFER_LEADER, &request, timeout).await?)
+        let request = HandOverRequest::from(request);
+        let response: HandOverResponse = self.send(message_type::TRANSFER_LEADER, &request, timeout).await?;
+        Ok(response.map_err(Into::into))
     }
 
     async fn full_snapshot(
@@ -216,9 +215,13 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for RaftClient<T> {
             received = self.received_bytes(&snapshot.snapshot) => received.map_err(unreachable)?,
         };
         file.seek(SeekFrom::Start(offset)).map_err(unreachable)?;
-        let bytes = file.metadata().map_err(unreachable)?.len();
-        let meta = snapshot.meta;
-        let request = encode(&(InstallSnapshotRequest { vote, meta, bytes }, offset)).map_err(unreachable)?;
+        let request = InstallSnapshotRequest {
+            vote,
+            meta: snapshot.meta,
+            bytes: file.metadata().map_err(unreachable)?.len(),
+            offset: Trailer(Some(offset)),
+        };
+        let request = encode(&request).map_err(unreachable)?;
         let (sender, chunks) = mpsc::channel(MAX_QUEUED_CHUNKS);
         // This thread ends when `chunks` is dropped.
         tokio::task::spawn_blocking(move || read_chunks(file, &sender));
@@ -236,7 +239,7 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for RaftClient<T> {
             self.file_checked_at = Some(Instant::now());
         }
         let response = response.map_err(|error| StreamingError::Unreachable(Unreachable::new(&error)))?;
-        decode(&response).map_err(unreachable)
+        decode(&response).map(SnapshotResponse::new).map_err(unreachable)
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use openraft::raft::WriteOption;
 use portcullis_store::Outcome;
 use tokio::sync::{mpsc, oneshot};
 
@@ -58,7 +59,7 @@ async fn keep_proposing(raft: Raft, mut queue: mpsc::Receiver<WaitingProposal>) 
             continue;
         }
         // Callers learn of a stop from their closed channel.
-        let Ok(mut results) = raft.client_write_many(proposals).await else {
+        let Ok(mut results) = raft.client_write_many(proposals, WriteOption::default()).await else {
             return;
         };
         let mut answer = Box::pin(async move {

@@ -6,32 +6,26 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use openraft::raft::{AppendEntriesRequest, VoteRequest};
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::raft::AppendEntriesRequest;
 use portcullis_store::Store;
 use portcullis_store::disk::DiskState;
-use portcullis_store::journal::JournalContents;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 
 use super::handle::{Handle, RaftNode};
-use super::network::{InstallSnapshotRequest, message_type};
+use super::messages::{
+    AppendRequest, AppendResponse, HandOverRefusal, HandOverRequest, InstallSnapshotRequest, VoteRequest, VoteResponse,
+    message_type,
+};
 use super::partial_snapshot::{FileStart, PartialSnapshot, SnapshotProgress, TransferError};
-use super::settings::Settings;
 use super::snapshots;
 use super::snapshots::Snapshot;
 use super::types::{SnapshotMeta, TypeConfig, decode, encode, revision};
 
-/// Until when a node that has just started must not vote. It does not know which leader it followed before, so its vote could replace
-/// a leader that works. `None` for a new node.
-pub(super) fn no_votes_until(contents: &JournalContents, settings: &Settings) -> Option<Instant> {
-    let is_new = contents.vote.is_none() && contents.purged.is_none() && contents.last.is_none();
-    if is_new {
-        return None;
-    }
-    let beyond_any_election_timeout = Duration::from_millis(settings.election_max_ms).mul_f64(1.1);
-    Some(Instant::now() + beyond_any_election_timeout)
-}
+/// A follower whose disk hangs for longer confirms no heartbeat, so that its leader does not count on it.
+const MAX_DISK_STALL: Duration = Duration::from_secs(1);
 
 impl Handle {
     /// Handles a message and returns the response. The peer port calls it on the threads of consensus.
@@ -67,30 +61,31 @@ impl RaftNode {
         let guard = &self.rollback_guard;
         match message_type {
             message_type::APPEND_ENTRIES => {
-                let request: AppendEntriesRequest<TypeConfig> = decode_request(payload)?;
-                *self.called_at.lock() = Some(Instant::now());
-                guard.check_append(&request)?;
-                // An error of the journal would end the process. Heartbeats have no entries and are accepted.
-                if !request.entries.is_empty() && self.disk.state() == DiskState::Full {
-                    return Err("its disk is full".to_owned());
+                let request = self.admit_append(payload)?;
+                let is_heartbeat = request.entries.is_empty();
+                // openraft gets the heartbeat in any case, because a hanging disk is no reason for an election.
+                let response = raft.append_entries(request).await;
+                if is_heartbeat && self.journal.stalled_for() > MAX_DISK_STALL {
+                    return Err("its disk hangs".to_owned());
                 }
-                encode_response(raft.append_entries(request).await)
+                encode_response(response.map(AppendResponse::from))
             }
             message_type::VOTE | message_type::PRE_VOTE => {
-                if self.no_votes_until.is_some_and(|until| Instant::now() < until) {
-                    return Err("it has just started and does not vote yet".to_owned());
-                }
-                let request: VoteRequest<TypeConfig> = decode_request(payload)?;
+                let own = raft.metrics().borrow_watched().vote;
+                let request = decode_request::<VoteRequest>(payload)?.into_request(own);
                 guard.check_candidate(request.vote.leader_id.node_id, request.last_log_id)?;
-                if message_type == message_type::VOTE {
-                    encode_response(raft.vote(request).await)
+                let response = if message_type == message_type::VOTE {
+                    raft.vote(request).await
                 } else {
-                    encode_response(raft.pre_vote(request).await)
-                }
+                    raft.pre_vote(request).await
+                };
+                encode_response(response.map(VoteResponse::from))
             }
             message_type::TRANSFER_LEADER => {
                 guard.check_leading()?;
-                encode_response(raft.handle_transfer_leader(decode_request(payload)?).await)
+                let request: HandOverRequest = decode_request(payload)?;
+                let response = raft.handle_transfer_leader(request.into()).await;
+                encode_response(response.map(|taken| taken.map_err(HandOverRefusal::from)))
             }
             message_type::EXCHANGE_MARKS => {
                 let response = guard.exchange(&decode_request(payload)?);
@@ -101,6 +96,18 @@ impl RaftNode {
             }
             _ => Err(format!("the type {message_type} of a consensus message is unknown")),
         }
+    }
+
+    /// Decodes a request of the leader, and checks that this node may take it.
+    fn admit_append(&self, payload: &[u8]) -> Result<AppendEntriesRequest<TypeConfig>, String> {
+        let request = decode_request::<AppendRequest>(payload)?.into();
+        *self.called_at.lock() = Some(Instant::now());
+        self.rollback_guard.check_append(&request)?;
+        // An error of the journal would end the process. Heartbeats have no entries and are accepted.
+        if !request.entries.is_empty() && self.disk.state() == DiskState::Full {
+            return Err("its disk is full".to_owned());
+        }
+        Ok(request)
     }
 
     async fn partial_snapshot(&self) -> PartialSnapshot {
@@ -129,13 +136,11 @@ impl RaftNode {
                 "the last snapshot failed, and the next attempt is not due yet: {error}"
             ));
         }
-        // A leader of an earlier release sends no offset.
-        let offset = decode::<(InstallSnapshotRequest, u64)>(request).map_or(0, |(_, offset)| offset);
         let request: InstallSnapshotRequest = decode_request(request)?;
         self.rollback_guard.check_leader(request.vote.leader_id.node_id)?;
         let node = Arc::clone(&self);
         let announced = request.clone();
-        let loaded = tokio::task::spawn_blocking(move || node.load_snapshot(&announced, offset, chunks));
+        let loaded = tokio::task::spawn_blocking(move || node.load_snapshot(&announced, chunks));
         let snapshot = Snapshot {
             meta: request.meta,
             snapshot: loaded.await.map_err(|panic| panic.to_string())??,
@@ -146,7 +151,7 @@ impl RaftNode {
         if let Some(unused) = self.snapshots.loaded().take() {
             tokio::task::spawn_blocking(move || drop(unused));
         }
-        encode_response(installed)
+        encode_response(installed.map(|response| response.vote))
     }
 
     /// Does everything that can fail before the installation, because an error during the installation stops the node. Deletes a file
@@ -154,10 +159,10 @@ impl RaftNode {
     fn load_snapshot(
         &self,
         announced: &InstallSnapshotRequest,
-        offset: u64,
         chunks: mpsc::Receiver<Result<Bytes, String>>,
     ) -> Result<PathBuf, String> {
         let path = self.snapshots.incoming();
+        let offset = announced.offset.0.unwrap_or(0);
         let progress = SnapshotProgress {
             received: offset,
             total: announced.bytes,

@@ -23,7 +23,7 @@ use tokio::time::MissedTickBehavior;
 use super::log_store::last_log_id;
 use super::lost_entries::{LostEntries, contradicts, last_committed, replaces_committed};
 use super::membership::has_majority;
-use super::network::message_type;
+use super::messages::message_type;
 use super::types::{LogId, Metrics, Raft, TypeConfig, decode, decode_optional, encode, revision};
 use crate::wire::{PeerNode, Transport};
 

@@ -50,14 +50,12 @@ impl Settings {
         let snapshot_entries = self.snapshot_entries.max(1);
         let config = Config {
             cluster_name: "portcullis".to_owned(),
-            // `heartbeats` sends them. A later answer would no longer prove a quorum.
-            enable_heartbeat: false,
-            heartbeat_interval: self.heartbeat_ms.max(self.election_min_ms / 3 * 2),
+            heartbeat_interval: self.heartbeat_ms,
             election_timeout_min: self.election_min_ms,
             election_timeout_max: self.election_max_ms,
             // A node that was cut off must not depose a working leader when it comes back.
             enable_pre_vote: Some(true),
-            // A restarted leader must be elected again, because it no longer knows its followers' logs.
+            // A restarted leader would campaign before `RollbackGuard` has checked its log.
             enable_leader_restore: Some(false),
             // `RollbackGuard` enables elections once the log is known to be complete.
             enable_elect: false,
@@ -72,7 +70,7 @@ impl Settings {
             max_in_snapshot_log_to_keep: u64::MAX,
             // Must be more than the distance between snapshots.
             replication_lag_threshold: snapshot_entries.saturating_mul(2),
-            backoff: "50ms 100ms 200ms".to_owned(),
+            backoff: Some("50ms 100ms 200ms".to_owned()),
             ..Config::default()
         };
         let config = config.validate();

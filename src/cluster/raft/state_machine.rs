@@ -14,6 +14,7 @@ use portcullis_store::{
     command,
 };
 
+use super::log_store::LogStore;
 use super::snapshots;
 use super::snapshots::{Snapshot, Snapshots};
 use super::types::{LogId, RaftEntry, SnapshotMeta, StoredMembership, TypeConfig, decode_optional, encode, revision};
@@ -179,6 +180,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         Strm: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
+        let log = LogStore::new(self.journal.clone());
         while let Some(first) = stream.next().await {
             let mut entries = Vec::new();
             let mut responders = Vec::new();
@@ -186,6 +188,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let mut next = Some(first);
             while let Some(item) = next {
                 let (entry, responder) = item?;
+                let entry = log.complete(entry)?;
                 if let EntryPayload::Normal(proposal) = &entry.payload {
                     bytes += proposal.len();
                 }

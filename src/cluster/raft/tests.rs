@@ -10,13 +10,14 @@ mod test_cluster;
 use std::sync::Arc;
 use std::time::Instant;
 
-use bytes::Bytes;
+use openraft::raft::{VoteRequest, VoteResponse};
 use portcullis_client::pb::v1::NodeRole;
 use tokio::runtime::{Builder, Runtime};
 
 use self::test_cluster::{TIMEOUT, TestCluster, envelope, wait_until};
-use super::network::message_type;
-use super::{ProposeError, VoterChange};
+use super::messages::message_type;
+use super::types::{LogId, Vote};
+use super::{ProposeError, VoterChange, decode, encode, messages};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_node_keeps_committed_entries_after_a_restart() {
@@ -118,16 +119,25 @@ async fn a_node_that_joins_late_receives_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_does_not_vote_right_after_a_restart() {
+async fn a_follower_does_not_vote_right_after_a_restart() {
     let mut cluster = TestCluster::start(&[1, 2]).await;
     cluster.write(7..8).await;
-    cluster.stop_node(2).await;
+    let leader = cluster.leader_id().await;
+    let follower = if leader == 1 { 2 } else { 1 };
+    cluster.stop_node(follower).await;
+    cluster.stop_node(leader).await;
     // The delay is longer than this test can take.
     (cluster.settings.election_min_ms, cluster.settings.election_max_ms) = (30_000, 60_000);
-    cluster.start_node(2).await;
-    for message_type in [message_type::VOTE, message_type::PRE_VOTE] {
-        let refused = cluster.node(2).receive(message_type, Bytes::new()).await.unwrap_err();
-        assert!(refused.contains("does not vote yet"), "{refused}");
+    cluster.start_node(leader).await;
+    cluster.start_node(follower).await;
+    let node = cluster.node(follower);
+    wait_until("its log is checked", || node.require_complete_log().is_ok()).await;
+    let candidate = Vote::new(1000, 3);
+    let request = VoteRequest::new(candidate, Some(LogId::new(candidate.leader_id, 1000)));
+    let request = encode(&messages::VoteRequest::from(request)).unwrap();
+    for message_type in [message_type::PRE_VOTE, message_type::VOTE] {
+        let response = node.receive(message_type, request.clone()).await.unwrap();
+        assert!(!VoteResponse::from(decode::<messages::VoteResponse>(&response).unwrap()).vote_granted);
     }
 }
 

@@ -121,7 +121,7 @@ impl ApiThreads {
     }
 }
 
-/// The voter with the longest log among those that answer. A follower answers only when its new entries are on disk. So if a write
+/// The voter with the longest log among those that answer. A follower does not answer while its disk hangs. So if a write
 /// hangs on all nodes, as on shared storage, the leader stays: an election would only make the pause longer.
 fn answering_successor(raft: &Raft) -> Option<u64> {
     let metrics = raft.metrics();

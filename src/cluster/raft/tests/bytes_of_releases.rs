@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
-    VoteRequest, VoteResponse,
+    self, AppendEntriesRequest, AppendError, ConflictHint, TransferLeaderError, TransferLeaderRequest,
 };
 use openraft::{EntryPayload, Membership};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::net::NodeKey;
-use crate::raft::network::InstallSnapshotRequest;
+use crate::raft::messages::{
+    AppendRequest, AppendResponse, HandOverRequest, HandOverResponse, InstallSnapshotRequest, Trailer, VoteRequest,
+    VoteResponse,
+};
 use crate::raft::partial_snapshot::PartialSnapshot;
 use crate::raft::rollback::{MarksRequest, MarksResponse};
 use crate::raft::types::{LogId, Proposal, RaftEntry, SnapshotMeta, StoredMembership, TypeConfig, Vote};
@@ -60,7 +62,7 @@ fn members_digits() -> String {
     format!("02 0102 0103 02 02 0170 0161 09 01{} 03 00 00 00 00", "ee".repeat(32))
 }
 
-fn entry(payload: EntryPayload<Proposal, u64, Member>) -> RaftEntry {
+fn entry(payload: EntryPayload<Proposal, Membership<u64, Member>>) -> RaftEntry {
     RaftEntry { log_id: at(5), payload }
 }
 
@@ -100,12 +102,12 @@ fn snapshots_and_marks_keep_their_bytes() {
             last_membership: StoredMembership::new(Some(at(4)), members()),
         },
         bytes: 0x20,
+        offset: Trailer(Some(0x10)),
     };
     assert_bytes(
-        (request, 0x10_u64),
+        request,
         &format!("070201 01070205 01070204 {} 00 20 10", members_digits()),
     );
-    assert_bytes(SnapshotResponse::<TypeConfig>::new(leader()), "070201");
     assert_bytes(PartialSnapshot::None, "00");
     assert_bytes(PartialSnapshot::InTransfer, "01");
     assert_readable::<PartialSnapshot>(&format!("02 10 {}", "11".repeat(32)));
@@ -115,42 +117,65 @@ fn snapshots_and_marks_keep_their_bytes() {
 
 #[test]
 fn appends_keep_their_bytes() {
-    type Response = AppendEntriesResponse<TypeConfig>;
-    assert_bytes(append(), "070201 01070204 01 07020500 01070203");
-    assert_bytes(Response::Success, "00");
-    assert_bytes(Response::PartialSuccess(Some(at(4))), "01 01070204");
-    assert_bytes(Response::Conflict, "02");
-    assert_bytes(Response::HigherVote(leader()), "03 070201");
+    assert_bytes(AppendRequest::from(append()), "070201 01070204 01 07020500 01070203");
+    let sent = AppendRequest::from(append()).range();
+    let read = |digits| {
+        decode::<AppendResponse>(&frame(digits))
+            .unwrap()
+            .into_result(sent)
+            .unwrap()
+    };
+    let conflict = |hint| Err(AppendError::Conflict { log_id: at(4), hint });
+    for (result, digits) in [
+        (Ok(Some(at(5))), "00"),
+        (conflict(None), "02"),
+        (conflict(Some(ConflictHint::new(vec![at(1)]))), "02 01070201"),
+        (Err(AppendError::HigherVote(leader())), "03 070201"),
+    ] {
+        assert_eq!(read(digits), result);
+        assert_bytes(AppendResponse::from(result), digits);
+    }
+    assert_eq!(read("01 01070204"), Ok(Some(at(4))));
 }
 
 #[test]
 fn elections_keep_their_bytes() {
-    let mut request = VoteRequest::<TypeConfig>::new(Vote::new(8, 3), Some(at(5)));
-    assert_bytes(request.clone(), "080300 01070205 00");
-    request.leadership_transfer = true;
-    assert_bytes(request, "080300 01070205 01");
-    assert_bytes(
-        VoteResponse::<TypeConfig>::new(leader(), Some(at(5)), false),
-        "070201 00 01070205",
-    );
+    let mut request = raft::VoteRequest::new(Vote::new(8, 3), Some(at(5)));
+    assert_bytes(VoteRequest::from(request.clone()), "080300 01070205 00");
+    request.leadership_transfer_from = Some(leader());
+    assert_bytes(VoteRequest::from(request), "080300 01070205 01 070201");
+    let response = raft::VoteResponse::new(leader(), Some(at(5)), false);
+    assert_bytes(VoteResponse::from(response), "070201 00 01070205");
+}
+
+#[test]
+fn a_hand_over_of_an_earlier_release_counts_only_for_the_next_term() {
+    for (digits, predecessor) in [
+        ("080300 01070205 01", Some(leader())),
+        ("080300 01070205 00", None),
+        ("090300 01070205 01", None),
+        ("080300 01070205 01 070101", Some(Vote::new_committed(7, 1))),
+    ] {
+        let request = decode::<VoteRequest>(&frame(digits)).unwrap().into_request(leader());
+        assert_eq!(request.leadership_transfer_from, predecessor, "{digits}");
+    }
 }
 
 #[test]
 fn hand_overs_keep_their_bytes() {
-    type Response = Result<(), TransferLeaderError<TypeConfig>>;
     assert_bytes(
-        TransferLeaderRequest::<TypeConfig>::new(leader(), 3, Some(at(5))),
+        HandOverRequest::from(TransferLeaderRequest::new(leader(), 3, Some(at(5)))),
         "070201 03 01070205",
     );
-    assert_bytes(Response::Ok(()), "00");
+    assert_bytes(HandOverResponse::Ok(()), "00");
     let outdated = TransferLeaderError::VoteChanged {
         expected: leader(),
         actual: Vote::new(8, 3),
     };
-    assert_bytes(Response::Err(outdated), "01 00 070201 080300");
+    assert_bytes(HandOverResponse::Err(outdated.into()), "01 00 070201 080300");
     let behind = TransferLeaderError::LogNotFlushed {
         expected: Some(at(5)),
         actual: None,
     };
-    assert_bytes(Response::Err(behind), "01 01 01070205 00");
+    assert_bytes(HandOverResponse::Err(behind.into()), "01 01 01070205 00");
 }

@@ -7,7 +7,7 @@ use openraft::raft::VoteRequest;
 use openraft::vote::leader_id_adv::LeaderId;
 
 use super::test_cluster::{TIMEOUT, TestCluster, envelope, wait_until};
-use crate::raft::network::message_type;
+use crate::raft::messages::message_type;
 use crate::raft::status::entries_behind;
 use crate::raft::types::{LogId, TypeConfig, Vote, decode_optional, encode};
 use crate::raft::{LostEntries, VoterChange};

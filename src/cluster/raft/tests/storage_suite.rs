@@ -1,7 +1,10 @@
 //! Runs openraft's tests for storage on the journal and the store.
 
-use openraft::StorageError;
+use futures_util::TryStreamExt as _;
+use openraft::storage::RaftLogStorageExt as _;
 use openraft::testing::log::{StoreBuilder, Suite};
+use openraft::testing::log_id;
+use openraft::{EntryPayload, RaftLogReader as _, StorageError};
 use portcullis_store::journal::Journal;
 use portcullis_store::{Store, journal};
 use tempfile::TempDir;
@@ -9,7 +12,7 @@ use tempfile::TempDir;
 use crate::raft::log_store::LogStore;
 use crate::raft::snapshots::Snapshots;
 use crate::raft::state_machine::StateMachine;
-use crate::raft::types::TypeConfig;
+use crate::raft::types::{Proposal, RaftEntry, TypeConfig, encode};
 
 struct Builder;
 
@@ -30,4 +33,18 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
 #[tokio::test(flavor = "multi_thread")]
 async fn journal_and_store_meet_the_requirements_of_openraft() {
     Suite::test_all(Builder).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_proposals_stay_in_the_journal_until_they_are_applied() {
+    let (_dir, mut log, _) = Builder.build().await.unwrap();
+    let large = |index| RaftEntry {
+        log_id: log_id::<TypeConfig>(1, 1, index),
+        payload: EntryPayload::Normal(Proposal(vec![index as u8; 100_000].into())),
+    };
+    log.blocking_append((0..3).map(large)).await.unwrap();
+    let collected: Vec<_> = log.entries_stream(0..3).await.try_collect().await.unwrap();
+    assert!(encode(&collected).unwrap().len() < 100);
+    let completed = collected.into_iter().map(|entry| log.complete(entry).unwrap());
+    assert!(completed.eq((0..3).map(large)));
 }

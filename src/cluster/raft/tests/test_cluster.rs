@@ -17,7 +17,7 @@ use portcullis_store::{Envelope, Store, WriteOptions, journal};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
-use crate::raft::network::InstallSnapshotRequest;
+use crate::raft::messages::{InstallSnapshotRequest, Trailer};
 use crate::raft::types::{Vote, encode};
 use crate::raft::{Handle, Member, ProposeError, Settings, snapshots};
 use crate::wire::{PeerError, PeerNode, Transport};
@@ -233,7 +233,10 @@ impl TestCluster {
                 ticks.tick().await;
                 let nodes = self.nodes.lock().clone();
                 for (_, TestNode { handle, .. }) in nodes.into_iter().filter(|(other, _)| *other != id) {
-                    if handle.status().role == NodeRole::Leader && handle.read_index(TIMEOUT).await.is_ok() {
+                    if handle.status().role == NodeRole::Leader
+                        && let Ok(index) = handle.read_index(TIMEOUT).await
+                        && handle.status().applied_index >= index
+                    {
                         return handle;
                     }
                 }
@@ -298,6 +301,7 @@ impl TestCluster {
             vote,
             meta,
             bytes: content.len().try_into().unwrap(),
+            offset: Trailer(None),
         };
         let (sender, chunks) = mpsc::channel(1);
         sender.send(Ok(content.into())).await.unwrap();
