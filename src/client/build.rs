@@ -51,6 +51,7 @@ const SECRET_MESSAGES: &[&str] = &[
     ".portcullis.v1.FollowRequest",
     ".portcullis.v1.FetchRecordsResponse",
     ".portcullis.peer.v1.RaftRequest",
+    ".portcullis.peer.v1.AppendMessage",
     ".portcullis.peer.v1.SnapshotChunk",
     ".portcullis.peer.v1.LeaderRequest",
     ".portcullis.peer.v1.NodeRequest",

@@ -41,6 +41,7 @@ hide_fields!(
     v1::FetchRecordsResponse,
     v1::fetch_records_response::Range,
     peer::v1::RaftRequest,
+    peer::v1::AppendMessage,
     peer::v1::SnapshotChunk,
     peer::v1::LeaderRequest,
     peer::v1::NodeRequest,

@@ -3,9 +3,7 @@
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
-use portcullis_client::pb::peer::v1::RaftRequest;
-use portcullis_client::pb::peer::v1::peer_server::{Peer, PeerServer};
-use prost::Message as _;
+use portcullis_client::pb::peer::v1::peer_server::PeerServer;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -14,13 +12,12 @@ use tower::Service as _;
 use super::handle::Cluster;
 use crate::net::{
     ConnectionTrust, Connections, NodeKey, PeerRank, Port, PortLimits, PortRoutes, PortTls, Serving, TlsError,
-    TrustedProxies, limit_request_body, single_response, take_single_message,
+    TrustedProxies, limit_request_body,
 };
 
 /// The largest message between nodes: a batch of log entries or a chunk of a snapshot.
 const PEER_MESSAGE_BYTES: usize = 8 << 20;
 
-const RAFT: &str = "/portcullis.peer.v1.Peer/Raft";
 /// The only call for a node that is not a member, and the limit of its request.
 const JOIN: &str = "/portcullis.peer.v1.Peer/Join";
 const JOIN_BYTES: usize = 4 << 10;
@@ -45,22 +42,10 @@ pub fn peer_server(
 }
 
 async fn serve(cluster: Cluster, request: Request) -> Response {
-    let mut request = match check_node_key(&cluster, request) {
+    let request = match check_node_key(&cluster, request) {
         Ok(request) => request,
         Err(status) => return status.into_http(),
     };
-    // Each write takes such a call at each follower, and most are small enough to arrive in one piece.
-    if request.uri().path() == RAFT {
-        let decode = |bytes| RaftRequest::decode(bytes).ok();
-        if let Some(sent) = take_single_message(&mut request, PEER_MESSAGE_BYTES, decode).await {
-            let request = tonic::Request::from_http(request.map(|_| sent));
-            return match Peer::raft(&cluster, request).await.map(tonic::Response::into_inner) {
-                Ok(message) => single_response(message.encoded_len(), |bytes| message.encode_raw(bytes)),
-                Err(status) => status.into_http(),
-            };
-        }
-    }
-
     let mut service = PeerServer::new(cluster)
         .max_decoding_message_size(PEER_MESSAGE_BYTES)
         .max_encoding_message_size(PEER_MESSAGE_BYTES);

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::stream::BoxStream;
 use portcullis_client::pb::peer::v1 as pb;
 use portcullis_client::pb::peer::v1::leader_request::Request as LeaderRequest;
 use portcullis_client::pb::peer::v1::peer_server::Peer;
 use tokio::sync::mpsc;
+use tokio_stream::StreamExt as _;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -14,7 +16,7 @@ use super::caller::{Callee, check_sender};
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
 use super::request::NodeRequest;
-use crate::net::{NodeKey, PeerRank};
+use crate::net::{ConnectionEnd, NodeKey, PeerRank};
 use crate::raft::encode;
 
 /// No forwarded request can run for longer.
@@ -41,6 +43,25 @@ impl Peer for Cluster {
         let payload = self.inner.raft.receive(kind, payload).await;
         let payload = payload.map_err(Status::unavailable)?;
         Ok(Response::new(pb::RaftResponse { payload }))
+    }
+
+    type AppendStream = BoxStream<'static, Result<pb::RaftResponse, Status>>;
+
+    async fn append(&self, request: Request<Streaming<pb::AppendMessage>>) -> RpcResult<Self::AppendStream> {
+        let ConnectionEnd(end) = request.extensions().get().cloned().unwrap_or_default();
+        let (key, messages) = with_key(request)?;
+        let messages = futures_util::StreamExt::take_until(messages, end.cancelled_owned());
+        let cluster = self.clone();
+        // The caller can be removed, or lose its key, while the stream lasts.
+        let payloads = messages.map_while(move |message| {
+            let message = message.ok()?;
+            cluster.inner.check_caller(key, message.caller.as_ref()).ok()?;
+            Some(message.payload)
+        });
+        let responses = self.inner.raft.receive_appends(Box::pin(payloads));
+        Ok(Response::new(Box::pin(
+            responses.map(|payload| Ok(pb::RaftResponse { payload })),
+        )))
     }
 
     async fn install_snapshot(&self, request: Request<Streaming<pb::SnapshotChunk>>) -> RpcResult<pb::RaftResponse> {

@@ -1,6 +1,7 @@
 //! Clusters of several nodes in one process, connected by real sockets.
 
 mod recovery;
+mod streams;
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Display;

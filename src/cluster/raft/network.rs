@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::Stream;
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{RPCOption, stream_append_sequential};
+use openraft::network::RPCOption;
 use openraft::raft::{
     AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
     VoteResponse,
@@ -22,11 +22,9 @@ use tokio::sync::mpsc;
 
 use super::commit_notices::CommitNotices;
 use super::compaction;
-use super::messages::{
-    self, AppendRequest, AppendResponse, HandOverRequest, HandOverResponse, InstallSnapshotRequest, Trailer,
-    message_type,
-};
+use super::messages::{self, HandOverRequest, HandOverResponse, InstallSnapshotRequest, Trailer, message_type};
 use super::partial_snapshot::{FileStart, PartialSnapshot};
+use super::replication::Follower;
 use super::snapshots::Snapshot;
 use super::status::Member;
 use super::types::{TypeConfig, Vote, decode, encode};
@@ -89,6 +87,14 @@ pub(super) struct RaftClient<T> {
 }
 
 impl<T: Transport> RaftClient<T> {
+    fn follower(&self) -> Follower<T> {
+        Follower {
+            transport: self.factory.transport.clone(),
+            node: self.to.clone(),
+            timeout: self.factory.append_timeout,
+        }
+    }
+
     /// Reports every failure as unreachable, so that openraft waits before the next attempt.
     async fn send<Response: DeserializeOwned>(
         &self,
@@ -152,24 +158,22 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for RaftClient<T> {
         request: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
-        let request = AppendRequest::from(request);
-        let timeout = self.factory.append_timeout;
-        let response: AppendResponse = self.send(message_type::APPEND_ENTRIES, &request, timeout).await?;
-        Ok(response
-            .into_result(request.range())
-            .map_err(|error| Unreachable::new(&error))?)
+        let result = self.follower().append(request.into()).await;
+        Ok(result.map_err(|error| Unreachable::new(&error))?)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> BoxFuture<'s, Result<AppendResults<'s>, RPCError<TypeConfig>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         let input = Box::pin(self.factory.notices.thin_out(input));
-        stream_append_sequential(self, input, option)
+        let results = self.follower().append_all(input);
+        let results = results.map_err(|error| Unreachable::new(&error).into());
+        Box::pin(std::future::ready(Ok(results.boxed())))
     }
 
     async fn vote(

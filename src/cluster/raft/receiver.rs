@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::stream::BoxStream;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::AppendEntriesRequest;
 use portcullis_store::Store;
@@ -13,6 +14,7 @@ use portcullis_store::disk::DiskState;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
+use tokio_stream::StreamExt as _;
 
 use super::handle::{Handle, RaftNode};
 use super::messages::{
@@ -31,6 +33,15 @@ impl Handle {
     /// Handles a message and returns the response. The peer port calls it on the threads of consensus.
     pub async fn receive(&self, message_type: u32, payload: Bytes) -> Result<Bytes, String> {
         self.node.handle_message(message_type, &payload).await
+    }
+
+    /// Handles a stream of entries. It ends before the first request that this node must not take. The leader then makes a single
+    /// call, which tells it why.
+    pub fn receive_appends(&self, payloads: BoxStream<'static, Bytes>) -> BoxStream<'static, Bytes> {
+        let node = Arc::downgrade(&self.node);
+        let requests = payloads.map_while(move |payload| node.upgrade()?.admit_append(&payload).ok());
+        let results = self.node.raft.stream_append(requests);
+        Box::pin(results.map_while(|result| encode_response(result.map(AppendResponse::from)).ok()))
     }
 
     /// The time since a leader has last called this node. `None` if none has since the start.

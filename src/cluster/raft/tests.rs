@@ -51,6 +51,25 @@ async fn a_committed_command_is_applied_on_every_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn entries_go_on_a_stream_and_to_an_older_node_in_single_calls() {
+    let cluster = TestCluster::start(&[1]).await;
+    cluster.streams.lock().old_node = Some(3);
+    let leader = cluster.leader().await;
+    for id in [2, 3] {
+        cluster.start_node(id).await;
+        leader.add_learner(id, cluster.member(id), TIMEOUT).await.unwrap();
+    }
+    for retired in 10..20 {
+        cluster.write(retired..retired + 1).await;
+        wait_until("both have the entry", || {
+            [2, 3].iter().all(|id| cluster.store(*id).is_retired(retired))
+        })
+        .await;
+    }
+    assert_eq!(cluster.streams.lock().used, [2].into());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_follower_names_the_leader() {
     let cluster = TestCluster::start(&[1, 2, 3]).await;
     let leader = cluster.leader_id().await;

@@ -33,12 +33,14 @@ pub(super) enum Traffic {
     Consensus,
     /// Snapshots, large batches of log entries, and large forwarded writes.
     Bulk,
+    /// The stream of log entries.
+    Appends,
     Other,
 }
 
 /// A channel is replaced when one of these values changes.
 #[derive(PartialEq, Eq)]
-struct ChannelTarget {
+pub(super) struct ChannelTarget {
     address: String,
     accepted_keys: Vec<NodeKey>,
     own_key: NodeKey,
@@ -78,15 +80,20 @@ impl Channels {
         open.remove(&(id, traffic));
     }
 
-    /// The client of a node. It gets a new channel when an address or a key changes.
-    pub(super) fn client(&self, to: PeerNode, traffic: Traffic) -> PeerClient {
-        let target = ChannelTarget {
+    pub(super) fn target(&self, to: PeerNode) -> ChannelTarget {
+        ChannelTarget {
             address: self.route(to.id).map_or(to.address, str::to_owned),
             accepted_keys: to.keys,
             own_key: self.tls.key(),
-        };
+        }
+    }
+
+    /// The client of a node. It gets a new channel when an address or a key changes.
+    pub(super) fn client(&self, to: PeerNode, traffic: Traffic) -> PeerClient {
+        let id = to.id;
+        let target = self.target(to);
         let mut open = self.open.lock();
-        if let Some(channel) = open.get(&(to.id, traffic))
+        if let Some(channel) = open.get(&(id, traffic))
             && channel.target == target
         {
             return channel.client.clone();
@@ -96,7 +103,7 @@ impl Channels {
             target,
             client: client.clone(),
         };
-        open.insert((to.id, traffic), channel);
+        open.insert((id, traffic), channel);
         client
     }
 
@@ -119,7 +126,7 @@ impl Channels {
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(match traffic {
-                Traffic::Bulk => BULK_KEEP_ALIVE_TIMEOUT,
+                Traffic::Bulk | Traffic::Appends => BULK_KEEP_ALIVE_TIMEOUT,
                 Traffic::Consensus | Traffic::Other => KEEP_ALIVE_TIMEOUT,
             })
             .keep_alive_while_idle(true)

@@ -17,6 +17,7 @@ use tonic::{Code, Request, Response, Status};
 use super::channel::{Channels, PeerClient, Traffic, UNKNOWN_KEY};
 use super::pb::peer::v1 as pb;
 use super::pb::peer::v1::{leader_request, leader_response, node_request, node_response};
+use super::stream::{AppendStream, PeerStream};
 use crate::net::{NodeKey, PeerTls};
 
 /// Messages of consensus and forwarded writes get the time that they need on a link with this rate: about a quarter of 1 Mbit/s.
@@ -65,6 +66,11 @@ impl PeerError {
 
 /// Sends the messages of consensus. Tests replace it to simulate failures of the network.
 pub trait Transport: Clone + Send + Sync + 'static {
+    type Stream: AppendStream;
+
+    /// Fails if the release of the node has no streams.
+    fn open_stream(&self, to: &PeerNode) -> impl Future<Output = Result<Self::Stream, PeerError>> + Send;
+
     /// `timeout` does not include the time that the payload needs on a slow link.
     fn send(
         &self,
@@ -91,7 +97,7 @@ type NodeDirectory = Box<dyn Fn(u64) -> Option<PeerNode> + Send + Sync>;
 pub struct Peers {
     /// How this node names itself in a call. The cluster id is set when this node joins.
     caller: Arc<RwLock<pb::Caller>>,
-    channels: Arc<Channels>,
+    pub(super) channels: Arc<Channels>,
     directory: Arc<OnceLock<NodeDirectory>>,
 }
 
@@ -227,9 +233,14 @@ impl Peers {
         receive(to, timeout, client.report(with_deadline(request, timeout))).await
     }
 
-    fn client(&self, to: &PeerNode, traffic: Traffic) -> PeerClient {
+    pub(super) fn client(&self, to: &PeerNode, traffic: Traffic) -> PeerClient {
+        self.channels.client(self.current(to), traffic)
+    }
+
+    /// The node with its latest address and keys.
+    pub(super) fn current(&self, to: &PeerNode) -> PeerNode {
         let current = self.directory.get().and_then(|find| find(to.id));
-        self.channels.client(current.unwrap_or_else(|| to.clone()), traffic)
+        current.unwrap_or_else(|| to.clone())
     }
 
     /// After a timeout, the bulk connection is dead or still carries the abandoned data. Its pings would not find that out soon.
@@ -242,7 +253,7 @@ impl Peers {
     }
 
     /// Identifies this node in a call.
-    fn caller(&self, to: &PeerNode) -> Option<pb::Caller> {
+    pub(super) fn caller(&self, to: &PeerNode) -> Option<pb::Caller> {
         Some(pb::Caller {
             to_id: to.id,
             to_incarnation: to.incarnation,
@@ -252,6 +263,12 @@ impl Peers {
 }
 
 impl Transport for Peers {
+    type Stream = PeerStream;
+
+    async fn open_stream(&self, to: &PeerNode) -> Result<PeerStream, PeerError> {
+        PeerStream::open(self.clone(), to.clone()).await
+    }
+
     async fn send(
         &self,
         to: &PeerNode,
@@ -302,7 +319,7 @@ impl Transport for Peers {
     }
 }
 
-fn transfer_time(bytes: usize) -> Duration {
+pub(crate) fn transfer_time(bytes: usize) -> Duration {
     Duration::from_secs(bytes as u64) / MIN_BYTES_PER_SECOND
 }
 
@@ -323,7 +340,7 @@ fn with_deadline<T>(message: T, timeout: Duration) -> Request<T> {
 }
 
 /// Enforces the deadline on this side too, because a frozen node does not.
-async fn receive<T>(
+pub(super) async fn receive<T>(
     to: &PeerNode,
     timeout: Duration,
     call: impl Future<Output = Result<Response<T>, Status>>,
@@ -358,7 +375,7 @@ async fn while_progressing<T>(
 }
 
 /// A broken connection makes a status with a source. A status from the node itself has none.
-fn error_of(to: &PeerNode, status: &Status) -> PeerError {
+pub(super) fn error_of(to: &PeerNode, status: &Status) -> PeerError {
     let id = to.id;
     let is_from_node = status.source().is_none();
     let cause = deepest_cause(status);
@@ -381,7 +398,7 @@ fn error_of(to: &PeerNode, status: &Status) -> PeerError {
     }
 }
 
-fn unreachable(to: &PeerNode, why: String) -> PeerError {
+pub(super) fn unreachable(to: &PeerNode, why: String) -> PeerError {
     PeerError::Unreachable {
         id: to.id,
         address: to.address.clone(),
@@ -401,81 +418,4 @@ fn is_timeout(status: &Status) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::HashMap;
-    use std::time::Duration;
-
-    use portcullis_client::pb::peer::v1::{Caller, ReportRequest};
-    use tonic::Status;
-
-    use super::{PeerError, PeerNode, Peers, error_of};
-
-    fn node(address: &str) -> PeerNode {
-        PeerNode {
-            id: 2,
-            address: address.to_owned(),
-            incarnation: 7,
-            keys: Vec::new(),
-        }
-    }
-
-    fn peers() -> Peers {
-        let tls = crate::net::PeerTls::open(tempfile::tempdir().unwrap().path(), &Default::default());
-        Peers::new(Caller::default(), tls.unwrap().into(), HashMap::new())
-    }
-
-    async fn report(address: &str, timeout: Duration) -> Result<(), PeerError> {
-        peers().report(&node(address), ReportRequest::default(), timeout).await
-    }
-
-    #[test]
-    fn errors_tell_broken_connections_from_refusals_and_timeouts() {
-        let error = |status| error_of(&node("127.0.0.1:1"), &status);
-        let broken = Status::from_error(Box::new(tonic::ConnectError("x".into())));
-        assert!(matches!(error(broken), PeerError::Unreachable { id: 2, .. }));
-        for status in [Status::deadline_exceeded("x"), Status::cancelled("x")] {
-            assert_eq!(error(status), PeerError::Timeout { id: 2 });
-        }
-        for status in [Status::permission_denied("x"), Status::failed_precondition("x")] {
-            assert!(matches!(error(status), PeerError::Refused { .. }));
-        }
-        for status in [Status::unavailable("x"), Status::internal("x")] {
-            assert_eq!(error(status), PeerError::Failed { id: 2, why: "x".into() });
-        }
-    }
-
-    #[tokio::test]
-    async fn a_node_that_does_not_listen_is_unreachable() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        drop(listener);
-        let error = report(&address, Duration::from_secs(5)).await;
-        let Err(PeerError::Unreachable { id: 2, why, .. }) = error else {
-            panic!("{error:?}")
-        };
-        assert!(why.contains("refused"), "{why}");
-    }
-
-    #[tokio::test]
-    async fn a_node_that_accepts_a_connection_and_does_not_answer_times_out() {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let error = report(&address, Duration::from_millis(50)).await;
-        assert_eq!(error, Err(PeerError::Timeout { id: 2 }));
-    }
-
-    #[tokio::test]
-    async fn an_invalid_address_is_named_in_the_error() {
-        let error = report("not an address", Duration::from_secs(1)).await;
-        let error = error.unwrap_err().to_string();
-        assert!(error.contains("not an address"), "{error}");
-    }
-
-    #[test]
-    fn calls_name_the_cluster_that_the_node_joined_last() {
-        let peers = peers();
-        peers.clone().set_cluster_id("c");
-        let caller = peers.caller(&node("x")).unwrap();
-        assert_eq!((caller.cluster_id.as_str(), caller.to_incarnation), ("c", 7));
-    }
-}
+mod tests;

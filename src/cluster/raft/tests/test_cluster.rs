@@ -8,7 +8,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::StreamExt as _;
 use futures_util::future::join_all;
+use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
 use portcullis_client::pb::v1::NodeRole;
 use portcullis_store::disk::Disk;
@@ -16,11 +18,12 @@ use portcullis_store::journal::Journal;
 use portcullis_store::{Envelope, Store, WriteOptions, journal};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
+use tokio_stream::wrappers::UnboundedReceiverStream;
 
 use crate::raft::messages::{InstallSnapshotRequest, Trailer};
 use crate::raft::types::{Vote, encode};
 use crate::raft::{Handle, Member, ProposeError, Settings, snapshots};
-use crate::wire::{PeerError, PeerNode, Transport};
+use crate::wire::{AppendStream, PeerError, PeerNode, Transport};
 
 /// How long a test waits for what must happen.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -66,6 +69,7 @@ pub(super) struct TestCluster {
     nodes: Arc<Mutex<BTreeMap<u64, TestNode>>>,
     dir: Arc<TempDir>,
     disconnected: Arc<Mutex<BTreeSet<u64>>>,
+    pub(super) streams: Arc<Mutex<Streams>>,
     /// Of nodes that are started from now on.
     pub(super) settings: Settings,
     /// Free bytes that nodes need on their disk, if they are started from now on.
@@ -82,6 +86,7 @@ struct TestNode {
 #[derive(Clone)]
 struct TestTransport {
     from: u64,
+    streams: Arc<Mutex<Streams>>,
     /// Each node owns its transport, so a strong reference would keep the nodes running after their test.
     nodes: Weak<Mutex<BTreeMap<u64, TestNode>>>,
     disconnected: Arc<Mutex<BTreeSet<u64>>>,
@@ -93,6 +98,7 @@ impl TestCluster {
         Self {
             dir: Arc::new(TempDir::new().unwrap()),
             nodes: Arc::default(),
+            streams: Arc::default(),
             disconnected: Arc::default(),
             settings: Settings {
                 heartbeat_ms: 100,
@@ -133,6 +139,7 @@ impl TestCluster {
         let disk = Disk::open(&dir, self.min_free);
         let transport = TestTransport {
             from: id,
+            streams: self.streams.clone(),
             nodes: Arc::downgrade(&self.nodes),
             disconnected: self.disconnected.clone(),
         };
@@ -330,7 +337,63 @@ impl TestTransport {
     }
 }
 
+#[derive(Default)]
+pub(super) struct Streams {
+    /// This node refuses streams, as an earlier release does.
+    pub(super) old_node: Option<u64>,
+    /// The nodes that have answered on a stream.
+    pub(super) used: BTreeSet<u64>,
+}
+
+struct TestStream {
+    transport: TestTransport,
+    to: u64,
+    requests: mpsc::UnboundedSender<Bytes>,
+    responses: BoxStream<'static, Bytes>,
+}
+
+impl AppendStream for TestStream {
+    fn send(&mut self, payload: Bytes) -> Result<(), PeerError> {
+        self.transport.connect(self.to)?;
+        self.requests.send(payload).map_err(|_| no_stream(self.to))
+    }
+
+    async fn response(&mut self) -> Result<Bytes, PeerError> {
+        let response = self.responses.next().await.ok_or(no_stream(self.to))?;
+        self.transport.connect(self.to)?;
+        self.transport.streams.lock().used.insert(self.to);
+        Ok(response)
+    }
+
+    fn abandon(&mut self) {}
+}
+
+fn no_stream(id: u64) -> PeerError {
+    PeerError::Failed {
+        id,
+        why: "it has no stream".to_owned(),
+    }
+}
+
 impl Transport for TestTransport {
+    type Stream = TestStream;
+
+    async fn open_stream(&self, to: &PeerNode) -> Result<TestStream, PeerError> {
+        if self.streams.lock().old_node == Some(to.id) {
+            return Err(no_stream(to.id));
+        }
+        let (requests, queue) = mpsc::unbounded_channel();
+        let responses = self
+            .connect(to.id)?
+            .receive_appends(UnboundedReceiverStream::new(queue).boxed());
+        Ok(TestStream {
+            transport: self.clone(),
+            to: to.id,
+            requests,
+            responses,
+        })
+    }
+
     async fn send(
         &self,
         to: &PeerNode,

@@ -1,0 +1,113 @@
+//! Sends a series of requests to one follower: in single calls until its stream is open, and then on that stream.
+//!
+//! So no entry waits for a new connection, and a node of a release without streams needs no case of its own. A heartbeat and a search
+//! for the end of a log are series of one request, and open no stream.
+
+use std::io;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream, Fuse};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
+use tokio::time::{MissedTickBehavior, interval};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::messages::{AppendRequest, AppendResponse, message_type};
+use super::pipeline::Pipeline;
+use super::types::{TypeConfig, decode, encode};
+use crate::wire::{PeerNode, Transport};
+
+/// A node that has refused a stream is asked again after this time, because it may have been upgraded.
+const OPEN_INTERVAL: Duration = Duration::from_secs(30);
+
+type Requests = BoxStream<'static, AppendEntriesRequest<TypeConfig>>;
+
+#[derive(Clone)]
+pub(super) struct Follower<T> {
+    pub(super) transport: T,
+    pub(super) node: PeerNode,
+    /// How long it may take to answer entries or a heartbeat.
+    pub(super) timeout: Duration,
+}
+
+enum Stage<S> {
+    FirstRequest,
+    SecondRequest,
+    Opening(AbortOnDropHandle<S>),
+    Streaming(Pipeline<S>),
+}
+
+struct Series<T: Transport> {
+    follower: Follower<T>,
+    input: Fuse<Requests>,
+    stage: Stage<T::Stream>,
+}
+
+impl<T: Transport> Follower<T> {
+    pub(super) async fn append(&self, request: AppendRequest) -> io::Result<AppendResult<TypeConfig>> {
+        let call = self.transport.send(
+            &self.node,
+            message_type::APPEND_ENTRIES,
+            encode(&request)?,
+            self.timeout,
+        );
+        let response = call.await.map_err(io::Error::other)?;
+        decode::<AppendResponse>(&response)?.into_result(request.range())
+    }
+
+    /// The results end with the requests, or after the first error or refusal.
+    pub(super) fn append_all(self, input: Requests) -> BoxStream<'static, io::Result<AppendResult<TypeConfig>>> {
+        let series = Box::new(Series {
+            follower: self,
+            input: input.fuse(),
+            stage: Stage::FirstRequest,
+        });
+        Box::pin(stream::unfold(Some(series), |series| async {
+            let mut series = series?;
+            let result = series.next_result().await.transpose()?;
+            let goes_on = matches!(result, Ok(Ok(_)));
+            Some((result, goes_on.then_some(series)))
+        }))
+    }
+
+    fn open_stream(self) -> BoxFuture<'static, T::Stream> {
+        Box::pin(async move {
+            let mut attempts = interval(OPEN_INTERVAL);
+            attempts.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            loop {
+                attempts.tick().await;
+                match self.transport.open_stream(&self.node).await {
+                    Ok(stream) => return stream,
+                    Err(error) => tracing::debug!(%error, "no stream; sending entries in single calls"),
+                }
+            }
+        })
+    }
+}
+
+impl<T: Transport> Series<T> {
+    async fn next_result(&mut self) -> io::Result<Option<AppendResult<TypeConfig>>> {
+        if let Stage::Opening(opening) = &mut self.stage
+            && opening.is_finished()
+        {
+            self.stage = Stage::Streaming(Pipeline::new(opening.await?, self.follower.timeout));
+        }
+        if let Stage::Streaming(pipeline) = &mut self.stage {
+            return pipeline.next_result(&mut self.input).await;
+        }
+
+        let Some(request) = self.input.next().await else {
+            return Ok(None);
+        };
+        match self.stage {
+            Stage::FirstRequest => self.stage = Stage::SecondRequest,
+            Stage::SecondRequest => {
+                let opening = tokio::spawn(self.follower.clone().open_stream());
+                self.stage = Stage::Opening(AbortOnDropHandle::new(opening));
+            }
+            Stage::Opening(_) | Stage::Streaming(_) => {}
+        }
+        self.follower.append(request.into()).await.map(Some)
+    }
+}
