@@ -2,6 +2,7 @@
 
 mod connected_clients;
 mod containers; // the guide, compose, the Debian package and Kubernetes
+mod mixed_upgrade;
 mod monitoring;
 mod upgrade;
 
