@@ -22,7 +22,7 @@ mod pb {
 #[derive(Debug)]
 pub(crate) struct Etcd {
     clients: Vec<SocketAddr>,
-    _children: Vec<Child>,
+    children: Vec<Child>,
     _folder: TempDir,
     _ports: PortBlock,
 }
@@ -66,7 +66,7 @@ impl Etcd {
         let clients = members.into_iter().map(|(_, client, _)| client).collect();
         Ok(Self {
             clients,
-            _children: children,
+            children,
             _folder: folder,
             _ports: ports,
         })
@@ -74,24 +74,32 @@ impl Etcd {
 
     /// Connects to the leader, so that writes are not forwarded.
     pub(crate) async fn leader(&self) -> Result<Puts> {
-        let channel = wait_for("etcd to have a leader", async || {
-            for address in &self.clients {
+        self.member(true).await
+    }
+
+    pub(crate) async fn follower(&self) -> Result<Puts> {
+        self.member(false).await
+    }
+
+    async fn member(&self, leads: bool) -> Result<Puts> {
+        wait_for("etcd to have a leader", async || {
+            for (address, child) in self.clients.iter().zip(&self.children) {
                 let endpoint = Endpoint::from_shared(format!("http://{address}"))?.tcp_nodelay(true);
                 let channel = endpoint.connect().await?;
                 let status = MaintenanceClient::new(channel.clone())
                     .status(pb::StatusRequest {})
                     .await?
                     .into_inner();
-                if status.header.is_some_and(|header| header.member_id == status.leader) {
-                    return Ok(Some(channel));
+                if status.header.is_some_and(|header| header.member_id == status.leader) == leads {
+                    return Ok(Some(Puts {
+                        client: KvClient::new(channel),
+                        pid: child.id().context("etcd has ended")?.try_into()?,
+                    }));
                 }
             }
             Ok(None)
         })
-        .await?;
-        Ok(Puts {
-            client: KvClient::new(channel),
-        })
+        .await
     }
 }
 
@@ -99,6 +107,8 @@ impl Etcd {
 #[derive(Clone, Debug)]
 pub(crate) struct Puts {
     client: KvClient<Channel>,
+    /// The process at the other end.
+    pub(crate) pid: i32,
 }
 
 impl Puts {

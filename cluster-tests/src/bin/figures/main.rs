@@ -22,6 +22,7 @@ mod mosquitto;
 mod namespaces;
 mod node_program;
 mod pages;
+mod pauses;
 mod process_figures;
 mod rate;
 mod redis;
@@ -95,6 +96,9 @@ enum Section {
     Scram,
     /// The leader of three nodes creates users with a given hash. The reference is three processes of etcd 3.4.
     Writes,
+    /// The leader of three nodes is killed or frozen, and a follower gets a new write every 20 ms until one succeeds. The
+    /// reference is etcd 3.4. Both have their default timing.
+    Pauses,
     /// Three nodes import `--users` hashed users and 128 plain ones; then their memory and start time. The references
     /// are three sled stores and the hash function.
     Import,
@@ -158,6 +162,7 @@ impl Section {
             Self::Argon => argon::measure(table, users).await,
             Self::Scram => scram::measure(table, span, users).await,
             Self::Writes => writes::measure(table, span).await,
+            Self::Pauses => pauses::measure(table).await,
             Self::Import => imports::measure(table, users).await,
             Self::Bulk => bulk::measure(table, users).await,
             Self::Scale => scale::measure(table, users).await,

@@ -30,9 +30,12 @@ pub(crate) async fn measure(table: &mut Table, span: Duration) -> Result<()> {
             let before = processor_time(pid)?;
             let measured = creates(&client, round, in_flight, span).await?;
             let micros = 1e6 / per_second(measured.count, processor_time(pid)? - before);
+            let before = processor_time(puts.pid)?;
             let reference = etcd_puts(&puts, round, in_flight, span).await?;
+            let etcd_micros = 1e6 / per_second(reference.count, processor_time(puts.pid)? - before);
             report(table, in_flight, &measured, &reference);
-            table.state("  processor time of the leader", "µs", micros, "");
+            let aim = if in_flight == 1 { "≤ 1.2" } else { "" };
+            table.compare("  processor time of the leader", "µs", micros, etcd_micros, aim);
         }
     }
     cluster.agree().await?;
