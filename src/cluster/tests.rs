@@ -50,7 +50,11 @@ impl TestNode {
             Arc::new(crate::net::PeerTls::open(dir.path(), &Default::default()).unwrap()),
             HashMap::new(),
         );
-        let raft_settings = raft::Settings::default();
+        let raft_settings = raft::Settings {
+            // A busy machine must cause no election.
+            election_max_ms: 2250,
+            ..raft::Settings::default()
+        };
         let snapshots = dir.path().join("snapshots");
         let disk = Disk::open(dir.path(), 0);
         let raft = raft::Handle::start(&raft_settings, journal, store, snapshots, disk, peers.clone());

@@ -29,7 +29,7 @@ impl Options {
         let settings = vec![
             ("raft", "heartbeat_ms", Value::from(250)),
             ("raft", "election_min_ms", Value::from(750)),
-            ("raft", "election_max_ms", Value::from(1500)),
+            ("raft", "election_max_ms", Value::from(2250)),
             ("cluster", "freshness_probe_ms", Value::from(250)),
         ];
         Self {

@@ -16,7 +16,7 @@ use tonic::Code;
 use super::cli::ask;
 
 /// `raft.election_max_ms` of the nodes in tests.
-const MAX_ELECTION_TIMEOUT: Duration = Duration::from_millis(1500);
+const MAX_ELECTION_TIMEOUT: Duration = Duration::from_millis(2250);
 
 async fn connection_error(cluster: &Cluster, queried: u64, id: u64) -> Result<Option<String>> {
     let list = list_nodes(&cluster.client(queried).await?).await?;

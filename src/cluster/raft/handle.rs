@@ -20,6 +20,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
 use super::commit_notices::CommitNotices;
+use super::elections::LeaderWatch;
 use super::error::ProposeError;
 use super::log_store::LogStore;
 use super::lost_entries::LostEntries;
@@ -104,7 +105,13 @@ impl RaftNode {
         raft.with_raft_state(|_| ()).await.map_err(ProposeError::stopped)?;
 
         let rollback_guard = RollbackGuard::open(&raft, &journal, &disk).map_err(ProposeError::stopped)?;
-        tokio::spawn(rollback_guard.clone().run(transport));
+        tokio::spawn(rollback_guard.clone().run(transport.clone()));
+        let leader_watch = LeaderWatch {
+            raft: raft.clone(),
+            transport,
+            settings: settings.clone(),
+        };
+        tokio::spawn(supervise("elections", leader_watch, LeaderWatch::run));
         tokio::spawn(supervise("disk-space", disk.clone(), watchdog::update_disk));
         let state = (raft.clone(), journal.clone(), snapshots.clone(), settings.clone());
         tokio::spawn(supervise(

@@ -2,6 +2,7 @@
 
 mod commit_notices;
 mod compaction;
+mod elections;
 mod error;
 mod handle;
 mod log_store;

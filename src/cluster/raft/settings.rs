@@ -16,9 +16,10 @@ const SNAPSHOT_TRANSFER_MS: u64 = 600_000;
 pub struct Settings {
     /// How often the leader sends heartbeats, in milliseconds.
     pub heartbeat_ms: u64,
-    /// The shortest time without heartbeats after which a follower starts an election, in milliseconds.
+    /// How long a node waits for the response to a heartbeat, to entries or to a vote, in milliseconds.
     pub election_min_ms: u64,
-    /// The longest such time. Each follower draws a random time between both.
+    /// After this time without a call of its leader, a follower starts an election. A failed one is repeated after a random time
+    /// between both.
     pub election_max_ms: u64,
     /// A snapshot is taken after this many entries.
     pub snapshot_entries: u64,

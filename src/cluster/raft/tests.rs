@@ -8,7 +8,7 @@ mod storage_suite;
 mod test_cluster;
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use openraft::raft::{VoteRequest, VoteResponse};
 use portcullis_client::pb::v1::NodeRole;
@@ -101,6 +101,39 @@ async fn a_disconnected_leader_fails_quickly_while_the_other_nodes_elect_a_new_o
     cluster.reconnect(old);
     wait_until("it has caught up", || cluster.store(old).applied().index >= revision).await;
     assert!(cluster.store(old).is_retired(8));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_closed_port_ends_the_wait_for_a_leader_only_if_a_majority_finds_it_closed() {
+    let mut cluster = TestCluster::new();
+    // No timer ends while this test runs.
+    cluster.settings.election_min_ms = 300_000;
+    cluster.settings.election_max_ms = 600_000;
+    for id in [1, 2, 3] {
+        cluster.start_node(id).await;
+    }
+    cluster.initialize(&[1]).await;
+    let leader = cluster.leader().await;
+    for id in [2, 3] {
+        cluster.add_voter(&leader, id).await;
+    }
+    let term = leader.term();
+
+    cluster.disconnect(3);
+    wait_until("node 3 campaigns", || {
+        cluster.node(3).since_leaders_call() > Some(Duration::from_secs(1))
+    })
+    .await;
+    cluster.reconnect(3);
+    cluster.write(7..8).await;
+    wait_until("both follow", || {
+        [2, 3].iter().all(|id| cluster.store(*id).is_retired(7))
+    })
+    .await;
+    assert_eq!(cluster.node(3).term(), term);
+
+    cluster.stop_node(1).await;
+    cluster.write(8..9).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

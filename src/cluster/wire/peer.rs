@@ -68,6 +68,9 @@ impl PeerError {
 pub trait Transport: Clone + Send + Sync + 'static {
     type Stream: AppendStream;
 
+    /// Whether the machine of a node says that nothing listens on its port. The caller must limit the wait.
+    fn refuses_connections(&self, to: &PeerNode) -> impl Future<Output = bool> + Send;
+
     /// Fails if the release of the node has no streams.
     fn open_stream(&self, to: &PeerNode) -> impl Future<Output = Result<Self::Stream, PeerError>> + Send;
 
@@ -264,6 +267,13 @@ impl Peers {
 
 impl Transport for Peers {
     type Stream = PeerStream;
+
+    async fn refuses_connections(&self, to: &PeerNode) -> bool {
+        let to = self.current(to);
+        let address = self.channels.route(to.id).unwrap_or(&to.address);
+        let connected = tokio::net::TcpStream::connect(address).await;
+        connected.is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused)
+    }
 
     async fn open_stream(&self, to: &PeerNode) -> Result<PeerStream, PeerError> {
         PeerStream::open(self.clone(), to.clone()).await

@@ -10,7 +10,7 @@ use portcullis_cluster::net::RequestBody;
 
 use crate::audit::{self, AuditClass};
 
-/// With the default timing, an election takes about half of this time. The usual deadline of ten seconds leaves room for a retry.
+/// With the default timing, an election takes about a third of this time. The usual deadline of ten seconds leaves room for a retry.
 const LONGEST_ELECTION: Duration = Duration::from_secs(6);
 
 /// Whether this node may lack changes that the call must see.

@@ -378,6 +378,11 @@ fn no_stream(id: u64) -> PeerError {
 impl Transport for TestTransport {
     type Stream = TestStream;
 
+    /// A disconnected node is behind a firewall that rejects connections.
+    async fn refuses_connections(&self, to: &PeerNode) -> bool {
+        self.connect(to.id).is_err()
+    }
+
     async fn open_stream(&self, to: &PeerNode) -> Result<TestStream, PeerError> {
         if self.streams.lock().old_node == Some(to.id) {
             return Err(no_stream(to.id));
