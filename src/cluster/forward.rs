@@ -17,7 +17,8 @@ use super::handle::{Cluster, Inner};
 use crate::raft::{decode, invalid_data};
 use crate::wire::{PeerError, PeerNode};
 
-/// After this time without a leader that has a quorum, a read or a write fails. The travel time of distant voters is added.
+/// After this time without a leader that has a quorum, a read fails, and a write asks whether it may wait as long again.
+/// The travel time of distant voters is added.
 const SEARCH_TIMEOUT: Duration = Duration::from_millis(900);
 /// A membership change searches longer, because it can include an election: a leader that is to be removed first hands over leadership.
 const MEMBERSHIP_SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -101,7 +102,9 @@ impl Inner {
         };
         let start = Instant::now();
         let deadline = start + timeout;
-        let search_end = start + timeout.min(search_timeout + self.travel_time());
+        let search_time = search_timeout + self.travel_time();
+        let mut search_end = deadline.min(start + search_time);
+        let mut place = None;
         let mut changes = self.raft.watch();
         let mut hint = None;
         let mut is_unknown = false;
@@ -121,6 +124,15 @@ impl Inner {
                 }
                 result => return result,
             };
+            if let Request::Write(envelope) = &request
+                && (search_end..deadline).contains(&Instant::now())
+            {
+                drop(place);
+                place = self.place_to_wait(envelope.len()).await;
+                if place.is_some() {
+                    search_end = deadline.min(Instant::now() + search_time);
+                }
+            }
             let left = search_end.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return Err(ClusterError::NoQuorum {
@@ -177,10 +189,30 @@ impl Inner {
         timeout: Duration,
         search_end: Instant,
     ) -> Result<Response, ClusterError> {
+        // A change of the members can itself replace the leader.
+        let follows_election = !matches!(request, Request::Membership(_));
         tokio::select! {
             biased;
             response = self.send_to_leader(leader, request, timeout) => response,
             error = self.quorum_lost(leader, search_end) => Err(error),
+            () = self.until_replaced(leader.id), if follows_election => {
+                Err(ClusterError::unconfirmed("the leader has changed"))
+            }
+        }
+    }
+
+    /// Returns when this node learns of a new leader other than `id`.
+    async fn until_replaced(&self, id: u64) {
+        let mut changes = self.raft.watch();
+        let known = self.raft.leader();
+        while self
+            .raft
+            .leader()
+            .is_none_or(|leader| leader == id || Some(leader) == known)
+        {
+            if changes.changed().await.is_err() {
+                return std::future::pending().await;
+            }
         }
     }
 
@@ -225,7 +257,7 @@ struct QuorumCheck {
     timeout: Duration,
 }
 
-/// Attempts that begin late in the search check sooner, so that a request without a quorum always fails within a second.
+/// Attempts that begin late in the search check sooner, so that a search always ends within a second.
 fn quorum_check(search_time_left: Duration) -> QuorumCheck {
     const SHORTEST: Duration = Duration::from_millis(50);
     const MAX_INTERVAL: Duration = Duration::from_millis(300);

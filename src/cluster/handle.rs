@@ -19,6 +19,7 @@ use super::join_secrets::JoinSecrets;
 use super::key_ring::KeyState;
 use super::links::Links;
 use super::missed_members::MissedMembers;
+use super::next_leader::WaitingWrites;
 use super::readiness::ReadinessState;
 use super::reads::{ReadState, WaitingRead};
 use super::reports::Reports;
@@ -86,6 +87,7 @@ pub(super) struct Inner {
     pub(super) links: Links,
     pub(super) confirmations: Confirmations,
     pub(super) bulk_writes: BulkWrites,
+    pub(super) waiting_writes: WaitingWrites,
     pub(super) last_refusal: LastRefusal,
     /// The addresses of initial nodes that belong to another cluster.
     pub(super) foreign_nodes: ArcSwap<Vec<String>>,
@@ -135,6 +137,7 @@ impl Cluster {
             links: Links::default(),
             confirmations: Confirmations::default(),
             bulk_writes: BulkWrites::default(),
+            waiting_writes: WaitingWrites::default(),
             voter_change: tokio::sync::Mutex::default(),
             last_refusal: LastRefusal::new(Arc::clone(&clock)),
             api_runtime: tokio::runtime::Handle::current(),

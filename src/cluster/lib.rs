@@ -28,6 +28,7 @@ mod links;
 mod membership;
 mod missed_members;
 pub mod net;
+mod next_leader;
 mod no_services;
 mod own_member;
 mod peer_port;

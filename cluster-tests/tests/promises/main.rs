@@ -52,6 +52,7 @@ mod json_api;
 mod large_settings;
 mod linearizable;
 mod load_balancer;
+mod lost_leader;
 mod manual;
 mod migrate_applies;
 mod migrate_emqx;

@@ -214,6 +214,9 @@ impl Admin {
     ///
     /// Operations that are not `async` read this memory. Without this call they also work without a quorum, but can miss new writes.
     pub async fn ensure_linearizable(&self) -> Result<(), AdminError> {
+        if crate::audit::is_change() {
+            return Ok(self.cluster.before_write(READ_TIMEOUT).await?);
+        }
         let requirement = ReadRequirement {
             linearizable: true,
             min_revision: 0,
