@@ -5,6 +5,7 @@ use std::fs;
 use anyhow::Result;
 use cluster_tests::calls::{import, sha256_file};
 use cluster_tests::command_line::run;
+use cluster_tests::line::{Line, NetworkPath};
 use cluster_tests::proxy::{Fault, Proxy};
 use cluster_tests::{Cluster, node_binary, wait_for};
 use portcullis::wire::pb::v1::import_users_header::Format;
@@ -19,7 +20,12 @@ async fn an_export_begins_again_at_the_next_endpoint() -> Result<()> {
     import(&cluster.patient_client(1).await?, sha256_file(Format::Csv), rows.into()).await?;
     let direct = cluster.node(1)?.api;
     let proxy = Proxy::open(direct).await?;
-    proxy.set(Fault::Slow(60_000));
+    // `Fault::Slow` would queue the whole file, and deliver it during the silence.
+    let replies = NetworkPath {
+        lines: vec![Line::new(60_000)],
+        ..NetworkPath::default()
+    };
+    proxy.set_paths(NetworkPath::default(), replies);
 
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("users.csv").display().to_string();
