@@ -42,7 +42,7 @@ impl<S: AppendStream> Pipeline<S> {
         }
     }
 
-    /// Sends requests until a response arrives. Returns `None` when `input` has ended and all of it is answered.
+    /// Sends requests until a response arrives. Returns `None` when `input` has ended and every request has its response.
     pub(super) async fn next_result(
         &mut self,
         input: &mut (impl FusedStream<Item = AppendEntriesRequest<TypeConfig>> + Unpin),

@@ -26,7 +26,7 @@ use super::snapshots;
 use super::snapshots::Snapshot;
 use super::types::{SnapshotMeta, TypeConfig, decode, encode, revision};
 
-/// A follower whose disk hangs for longer confirms no heartbeat, so that its leader does not count on it.
+/// After a disk stall of this length, a follower answers heartbeats with an error, and no longer counts towards the quorum.
 const MAX_DISK_STALL: Duration = Duration::from_secs(1);
 
 impl Handle {
@@ -36,7 +36,7 @@ impl Handle {
     }
 
     /// Handles a stream of entries. It ends before the first request that this node must not take. The leader then makes a single
-    /// call, which tells it why.
+    /// call, whose error has the reason.
     pub fn receive_appends(&self, payloads: BoxStream<'static, Bytes>) -> BoxStream<'static, Bytes> {
         let node = Arc::downgrade(&self.node);
         let requests = payloads.map_while(move |payload| node.upgrade()?.admit_append(&payload).ok());

@@ -58,7 +58,7 @@ impl PeerStream {
 
 impl AppendStream for PeerStream {
     fn send(&mut self, payload: Bytes) -> Result<(), PeerError> {
-        // Whoever has a replaced key must get no further entries.
+        // A replaced key may be stolen, so a connection that was opened with it must carry no further entries.
         if self.peers.channels.target(self.peers.current(&self.to)) != self.target {
             return Err(unreachable(&self.to, "an address or a key has changed".to_owned()));
         }
