@@ -8,7 +8,7 @@ use portcullis_model::auth::Feature;
 use portcullis_store::{Actor, WriteOptions, check_version, command};
 use tonic::Status;
 
-use super::error::ClusterError;
+use super::error::{ClusterError, LOST_MAJORITY_ADVICE};
 use super::handle::{Cluster, Inner};
 use super::join::{JoinOutcome, NO_ID};
 use super::join_secrets::{ConnectionKeys, JoinSecret, ProofSide, TokenAuthor, TokenUse};
@@ -103,7 +103,15 @@ impl Cluster {
         }
 
         // The secret or its author may have been revoked through another node.
-        inner.catch_up_with_leader().await?;
+        match inner.catch_up_with_leader().await {
+            Err(error) if !self.has_quorum() => {
+                return Err(ClusterError::Refused(format!(
+                    "{}. {LOST_MAJORITY_ADVICE}",
+                    error.why()
+                )));
+            }
+            caught_up => caught_up?,
+        }
         let members = self.membership().members;
         inner.check_not_revoked(secret)?;
         if id == NO_ID || members.contains_key(&id) || inner.store.is_retired(id) {

@@ -8,10 +8,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::raft::ProposeError;
 
+/// The only way out after most disks are lost. A node cannot tell that from being cut off, so the advice has its condition.
+pub const LOST_MAJORITY_ADVICE: &str = "If most voters have lost their data, and no node names a leader, stop one that still has its \
+                                        data, and run `portcullis restore` on its data folder";
+
 /// Why a write or a membership change failed. Nodes send it to each other: variants are only added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum ClusterError {
-    #[error("the cluster is not initialised: start all of `cluster.initial_nodes`, or run `portcullis cluster init`")]
+    #[error(
+        "the cluster is not initialised: start all of `cluster.initial_nodes`; without that setting, run `portcullis cluster init`"
+    )]
     NotInitialized,
     #[error("this node is not ready: {0}")]
     NotReady(String),

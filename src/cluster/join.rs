@@ -72,9 +72,7 @@ impl Cluster {
     async fn try_to_join(&self) -> Result<JoinOutcome, String> {
         let inner = &self.inner;
         if let Some(token) = &inner.secrets.own_token {
-            let outcome = inner.ask_to_join(&inner.settings.join, token).await;
-            inner.readiness.join_error.store(outcome.clone().err().map(Arc::new));
-            return outcome;
+            return inner.ask_member(&inner.settings.join, token).await;
         }
         let own = &inner.addresses.peer;
         let secret = match &inner.secrets.shared {
@@ -106,7 +104,7 @@ impl Cluster {
 
         let mut errors = Vec::new();
         for address in others {
-            match inner.ask_to_join(address, secret).await {
+            match inner.ask_initial_node(address, secret).await {
                 Err(why) => errors.push(why),
                 joined => return joined,
             }
@@ -146,6 +144,20 @@ impl Inner {
             .unwrap_or_else(|| uuid::Uuid::new_v4().to_string());
         self.set_cluster_id(&cluster_id).await.map_err(ClusterError::Refused)?;
         Ok(self.raft.initialize(members).await?)
+    }
+
+    async fn ask_initial_node(&self, address: &str, secret: &JoinSecret) -> Result<JoinOutcome, String> {
+        if self.probe(address, secret).await?.cluster_id.is_empty() {
+            return Err(format!("`{address}`: it belongs to no cluster yet"));
+        }
+        self.ask_member(address, secret).await
+    }
+
+    /// The cluster exists, so this node reports the reason of a failure, and not the advice to form one.
+    async fn ask_member(&self, address: &str, secret: &JoinSecret) -> Result<JoinOutcome, String> {
+        let outcome = self.ask_to_join(address, secret).await;
+        self.readiness.join_error.store(outcome.clone().err().map(Arc::new));
+        outcome
     }
 
     pub(super) async fn ask_to_join(&self, address: &str, secret: &JoinSecret) -> Result<JoinOutcome, String> {

@@ -55,7 +55,7 @@ pub use portcullis_client::pb::v1::{Hashing, NodeRole};
 pub use self::background::blocking_io;
 pub use self::broadcast::NodeServices;
 pub use self::centre_line::{CentreLine, LineError};
-pub use self::error::{ClusterError, ReadError};
+pub use self::error::{ClusterError, LOST_MAJORITY_ADVICE, ReadError};
 pub use self::handle::{Cluster, NodeAddresses, NodeSecrets};
 pub use self::init::FIRST_ADMIN_KEY_FILE;
 pub use self::join::JoinOutcome;

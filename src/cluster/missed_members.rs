@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use portcullis_client::pb::peer::v1::ListMembersResponse;
 
 use super::background::ticks_every;
+use super::error::LOST_MAJORITY_ADVICE;
 use super::handle::{Cluster, Inner};
 use crate::net::NodeKey;
 use crate::raft::Member;
@@ -75,7 +76,7 @@ impl Inner {
         match errors.find(|(_, error)| error.is_unknown_key()) {
             Some((id, _)) => Err(format!(
                 "node {id} has a key that this node does not know, and no member with a known key answers; \
-                 start such a member, or remove this node and let it join again"
+                 start such a member. If the others have a quorum, remove this node and let it join again. {LOST_MAJORITY_ADVICE}"
             )),
             None => Ok(()),
         }

@@ -31,7 +31,7 @@ pub(super) struct ReadinessState {
     answered_since: Mutex<Option<Instant>>,
     /// When a load balancer has last asked whether this node is ready.
     asked_at: Mutex<Option<Instant>>,
-    /// Why the last attempt to join with a token has failed.
+    /// Why the last attempt to join an existing cluster has failed.
     pub(super) join_error: ArcSwapOption<String>,
 }
 

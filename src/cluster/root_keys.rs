@@ -157,6 +157,18 @@ fn parse_key(bytes: &[u8]) -> io::Result<ClusterKey> {
     ))
 }
 
+/// The keys in `root.key`, also after an editor has saved it. The other nodes replace a damaged key.
+fn stored_keys(file: &[u8]) -> Vec<ClusterKey> {
+    let text = ascii_key(file).unwrap_or_default();
+    let intended: Vec<_> = text.lines().flat_map(|line| parse_key(line.as_bytes())).collect();
+    // A cluster can have begun with the bytes of a line, including a byte order mark.
+    let intact_lines = file.split(|byte| *byte == b'\n').flat_map(str::from_utf8);
+    let mut keys: Vec<_> = intact_lines.flat_map(|line| parse_key(line.as_bytes())).collect();
+    keys.retain(|key| !intended.contains(key));
+    keys.extend(intended);
+    keys
+}
+
 /// The root keys that this node has.
 pub struct RootKeys {
     store: Store,
@@ -180,12 +192,8 @@ impl RootKeys {
         };
         let current = KeySource::parse("secrets.root_key", &settings.root_key)?;
         let file = data_dir.join("root.key");
-        let stored: Vec<_> = match std::fs::read_to_string(&file).map(Zeroizing::new) {
-            // The other nodes replace a damaged key.
-            Ok(text) => text
-                .lines()
-                .filter_map(|line| parse_key(line.as_bytes()).ok())
-                .collect(),
+        let stored = match std::fs::read(&file).map(Zeroizing::new) {
+            Ok(bytes) => stored_keys(&bytes),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             Err(error) => return Err(format!("cannot read `{}`: {error}", file.display())),
         };
@@ -230,11 +238,8 @@ impl RootKeys {
 
     /// Fails unless a source or `root.key` has this key now. The keys in memory do not count.
     pub(super) async fn find(&self, key: &ClusterKey) -> Result<(), String> {
-        let stored = Zeroizing::new(tokio::fs::read_to_string(&self.file).await.unwrap_or_default());
-        if stored
-            .lines()
-            .any(|line| parse_key(line.as_bytes()).is_ok_and(|stored| stored == *key))
-        {
+        let stored = Zeroizing::new(tokio::fs::read(&self.file).await.unwrap_or_default());
+        if stored_keys(&stored).contains(key) {
             return Ok(());
         }
         let mut problems = Vec::new();

@@ -47,7 +47,7 @@ pub(super) fn check_marker(data: &Path) -> Result<Option<u32>, String> {
         )),
         _ => Err(format!(
             "the data folder `{data}` has an unknown format: its file `{FORMAT_FILE}` does not contain a number from 1 to {FORMAT}. Nothing was \
-             changed. Install the release that wrote the folder"
+             changed. Delete that damaged file: the node then recognises the folder by its content"
         )),
     }
 }

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use portcullis_cluster::net::PeerTls;
 use portcullis_cluster::raft;
 use portcullis_model::auth::{Clock as _, SystemClock};
-use portcullis_store::disk::{Disk, read_or_create, write_private};
+use portcullis_model::text::{MAX_PEM_BYTES, read_text_file};
+use portcullis_store::disk::{Disk, write_private};
 use portcullis_store::journal::{Journal, JournalError};
 use portcullis_store::{JournalFacts, Store, StoreError};
 
@@ -62,8 +63,7 @@ impl Storage {
 
         let disk = Disk::open(data, settings.node.min_free_bytes);
         let id = node_id(settings).map_err(start_error(&format!("cannot use `{ID_FILE}` in the data folder")))?;
-        let tls = PeerTls::open(&identity, &settings.peer.tls)
-            .map_err(start_error("cannot use the certificate for the peer port"))?;
+        let tls = open_key(settings, &identity)?;
         let journal = Journal::open(&journal, id, &settings.journal).map_err(|error| match error {
             JournalError::Damaged(_) => NodeError::Start(with_way_out(&error, data)),
             _ => start_error("cannot open the journal")(error),
@@ -84,6 +84,21 @@ impl Storage {
             backend_files,
         })
     }
+}
+
+fn open_key(settings: &Settings, identity: &Path) -> Result<PeerTls, NodeError> {
+    PeerTls::open(identity, &settings.peer.tls).map_err(|error| {
+        let Some(file) = PeerTls::damaged_file(identity) else {
+            return start_error("cannot use the certificate for the peer port")(error);
+        };
+        let problem = format!("the key of this node is damaged in `{}`", file.display());
+        if settings.peer.tls.is_enabled() {
+            return NodeError::Start(format!(
+                "{problem}. Delete that file: the node then copies `peer.tls` again"
+            ));
+        }
+        NodeError::Start(with_way_out(&problem, &settings.node.data_dir))
+    })
 }
 
 fn open_store(settings: &Settings, journal: &Journal, state: &Path, snapshots: &Path) -> Result<Store, NodeError> {
@@ -138,9 +153,36 @@ fn with_way_out(problem: &dyn std::fmt::Display, data: &Path) -> String {
 
 /// The id in the data folder. The configuration matters only at the first start.
 pub(super) fn node_id(settings: &Settings) -> std::io::Result<u64> {
-    let file = settings.node.data_dir.join(ID_FILE);
-    let id = read_or_create(&file, || Ok(preferred_id(settings).to_string()))?;
-    id.parse().map_err(std::io::Error::other)
+    let data = &settings.node.data_dir;
+    if let Some(id) = id_in_file(data) {
+        return Ok(id);
+    }
+    let id = if Journal::exists(&data.join("journal")) {
+        tracing::warn!(
+            file = ID_FILE,
+            "file damaged or missing; taking the id from the journal"
+        );
+        id_of_journal(data).map_err(std::io::Error::other)?
+    } else {
+        preferred_id(settings)
+    };
+    write_private(&data.join(ID_FILE), format!("{id}\n").as_bytes())?;
+    Ok(id)
+}
+
+fn id_in_file(data: &Path) -> Option<u64> {
+    let text = read_text_file(&data.join(ID_FILE), MAX_PEM_BYTES).ok()?;
+    text.trim().parse().ok()
+}
+
+/// The id with which the journal of a folder is to be opened. Changes nothing.
+pub(super) fn id_of_journal(data: &Path) -> Result<u64, JournalError> {
+    if let Some(id) = id_in_file(data) {
+        return Ok(id);
+    }
+    let journal = Journal::open_copy(&data.join("journal"))?;
+    journal.close();
+    Ok(journal.identity().node_id)
 }
 
 fn preferred_id(settings: &Settings) -> u64 {

@@ -20,7 +20,7 @@ async fn a_folder_of_a_newer_or_unknown_format_is_refused_untouched() -> Result<
     for (content, why) in [
         ("5\n", "format 5, from a newer release"),
         ("zwei", "unknown format"),
-        ("", "unknown format"),
+        ("", "Delete that damaged file"),
     ] {
         fs::write(&marker, content)?;
         node.is_refused_unchanged(&[why]).await?;
@@ -61,5 +61,25 @@ async fn a_state_whose_journal_is_lost_is_kept_and_restored_with_the_changes_aft
     node.restore(&folder, &[]).await?;
     node.start().await?;
     Expected::load(FORMAT)?.check(&node, false).await?;
+    node.cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_single_node_survives_a_damaged_id_and_key_and_a_root_key_from_an_editor() -> Result<()> {
+    let mut node = SampleNode::with_folder(FORMAT).await?;
+    let folder = node.folder();
+    let root_key = format!("\u{feff}{}\r\n", fs::read_to_string(folder.join("root.key"))?.trim());
+    fs::write(
+        folder.join("root.key"),
+        Vec::from_iter(root_key.encode_utf16().flat_map(u16::to_le_bytes)),
+    )?;
+    fs::write(folder.join("identity/node-id"), [0, 0xff])?;
+    fs::write(folder.join("identity/current.pem"), [0x9f; 100])?;
+    node.is_refused(&["current.pem", "`portcullis restore "]).await?;
+    assert_eq!(fs::read_to_string(folder.join("identity/node-id"))?, "1\n");
+
+    fs::write(folder.join("identity/node-id"), "")?;
+    node.restore(&folder, &[]).await?;
+    node.start().await?;
     node.cluster.passed()
 }

@@ -9,6 +9,7 @@
     reason = "clippy.toml allows this in tests, but Clippy does not see that the functions of this crate belong to tests"
 )]
 
+mod accidents;
 mod accounts;
 mod adapters;
 mod apply;

@@ -76,6 +76,16 @@ impl PeerTls {
         })
     }
 
+    /// The file with the key of the node, if it can be read but holds no certificate with its key.
+    pub fn damaged_file(folder: &Path) -> Option<PathBuf> {
+        let file = folder.join(CURRENT);
+        let bytes = Zeroizing::new(fs::read(&file).ok()?);
+        let pem = Zeroizing::new(str::from_utf8(&bytes).unwrap_or_default().to_owned());
+        NodeCertificate::new(pem, &TlsSettings::default())
+            .is_err()
+            .then_some(file)
+    }
+
     pub fn folder(&self) -> &Path {
         &self.folder
     }

@@ -13,7 +13,7 @@ use super::Result;
 use crate::config::Settings;
 use crate::node::format;
 use crate::node::format::FolderFormat;
-use crate::node::storage::ID_FILE;
+use crate::node::storage::id_of_journal;
 
 /// The journal of a data folder. While it is open, its node cannot start.
 #[derive(Clone)]
@@ -33,11 +33,9 @@ impl FolderJournal {
         let opened = match format {
             FolderFormat::Zero => Journal::open_copy(&folder).map(Self::FormatZero),
             FolderFormat::Current if !Journal::exists(&folder) => Ok(Self::Missing),
-            FolderFormat::Current => {
-                let id = fs::read_to_string(data.join(ID_FILE));
-                let id = id.map_err(|error| format!("cannot read `{ID_FILE}`: {error}"))?;
-                Journal::open(&folder, id.trim().parse()?, &settings.journal).map(Self::Current)
-            }
+            FolderFormat::Current => id_of_journal(data)
+                .and_then(|id| Journal::open(&folder, id, &settings.journal))
+                .map(Self::Current),
         };
         match opened {
             Err(JournalError::Damaged(why)) if format == FolderFormat::Current => Ok(Self::Damaged(why)),

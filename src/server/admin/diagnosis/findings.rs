@@ -5,7 +5,7 @@ use std::time::Duration;
 use portcullis_backends::anonymous_rights;
 use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
-use portcullis_cluster::{NodeReport, NodeStatus};
+use portcullis_cluster::{LOST_MAJORITY_ADVICE, NodeReport, NodeStatus};
 use portcullis_model::auth::{AnonymousRights, ClusterSettings, GLOBAL_CHAIN, NoAuthenticator};
 
 use crate::admin::diagnosis::backends::check_backends;
@@ -170,7 +170,10 @@ fn check_cut_off(list: &NodeList, quorum: Quorum) -> Vec<Finding> {
         quorum.voters,
         quorum.needed()
     );
-    let advice = "Ask the other nodes first. If they have a quorum, repair the network of this node. If they do not run, start them.";
+    let advice = format!(
+        "Ask the other nodes first. If they have a quorum, repair the network of this node. If they do not run, start them. \
+         {LOST_MAJORITY_ADVICE}."
+    );
     let mut findings = vec![
         Finding::new(Severity::Failure, "quorum", &own, found, advice),
         Finding::new(

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
-use portcullis_cluster::{NodeReport, NodeRole, NodeStatus};
+use portcullis_cluster::{LOST_MAJORITY_ADVICE, NodeReport, NodeRole, NodeStatus};
 
 use crate::admin::diagnosis::tasks::check_tasks;
 use crate::admin::nodes::health::Quorum;
@@ -72,7 +72,8 @@ fn check_quorum(quorum: Quorum) -> Finding {
     let Quorum { voters, answering } = quorum;
     let found = format!("{answering} of {voters} voters answer, {} are needed", quorum.needed());
     if !quorum.is_reached() {
-        let advice = "Start the silent nodes. Without a quorum nothing can be changed.";
+        let advice =
+            format!("Start the silent nodes. Without a quorum nothing can be changed. {LOST_MAJORITY_ADVICE}.");
         return Finding::new(Severity::Failure, "quorum", CLUSTER, found, advice);
     }
     let spare = quorum.can_lose();
