@@ -194,3 +194,15 @@ tests:
       - { series: 'portcullis_site_max_offline_seconds{job="portcullis",instance="n1",site="plant-7"}', values: 86400x90 }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="PortcullisSiteRunsOut"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'process_resident_memory_bytes{job="portcullis",instance="n1"}', values: 800x90 }
+      - { series: 'portcullis_memory_limit_bytes{job="portcullis",instance="n1"}', values: 1000x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisMemoryLow",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'process_resident_memory_bytes{job="portcullis",instance="n1"}', values: 700x90 }
+      - { series: 'portcullis_memory_limit_bytes{job="portcullis",instance="n1"}', values: 1000x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisMemoryLow"})', eval_time: 88m, exp_samples: [] }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use portcullis_client::pb::peer::v1::{
-    AuditStatus, BulkReport, ImportReport, RefusedKey, UndecidedRequests, node_response,
+    AuditStatus, BulkReport, ImportReport, MemoryUse, RefusedKey, UndecidedRequests, node_response,
 };
 use portcullis_client::pb::v1::Hashing;
 use portcullis_model::auth::{AuthenticatorReport, BoxFuture, LoginActivity};
@@ -33,6 +33,10 @@ pub trait NodeServices: Send + Sync {
     /// The slow password hashes that the node can compute; 0 if that is not known.
     fn hashes_per_minute(&self) -> u64 {
         0
+    }
+
+    fn memory(&self) -> Option<MemoryUse> {
+        None
     }
 
     /// Keys of the configuration that weaken the protection.

@@ -367,6 +367,7 @@ impl Inner {
             denied_topics: encode(&activity.topics).unwrap_or_default(),
             refused_keys: self.services.refused_keys(),
             undecided: self.services.undecided(),
+            memory: self.services.memory(),
             hashes_per_minute: self.services.hashes_per_minute(),
             adapters_url: Some(self.services.adapters_url()),
             audit: Some(self.services.audit()),

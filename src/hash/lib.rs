@@ -40,6 +40,7 @@ pub use self::generated::{
     PasswordSeed, generate_password, hash_generated, is_generated, looks_generated, unusable_hash,
 };
 pub use self::hasher::{HashStats, Hasher, PasswordCheck};
+pub use self::machine::memory as memory_limit;
 pub use self::pin::pinned_certificate;
 pub use self::queue::Lane;
 pub use self::saslprep::{prepare_scram_password, saslprep};

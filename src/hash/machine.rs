@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 /// Bytes that this process may use, if the system says so.
-pub(super) fn memory() -> Option<u64> {
+pub fn memory() -> Option<u64> {
     #[cfg(target_os = "linux")]
     let machine = Some(memory_from_kernel());
     #[cfg(not(target_os = "linux"))]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use portcullis_backends::Reconciler;
 use portcullis_client::pb::peer::v1::AuditStatus;
-use portcullis_client::pb::peer::v1::{RefusedKey, UndecidedRequests};
+use portcullis_client::pb::peer::v1::{MemoryUse, RefusedKey, UndecidedRequests};
 use portcullis_cluster::{
     BulkReport, Hashing, ImportReport, NodeRequest, NodeResponse, NodeServices, TypedRequest as _, blocking_io,
 };
@@ -14,6 +14,7 @@ use portcullis_model::auth::{AuthenticatorKey, AuthenticatorReport, BoxFuture, C
 use portcullis_server::admin::{BulkJobs, ContactBook, ImportJobs, RehashQueue};
 use portcullis_server::audit::AuditLog;
 use portcullis_server::login::{LoginCaches, LoginLog, test_login};
+use portcullis_server::telemetry::resident_bytes;
 use portcullis_store::Store;
 
 /// Timeout of a backend that is tested.
@@ -158,6 +159,13 @@ impl NodeServices for LocalNode {
 
     fn hashes_per_minute(&self) -> u64 {
         self.hasher.per_minute()
+    }
+
+    fn memory(&self) -> Option<MemoryUse> {
+        Some(MemoryUse {
+            resident_bytes: resident_bytes()?,
+            limit_bytes: portcullis_hash::memory_limit()?,
+        })
     }
 
     fn weak_settings(&self) -> Vec<String> {

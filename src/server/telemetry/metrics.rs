@@ -1,6 +1,5 @@
 //! Monitoring over HTTP: `/metrics` for Prometheus, `/healthz` and `/readyz`.
 
-use std::fs;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -17,11 +16,11 @@ use portcullis_cluster::{Cluster, NodeReport};
 use portcullis_model::auth::{Adapter, AuthenticatorReport, Clock, LoginMetrics, ProviderStatus, Reason};
 use portcullis_model::tasks;
 use portcullis_store::Store;
-use rustix::time::{ClockId, clock_gettime};
 
 use super::calls::CallCounts;
 use super::exposition::{Exposition, Labels};
 use super::logging::dropped_lines;
+use super::process::add_process;
 use super::refused_keys::RefusedKeys;
 use super::sites::SiteSamples;
 use super::undecided::{UndecidedCounts, UndecidedKind};
@@ -62,6 +61,7 @@ portcullis_hash_threads gauge Threads that hash passwords.
 portcullis_last_backup_timestamp_seconds gauge When this node last sent a complete backup; 0 if it never has.
 portcullis_locked_names gauge Names that refuse some clients now because of wrong passwords.
 portcullis_log_lines_dropped_total counter Log lines dropped because standard error was not read fast enough.
+portcullis_memory_limit_bytes gauge The memory limit of the container of this node, or else the memory of its machine, in bytes.
 portcullis_node_info{node} gauge The id of this node.
 portcullis_raft_applied_index gauge Index of the last log entry applied by this node.
 portcullis_raft_last_log_index gauge Index of the last entry in the log of this node.
@@ -428,6 +428,9 @@ fn add_node(exposition: &mut Exposition, report: &NodeReport) {
     ] {
         exposition.add(metric, &[], value);
     }
+    if let Some(memory) = report.memory {
+        exposition.add("portcullis_memory_limit_bytes", &[], memory.limit_bytes);
+    }
     if let Some(bytes) = report.disk_free_bytes {
         exposition.add("portcullis_disk_free_bytes", &[], bytes);
     }
@@ -436,40 +439,4 @@ fn add_node(exposition: &mut Exposition, report: &NodeReport) {
         exposition.add("portcullis_staleness_seconds", &[], seconds(staleness));
     }
     exposition.add("portcullis_uptime_seconds", &[], seconds(report.uptime_ms));
-}
-
-/// Adds the process metrics that all Prometheus clients have.
-fn add_process(exposition: &mut Exposition) {
-    let cpu_time = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
-    exposition.add("process_cpu_seconds_total", &[], cpu_time.as_secs_f64());
-    if let Ok(files) = fs::read_dir("/proc/self/fd") {
-        exposition.add("process_open_fds", &[], files.count());
-    }
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    for (name, metric, unit) in [
-        ("VmRSS:", "process_resident_memory_bytes", 1024),
-        ("Threads:", "process_threads", 1),
-    ] {
-        let value = status
-            .lines()
-            .find_map(|line| line.strip_prefix(name)?.split_whitespace().next());
-        if let Some(value) = value.and_then(|value| value.parse::<u64>().ok()) {
-            exposition.add(metric, &[], value * unit);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_process_reports_its_resources() {
-        let mut exposition = Exposition::default();
-        add_process(&mut exposition);
-        let text = exposition.text(DESCRIPTIONS);
-        let samples: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
-        assert_eq!(samples.len(), 4, "{text}");
-        assert!(samples.iter().all(|sample| !sample.ends_with(" 0")), "{text}");
-    }
 }

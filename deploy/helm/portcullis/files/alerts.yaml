@@ -79,6 +79,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.instance }} is almost full, or will be within a day."
+      - alert: PortcullisMemoryLow
+        expr: process_resident_memory_bytes / portcullis_memory_limit_bytes > 0.75
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory, and can be killed while it catches up."
       - alert: PortcullisCertificateExpires
         expr: (portcullis_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
         for: 5m

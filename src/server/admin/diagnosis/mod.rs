@@ -13,6 +13,7 @@ mod links;
 pub(crate) mod login_test;
 pub(crate) mod nodes;
 mod refused_keys;
+mod resources;
 mod stored_rules;
 mod tasks;
 mod tenant_topics;

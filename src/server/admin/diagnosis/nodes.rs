@@ -7,6 +7,7 @@ use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_cluster::{LOST_MAJORITY_ADVICE, NodeReport, NodeRole, NodeStatus};
 
+use crate::admin::diagnosis::resources::{check_disk, check_files, check_memory};
 use crate::admin::diagnosis::tasks::check_tasks;
 use crate::admin::nodes::health::Quorum;
 
@@ -21,12 +22,6 @@ const MAX_STALENESS: Duration = Duration::from_secs(5);
 pub const CLOCK_WARNING: Duration = Duration::from_secs(2);
 /// A SCRAM exchange cannot move between two nodes whose clocks differ by more than this.
 const CLOCK_FAILURE: Duration = Duration::from_secs(5);
-/// The next snapshot may not fit into less free space.
-const DISK_WARNING: u64 = 1 << 30;
-/// The journal soon outgrows less free space.
-const DISK_FAILURE: u64 = 128 << 20;
-/// A node needs this many open files so that all brokers of a large fleet can connect to it.
-const MIN_FILES: u64 = 4096;
 
 /// Checks the quorum, and whether the nodes agree on leader, version and replicated state.
 pub(crate) fn check_cluster(quorum: Quorum, nodes: &[NodeStatus]) -> Vec<Finding> {
@@ -176,6 +171,7 @@ pub fn check_node(node: &NodeStatus, leader_log_index: u64, max_staleness: Durat
         check_clock(node.clock_offset_ms, about),
         check_disk(report, about),
     ];
+    findings.extend(check_memory(report, about));
     if !report.snapshot_error.is_empty() {
         let found = format!("the last snapshot failed: {}", report.snapshot_error);
         let advice = "Check its disk. The node tries again; until then its log grows.";
@@ -259,44 +255,6 @@ fn check_clock(offset_ms: Option<i64>, about: &str) -> Finding {
     Finding::new(severity, "clock", about, found, "Synchronise both clocks with NTP.")
 }
 
-fn check_disk(report: &NodeReport, about: &str) -> Finding {
-    let used = report.disk_bytes;
-    let Some(free) = report.disk_free_bytes else {
-        let found = format!("{} MiB used, free space unknown", used >> 20);
-        return Finding::new(
-            Severity::Warning,
-            "disk",
-            about,
-            found,
-            "Check the disk of its `node.data_dir`.",
-        );
-    };
-    let found = format!("{} MiB used, {} MiB free", used >> 20, free >> 20);
-    if report.disk_low {
-        let advice = "Free some space. New data is refused; logins work.";
-        return Finding::new(Severity::Failure, "disk", about, found, advice);
-    }
-    // A snapshot is written next to the state that it copies.
-    let severity = if free < DISK_FAILURE.max(used) {
-        Severity::Failure
-    } else if free < DISK_WARNING.max(used.saturating_mul(2)) {
-        Severity::Warning
-    } else {
-        return Finding::ok("disk", about, found);
-    };
-    let advice = "Free some space. Below `node.min_free_bytes` new data is refused.";
-    Finding::new(severity, "disk", about, found, advice)
-}
-
-fn check_files(report: &NodeReport, about: &str) -> Finding {
-    let found = format!("up to {} open files and connections", report.max_files);
-    if report.max_files >= MIN_FILES {
-        return Finding::ok("files", about, found);
-    }
-    let advice = format!("Raise its limit of open files to at least {MIN_FILES} (`LimitNOFILE` in systemd).");
-    Finding::new(Severity::Warning, "files", about, found, advice)
-}
-
 fn check_monitoring(report: &NodeReport, about: &str) -> Finding {
     if report.http_address.is_empty() {
         let found = "no HTTP port: /metrics, /healthz and /readyz are not served";
@@ -315,7 +273,17 @@ pub(crate) fn node_list(ids: &[u64]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_client::pb::peer::v1::MemoryUse;
+
     use super::*;
+    use crate::admin::diagnosis::resources::{DISK_FAILURE, DISK_WARNING, MIN_FILES};
+
+    fn of_a_gibibyte(mib: u64) -> MemoryUse {
+        MemoryUse {
+            resident_bytes: mib << 20,
+            limit_bytes: 1 << 30,
+        }
+    }
 
     fn node(id: u64) -> NodeStatus {
         let report = NodeReport {
@@ -332,6 +300,7 @@ mod tests {
             disk_free_bytes: Some(10 << 30),
             http_address: "127.0.0.1:7602".into(),
             max_files: MIN_FILES,
+            memory: Some(of_a_gibibyte(760)),
             ..NodeReport::default()
         };
         NodeStatus {
@@ -445,7 +414,8 @@ mod tests {
             };
             assert_eq!(check(&wrong), one("clock", severity));
         }
-        let rows: [(fn(&mut NodeReport), _, _); 12] = [
+        let rows: [(fn(&mut NodeReport), _, _); 13] = [
+            (|report| report.memory = Some(of_a_gibibyte(770)), "memory", Warning),
             (|report| report.ready = false, "node", Failure),
             (|report| report.staleness_ms = Some(6000), "lag", Warning),
             (|report| report.staleness_ms = Some(60_000), "lag", Failure),
