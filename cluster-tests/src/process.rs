@@ -78,6 +78,18 @@ impl Node {
         self.data_dir().join("state")
     }
 
+    /// The disk space of state, journal and snapshots, in MiB.
+    pub fn data_mib(&self) -> Result<u32> {
+        let mut du = std::process::Command::new("du");
+        let output = du
+            .args(["-csm", "state", "journal", "snapshots"])
+            .current_dir(self.data_dir())
+            .output()?;
+        let text = String::from_utf8(output.stdout)?;
+        let total = text.lines().last().and_then(|line| line.split_whitespace().next());
+        Ok(total.context("`du` has printed nothing")?.parse()?)
+    }
+
     /// Configuration file.
     pub fn config_file(&self) -> PathBuf {
         self.folder.join("node.toml")

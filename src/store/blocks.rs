@@ -1,20 +1,24 @@
 //! The large tables, in memory as in sled: several neighbours share one value, a block. That saves memory, and sled's cost grows with
 //! the number of values.
 //!
-//! A block holds the records from its own key up to the key of the next block. They all have the same [`block_prefix`](super::key::block_prefix), which is
+//! A block holds the records from its own key up to the key of the next block. They all have the same [`key::block_prefix`], which is
 //! also the key of their first block. Its value is a list of names and records in format 1; a name is the key without that prefix.
+//!
+//! The blocks of a snapshot stay in sled until the old state is freed, so that memory never holds two states.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::ops::Bound;
+use std::sync::Arc;
 
 use parking_lot::RwLock;
 use serde_bytes::Bytes;
 use sled::IVec;
 
-use super::database::Writes;
+use super::database::{Database, Writes};
 use super::error::StoreError;
-use super::value;
+use super::{key, value};
 
 /// A block with more bytes is split into pieces.
 const MAX_BLOCK: usize = 2 << 10;
@@ -67,7 +71,7 @@ impl BlockStart {
 /// The records that share a prefix.
 #[derive(Clone, Default)]
 pub(super) struct BlockTable {
-    /// Each block is found by the name at which it begins.
+    /// Each block is found by the name at which it begins. An empty value stands for a block that only sled has.
     blocks: BTreeMap<BlockStart, IVec>,
     records: u64,
 }
@@ -102,12 +106,73 @@ struct FoundBlock {
 pub(super) type Tables = BTreeMap<Box<[u8]>, BlockTable>;
 
 /// All large tables. Only one thread may change them.
-#[derive(Default)]
 pub(super) struct BlockTables {
     tables: RwLock<Tables>,
+    database: Arc<Database>,
 }
 
 impl BlockTables {
+    pub(super) fn new(database: Arc<Database>) -> Self {
+        Self {
+            tables: RwLock::default(),
+            database,
+        }
+    }
+
+    /// Writes to sled, and frees the memory of the written blocks.
+    pub(super) fn move_to_disk(&self, writes: Writes) -> Result<(), StoreError> {
+        self.database.write(writes.iter().cloned())?;
+        for (key, _) in writes {
+            self.set_block(&key, IVec::default());
+        }
+        Ok(())
+    }
+
+    /// Undoes [`Self::move_to_disk`]. Must be called before an entry is applied or a copy is made.
+    pub(super) fn read_from_disk(&self) -> Result<(), StoreError> {
+        self.database.read(|sled| {
+            for item in sled.iter() {
+                let (key, value) = item?;
+                self.set_block(&key, value);
+            }
+            Ok(())
+        })?;
+        let tables = self.tables.read();
+        let mut blocks = tables.values().flat_map(|table| table.blocks.values());
+        if blocks.any(|block| block.is_empty()) {
+            return Err(missing_block());
+        }
+        Ok(())
+    }
+
+    /// Does nothing if `key` is not that of a block.
+    fn set_block(&self, key: &[u8], value: IVec) {
+        if let Some(prefix) = key::block_prefix(key)
+            && let Some(table) = self.tables.write().get_mut(prefix)
+            && let Some(block) = table.blocks.get_mut(&BlockStart::new(name_in(prefix, key)))
+        {
+            *block = value;
+        }
+    }
+
+    /// The bytes of a block, from memory or else from sled.
+    #[expect(
+        clippy::panic,
+        reason = "the request must fail, because a record that seems missing could allow a login"
+    )]
+    fn content<'a>(&self, prefix: &[u8], begin: &BlockStart, block: &'a IVec) -> Cow<'a, IVec> {
+        if !block.is_empty() {
+            return Cow::Borrowed(block);
+        }
+        match self
+            .database
+            .read(|sled| sled.get(begin.key(prefix))?.ok_or_else(missing_block))
+        {
+            Ok(stored) => Cow::Owned(stored),
+            Err(error) => panic!("{error}"),
+        }
+    }
+
     /// Adds a block that sled has stored, and shows its records to `visit`.
     pub(super) fn load(
         &mut self,
@@ -135,7 +200,8 @@ impl BlockTables {
         let tables = self.tables.read();
         let name = name_in(prefix, key);
         let block = tables.get(prefix).and_then(|table| table.block_at(name));
-        let found = block.and_then(|(_, block)| {
+        let block = block.map(|(begin, block)| self.content(prefix, begin, block));
+        let found = block.as_deref().and_then(|block| {
             prefetch(block);
             records_of(block).find(|(other, _)| *other == name)
         });
@@ -202,7 +268,7 @@ impl BlockTables {
         match table.block_at(name) {
             Some((begin, block)) => FoundBlock {
                 begin: begin.clone(),
-                block: block.clone(),
+                block: self.content(prefix, begin, block).into_owned(),
                 end,
             },
             None => FoundBlock {
@@ -231,7 +297,7 @@ impl BlockTables {
             next = table.end_of(&from);
             let block = table
                 .block_at(&from)
-                .map(|(_, block)| block.clone())
+                .map(|(begin, block)| self.content(prefix, begin, block).into_owned())
                 .unwrap_or_default();
             drop(tables);
             let records = records_of(&block).filter(|(name, _)| *name >= from.as_slice());
@@ -243,8 +309,9 @@ impl BlockTables {
 
     pub(super) fn last_key(&self, prefix: &[u8]) -> Option<Vec<u8>> {
         let tables = self.tables.read();
-        let (_, last_block) = tables.get(prefix)?.blocks.last_key_value()?;
-        let (name, _) = records_of(last_block).last()?;
+        let (begin, block) = tables.get(prefix)?.blocks.last_key_value()?;
+        let last_block = self.content(prefix, begin, block);
+        let (name, _) = records_of(&last_block).last()?;
         Some([prefix, name].concat())
     }
 
@@ -275,6 +342,10 @@ impl BlockTables {
     pub(super) fn copy(&self) -> Tables {
         self.tables.read().clone()
     }
+}
+
+fn missing_block() -> StoreError {
+    StoreError::damaged("database", "a block is missing")
 }
 
 fn name_in<'k>(prefix: &[u8], key: &'k [u8]) -> &'k [u8] {

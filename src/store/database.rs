@@ -10,6 +10,7 @@ use std::time::Duration;
 use parking_lot::RwLock;
 use sled::IVec;
 
+use super::data_dir::sync_folder;
 use super::error::StoreError;
 
 /// Keys of sled with their new values; `None` deletes one.
@@ -60,6 +61,26 @@ impl Database {
             }
         }
         self.read(|sled| Ok(sled.apply_batch(batch)?))
+    }
+
+    /// Copies all values to a new, temporary database, durably.
+    pub(super) fn copy_to(&self, folder: PathBuf, cache_bytes: u64) -> Result<Self, StoreError> {
+        let copy = Self::open(folder, cache_bytes)?;
+        copy.set_temporary(true);
+        self.read(|sled| {
+            for item in sled.iter() {
+                let (key, value) = item?;
+                copy.read(|target| Ok(target.insert(key, value)?))?;
+            }
+            Ok(())
+        })?;
+        copy.sync()?;
+        sync_folder(&copy.folder)?;
+        Ok(copy)
+    }
+
+    pub(super) fn disk_bytes(&self) -> u64 {
+        self.read(|sled| Ok(sled.size_on_disk()?)).unwrap_or(0)
     }
 
     /// Makes everything written so far durable. sled's `flush` does not reach the disk: it ends in `sync_file_range`.

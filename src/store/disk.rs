@@ -14,8 +14,8 @@ use zeroize::Zeroizing;
 const RESERVE_PART: u64 = 4;
 /// The disk is full when less than this part of `min_free` is left after the reserve file was deleted.
 const FULL_PART: u64 = 8;
-/// Snapshots leave this multiple of `min_free`, so that writing one does not stop other writes.
-const SNAPSHOTS_LEAVE: u64 = 2;
+/// So few bytes are not worth any work.
+const TOLERATED_WASTE: u64 = 4 << 20;
 /// The value of `free` if the file system does not report its free space.
 const UNKNOWN: u64 = u64::MAX;
 
@@ -102,18 +102,20 @@ impl Disk {
         }
     }
 
-    /// Fails unless a snapshot may take `bytes` more now. Blocking.
+    /// Fails unless a snapshot may take `bytes` more now. It leaves only what the journal needs, because nothing else frees the log.
+    /// Blocking.
     pub fn check_snapshot_space(&self, bytes: u64) -> io::Result<()> {
-        let needed = self
-            .inner
-            .min_free
-            .saturating_mul(SNAPSHOTS_LEAVE)
-            .saturating_add(bytes);
+        let kept = self.inner.min_free / FULL_PART;
+        let needed = kept.saturating_add(bytes);
         let free = self.measure();
         if free >= needed {
             return Ok(());
         }
-        let why = format!("a snapshot needs {needed} bytes of disk space, but only {free} are free");
+        let why = format!(
+            "it does not fit on the disk: {} MiB are free, and {} MiB must stay free (an eighth of `node.min_free_bytes`)",
+            free >> 20,
+            kept >> 20
+        );
         Err(io::Error::new(io::ErrorKind::StorageFull, why))
     }
 
@@ -147,6 +149,11 @@ impl Disk {
             tracing::warn!(free, "the disk is full; using the reserved space");
         }
     }
+}
+
+/// Whether files of this size are worth writing again, if new ones would take about `needed` bytes.
+pub const fn is_mostly_waste(bytes: u64, needed: u64) -> bool {
+    bytes > needed.saturating_mul(2).saturating_add(TOLERATED_WASTE)
 }
 
 /// Replaces a file atomically and durably. Only its owner can read it. Blocking.
@@ -211,11 +218,11 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_may_not_take_the_space_that_writes_need() {
+    fn a_snapshot_may_take_the_space_of_new_data_but_not_that_of_the_journal() {
         let folder = TempDir::new().unwrap();
         let free = free_bytes(folder.path());
-        let disk = Disk::open(folder.path(), free / 8);
-        disk.check_snapshot_space(0).unwrap();
+        let disk = Disk::open(folder.path(), free * 2);
+        disk.check_snapshot_space(free / 2).unwrap();
         let refused = disk.check_snapshot_space(free).unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::StorageFull);
     }

@@ -70,7 +70,7 @@ struct Inner {
 /// The state of a snapshot in a database of its own. It is deleted when it is dropped, unless [`Store::replace`] uses it.
 pub struct LoadedSnapshot {
     header: SnapshotHeader,
-    writer: Writer,
+    pub(super) writer: Writer,
 }
 
 impl Drop for Inner {
@@ -217,6 +217,8 @@ impl Store {
         old.view.database.set_temporary(true);
         self.inner.authenticators.send_modify(|version| *version += 1);
         self.inner.applied.send_replace(loaded.header.applied.index);
+        drop(old);
+        writer.read_blocks()?;
         Ok(loaded.header)
     }
 
@@ -276,6 +278,12 @@ impl Store {
         decoded.authenticators.iter().find(|record| record.key == *key).cloned()
     }
 
+    pub fn has_authenticator_of(&self, owner: &UserOwner) -> bool {
+        let decoded = self.view().decoded.load();
+        let chain = decoded.authenticator_states.get(owner.chain());
+        chain.is_some_and(|states| states.contains_key(owner.authenticator_id()))
+    }
+
     pub fn settings(&self) -> Arc<ClusterSettings> {
         Arc::clone(&self.view().decoded.load().settings)
     }
@@ -307,8 +315,18 @@ impl Store {
     }
 
     pub fn disk_bytes(&self) -> u64 {
-        let view = self.inner.view.load_full();
-        view.database.read(|db| Ok(db.size_on_disk()?)).unwrap_or(0)
+        self.view_for_long().database.disk_bytes()
+    }
+
+    /// The bytes of all keys and records. A snapshot is compressed, and so is smaller.
+    pub fn state_bytes(&self) -> u64 {
+        self.view().size.bytes()
+    }
+
+    /// Whether a snapshot fits on the disk, however badly it compresses. Blocking.
+    pub fn has_space_for_snapshot(&self) -> bool {
+        let disk = self.inner.disk.get();
+        disk.is_none_or(|disk| disk.check_snapshot_space(self.state_bytes()).is_ok())
     }
 
     /// A record that cannot be decoded was checked when it was written, so the memory is damaged. It counts as missing.

@@ -12,8 +12,8 @@ use super::snapshot_file::{SnapshotHeader, SnapshotWriter};
 use super::view::{AppliedState, View};
 use crate::disk::Disk;
 
-/// The database and the free space are checked after this many records.
-const RECORDS_AT_A_TIME: usize = 1000;
+/// The database and the free space are checked after this many bytes of records.
+const BYTES_AT_A_TIME: usize = 256 << 10;
 
 /// The state at one index, to be written to a file.
 pub struct PendingSnapshot {
@@ -59,8 +59,10 @@ impl PendingSnapshot {
         });
         let others = self.records.iter().map(|(key, value)| (&[][..], &**key, &**value));
         let mut key = Vec::new();
-        for (number, (prefix, name, value)) in in_blocks.chain(others).enumerate() {
-            if number % RECORDS_AT_A_TIME == 0 {
+        let mut unchecked_bytes = BYTES_AT_A_TIME;
+        for (prefix, name, value) in in_blocks.chain(others) {
+            if unchecked_bytes >= BYTES_AT_A_TIME {
+                unchecked_bytes = 0;
                 self.database.check_open()?;
                 check_space(self.disk.as_ref())?;
             }
@@ -68,6 +70,7 @@ impl PendingSnapshot {
             key.extend_from_slice(prefix);
             key.extend_from_slice(name);
             writer.add(&key, value)?;
+            unchecked_bytes += key.len() + value.len();
         }
         writer.finish()
     }

@@ -1,7 +1,8 @@
-//! The state in memory, where logins and requests read it. sled is only read at the start.
+//! The state in memory, where logins and requests read it. sled is only read at the start, and while a snapshot is installed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -51,11 +52,27 @@ impl AppliedState {
     }
 }
 
+/// The bytes of all keys and records.
+#[derive(Default)]
+pub(super) struct StateSize(AtomicU64);
+
+impl StateSize {
+    fn update(&self, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
+        let bytes = |value: Option<&[u8]>| value.map_or(0, |value| (key.len() + value.len()) as u64);
+        self.0.fetch_add(bytes(new).wrapping_sub(bytes(old)), Ordering::Relaxed);
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
 /// The state as readers see it. An installed snapshot replaces it as a whole.
 pub(super) struct View {
     pub database: Arc<Database>,
     /// The tables that have a [`key::block_prefix`].
     pub blocks: BlockTables,
+    pub size: StateSize,
     pub users: UserIndex,
     pub bans: BanIndex,
     pub rights_changes: RightsChanges,
@@ -139,9 +156,11 @@ pub(super) struct ViewUpdate {
 impl View {
     /// The empty state.
     pub(super) fn new(database: Database) -> Self {
+        let database = Arc::new(database);
         Self {
-            database: Arc::new(database),
-            blocks: BlockTables::default(),
+            blocks: BlockTables::new(Arc::clone(&database)),
+            database,
+            size: StateSize::default(),
             users: UserIndex::default(),
             bans: BanIndex::default(),
             rights_changes: RightsChanges::default(),
@@ -158,12 +177,14 @@ impl View {
     pub(super) fn load(&mut self, key: &[u8], value: IVec, found: &mut AppliedState) -> Result<(), StoreError> {
         let Some(prefix) = key::block_prefix(key) else {
             found.rehash(key, None, Some(&value));
+            self.size.update(key, None, Some(&value));
             let records = self.records.get_mut();
             records.insert(key.to_vec(), value.to_vec());
             return Ok(());
         };
         self.blocks.load(prefix, key, value, |key, record| {
             found.rehash(key, None, Some(record));
+            self.size.update(key, None, Some(record));
             if key::is_user(key) {
                 self.users.update(key, Some(record), None);
             } else if key.first() == Some(&key::BANS) {
@@ -218,6 +239,7 @@ impl View {
             };
             drop(records);
             applied.rehash(key, old.as_deref(), new.as_deref());
+            self.size.update(key, old.as_deref(), new.as_deref());
             writes.push((key.clone(), new.as_deref().map(IVec::from)));
         }
     }
@@ -239,6 +261,7 @@ impl View {
             self.blocks
                 .change_block(prefix, &mut changes, writes, |(key, new), old| {
                     applied.rehash(key, old, new);
+                    self.size.update(key, old, new);
                     if key::is_user(key) {
                         self.users.update(key, new, old);
                         has_other_users |= old.is_some() != new.is_some();

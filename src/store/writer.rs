@@ -19,7 +19,12 @@ use super::version::{NEWEST_VERSION, check_version};
 use super::view::{AppliedState, View, ViewUpdate};
 use super::write_behind::WriteBehind;
 use super::{apply, data_dir, key, value};
-use crate::disk::Disk;
+use crate::disk::{Disk, is_mostly_waste};
+
+/// A new database takes up to this multiple of the bytes of its records.
+const SPACE_FACTOR: u64 = 2;
+/// A database is copied only if this much space stays free.
+const SPARE_BYTES: u64 = 8 << 20;
 
 pub(super) struct Writer {
     pub view: Arc<View>,
@@ -62,7 +67,7 @@ impl Writer {
                     if index >= in_snapshot {
                         dir.delete_clean_marker()?;
                         dir.delete_others()?;
-                        return Ok((writer, None));
+                        return Ok((writer.shrink(dir)?, None));
                     }
                     reason = Some(format!(
                         "the database ends at entry {index}, the snapshot at {in_snapshot}"
@@ -82,7 +87,8 @@ impl Writer {
                 reason.as_deref().unwrap_or("the database is missing")
             )));
         }
-        let writer = Self::build(dir, snapshot, None)?;
+        let mut writer = Self::build(dir, snapshot, None)?;
+        writer.read_blocks()?;
         writer.make_current(dir)?;
         if is_damaged {
             dir.set_others_aside()?;
@@ -112,7 +118,7 @@ impl Writer {
     }
 
     /// Fills a new database with a snapshot, or with the empty state, durably. It is deleted when it is dropped, unless it becomes the
-    /// current one.
+    /// current one. [`Self::read_blocks`] must follow.
     pub(super) fn build(
         dir: &DataDir,
         snapshot: Option<SnapshotReader>,
@@ -134,7 +140,7 @@ impl Writer {
                 }
                 view.change_records(&records, &mut found, &mut writes);
                 view.change_blocks(&records, &mut found, &mut writes)?;
-                view.database.write(writes)?;
+                view.blocks.move_to_disk(writes)?;
             }
         }
         let incarnation = dir.incarnation.unwrap_or_default();
@@ -142,6 +148,44 @@ impl Writer {
         view.database.sync()?;
         data_dir::sync_folder(view.database.folder())?;
         Self::start(view, incarnation, applied, &found)
+    }
+
+    /// Reads the blocks of a built database into memory.
+    pub(super) fn read_blocks(&mut self) -> Result<(), StoreError> {
+        self.has_failed = true;
+        self.view.blocks.read_from_disk()?;
+        self.has_failed = false;
+        Ok(())
+    }
+
+    /// Moves to a new database if most of this one is empty, because sled gives hardly any space back.
+    fn shrink(self, dir: &DataDir) -> Result<Self, StoreError> {
+        let needed = SPACE_FACTOR * self.view.size.bytes();
+        let bytes_before = self.view.database.disk_bytes();
+        let free = Disk::open(self.view.database.folder(), 0).free_bytes();
+        let fits_well = free.is_none_or(|free| free > needed + SPARE_BYTES);
+        if !is_mostly_waste(bytes_before, needed) || !fits_well {
+            return Ok(self);
+        }
+        let copy = self.view.database.copy_to(dir.next()?, dir.cache_bytes);
+        // Memory must not hold the state twice.
+        drop(self);
+        match copy.and_then(|database| Self::load(database, dir.incarnation)) {
+            Ok(writer) => {
+                writer.make_current(dir)?;
+                dir.delete_others()?;
+                tracing::info!(
+                    bytes_before,
+                    bytes = writer.view.database.disk_bytes(),
+                    "store compacted"
+                );
+                Ok(writer)
+            }
+            Err(error) => {
+                tracing::warn!(%error, "store not compacted");
+                Self::open_current(dir)
+            }
+        }
     }
 
     pub(super) fn make_current(&self, dir: &DataDir) -> Result<(), StoreError> {

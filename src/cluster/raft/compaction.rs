@@ -7,6 +7,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use openraft::async_runtime::WatchReceiver;
+use portcullis_store::disk::is_mostly_waste;
 use portcullis_store::journal::Journal;
 use portcullis_store::{Store, StoreError};
 use tokio::task::spawn_blocking;
@@ -107,6 +108,23 @@ impl LogSizes {
     }
 }
 
+/// The largest size that the state has had since a snapshot. That snapshot and the log after it still hold so much data.
+#[derive(Default)]
+struct PeakState {
+    snapshot: u64,
+    bytes: u64,
+}
+
+impl PeakState {
+    fn since(&mut self, snapshot: u64, state_bytes: u64) -> u64 {
+        if snapshot != self.snapshot {
+            *self = Self { snapshot, bytes: 0 };
+        }
+        self.bytes = self.bytes.max(state_bytes);
+        self.bytes
+    }
+}
+
 /// Whether the log after the last snapshot calls for a new one. A large snapshot waits until the log is as large, so that the work for
 /// each write does not grow with the number of users.
 fn is_log_long(entries: u64, log_bytes: u64, snapshot_bytes: u64, settings: &Settings) -> bool {
@@ -115,12 +133,13 @@ fn is_log_long(entries: u64, log_bytes: u64, snapshot_bytes: u64, settings: &Set
 }
 
 /// Purges the log that the snapshot replaces. Up to `keep_entries` within the newest `snapshot_bytes` stay, for followers that lag a little
-/// or are loading a snapshot. Takes a snapshot when the log is long, when the file of the last one is gone, and when the retry of a failed
-/// one is due. Runs until consensus ends.
-pub(super) async fn run(raft: Raft, journal: Journal, snapshots: Snapshots, settings: Settings) {
+/// or are loading a snapshot. Takes a snapshot when the log is long, when most of the state was deleted, when the file of the last one is
+/// gone, and when the retry of a failed one is due. Runs until consensus ends.
+pub(super) async fn run(raft: Raft, journal: Journal, store: Store, snapshots: Snapshots, settings: Settings) {
     let max_bytes = settings.snapshot_bytes;
     let segment_bytes = usize::try_from(SEGMENT_BYTES.min(max_bytes / 8)).unwrap_or(usize::MAX);
     let mut sizes = LogSizes::default();
+    let mut peak = PeakState::default();
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -137,7 +156,10 @@ pub(super) async fn run(raft: Raft, journal: Journal, snapshots: Snapshots, sett
             && file
                 .as_ref()
                 .is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
-        let surplus_by_size = sizes.surplus_end(max_bytes).min(snapshot);
+        let state_bytes = store.state_bytes();
+        // A follower that lacks more than the whole state is better served by a snapshot.
+        let kept_bytes = max_bytes.min(state_bytes.max(SMALL_SNAPSHOT_BYTES));
+        let surplus_by_size = sizes.surplus_end(kept_bytes).min(snapshot);
         let surplus_by_count = snapshot.saturating_sub(settings.keep_entries);
         let purge_end = sizes.purge_step_end(surplus_by_size.max(surplus_by_count));
         // Steps that queue up behind a slow commit would become one large commit.
@@ -155,7 +177,9 @@ pub(super) async fn run(raft: Raft, journal: Journal, snapshots: Snapshots, sett
             None => {
                 let entries = applied.saturating_sub(snapshot);
                 let file_bytes = file.map_or(0, |file| file.len());
-                is_log_long(entries, sizes.bytes_after(snapshot), file_bytes, &settings)
+                let largest = peak.since(snapshot, state_bytes).max(file_bytes);
+                let has_shrunk = entries > 0 && is_mostly_waste(largest, state_bytes);
+                has_shrunk || is_log_long(entries, sizes.bytes_after(snapshot), file_bytes, &settings)
             }
         };
         if is_due && applied > 0 && raft.trigger().snapshot().await.is_err() {

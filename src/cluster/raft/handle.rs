@@ -113,11 +113,17 @@ impl RaftNode {
         };
         tokio::spawn(supervise("elections", leader_watch, LeaderWatch::run));
         tokio::spawn(supervise("disk-space", disk.clone(), watchdog::update_disk));
-        let state = (raft.clone(), journal.clone(), snapshots.clone(), settings.clone());
+        let state = (
+            raft.clone(),
+            journal.clone(),
+            store.clone(),
+            snapshots.clone(),
+            settings.clone(),
+        );
         tokio::spawn(supervise(
             "compaction",
             state,
-            |(raft, journal, snapshots, settings)| compaction::run(raft, journal, snapshots, settings),
+            |(raft, journal, store, snapshots, settings)| compaction::run(raft, journal, store, snapshots, settings),
         ));
 
         Ok(Self {

@@ -178,6 +178,8 @@ impl RaftNode {
             received: offset,
             total: announced.bytes,
         };
+        // The file and its database need the space, and the older snapshot would go after the installation anyway.
+        self.snapshots.keep_newest(1);
         let transfer = &self.snapshots.transfer;
         let space = self.disk.check_snapshot_space(announced.bytes.saturating_sub(offset));
         let written = match space

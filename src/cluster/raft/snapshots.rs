@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use parking_lot::{Mutex, MutexGuard};
+use portcullis_store::disk::is_mostly_waste;
 use portcullis_store::{AppliedState, LoadedSnapshot, SnapshotHeader, Store, StoreError};
 
 use super::partial_snapshot::Transfer;
@@ -91,9 +92,18 @@ impl Snapshots {
         Ok(to)
     }
 
+    /// The older snapshot goes too if most of its data was deleted since.
     pub(super) fn prune(&self) {
         self.delete_abandoned_transfer();
-        for (_, path) in list(&self.dir).into_iter().skip(KEPT_SNAPSHOTS) {
+        let bytes = |path: &Path| fs::metadata(path).map_or(0, |file| file.len());
+        match list(&self.dir).as_slice() {
+            [(_, newest), (_, older), ..] if is_mostly_waste(bytes(older), bytes(newest)) => self.keep_newest(1),
+            _ => self.keep_newest(KEPT_SNAPSHOTS),
+        }
+    }
+
+    pub(super) fn keep_newest(&self, count: usize) {
+        for (_, path) in list(&self.dir).into_iter().skip(count) {
             if let Err(error) = fs::remove_file(&path) {
                 tracing::warn!(path = %path.display(), %error, "cannot delete an old snapshot");
             }

@@ -21,7 +21,8 @@ use super::types::{LogId, RaftEntry, SnapshotMeta, StoredMembership, TypeConfig,
 
 /// Committed entries are applied in runs, each as one batch of the store. These are the limits of a run.
 const MAX_ENTRIES: usize = 1024;
-const MAX_BYTES: usize = 4 << 20;
+/// Decoded commands and their changes take several times these bytes of memory.
+const MAX_BYTES: usize = 1 << 20;
 /// A run up to this size takes less than a millisecond, so it is not worth two changes of thread.
 const QUICK_BYTES: usize = 32 << 10;
 
@@ -128,6 +129,9 @@ impl StateMachine {
         // The operator may have deleted the whole folder.
         if let Some(folder) = path.parent() {
             std::fs::create_dir_all(folder)?;
+        }
+        if !self.store.has_space_for_snapshot() {
+            self.snapshots.keep_newest(1);
         }
         pending.write(&path, &cluster_id).map_err(io::Error::other)?;
         // openraft purges the log after this. Until the store is on disk, it may need the log again.

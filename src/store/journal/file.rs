@@ -7,13 +7,15 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use redb::backends::InMemoryBackend;
 use redb::{
-    Database, DatabaseError, Durability, ReadableDatabase, ReadableTable, StorageBackend, StorageError, TableDefinition,
+    Database, DatabaseError, Durability, ReadableDatabase, ReadableTable, ReadableTableMetadata as _, StorageBackend,
+    StorageError, TableDefinition,
 };
 use serde::{Deserialize, Serialize};
 
 use super::error::{JournalError, disk_error, redb_error};
 use super::handle::NodeIdentity;
 use super::log_view::{LogView, PurgedEntry};
+use crate::disk::is_mostly_waste;
 
 const ENTRIES: TableDefinition<'static, u64, &'static [u8]> = TableDefinition::new("entries");
 const VALUES: TableDefinition<'static, &'static str, &'static [u8]> = TableDefinition::new("values");
@@ -50,7 +52,7 @@ impl JournalFile {
             create(dir, &path, node_id)?;
         }
         Ok(Self {
-            database: open_database(&path)?,
+            database: open_compacted(&path)?,
             path,
             _lock: Some(lock),
         })
@@ -143,7 +145,7 @@ impl JournalFile {
     }
 
     pub(super) fn disk_bytes(&self) -> u64 {
-        std::fs::metadata(&self.path).map_or(0, |metadata| metadata.len())
+        file_bytes(&self.path)
     }
 }
 
@@ -219,6 +221,34 @@ fn create(dir: &Path, path: &Path, node_id: u64) -> Result<(), JournalError> {
     database.close().map_err(redb_error("close the new file"))?;
     std::fs::rename(&temporary, path).map_err(disk_error("rename the new file"))?;
     sync_dir(dir)
+}
+
+/// Gives the space of purged entries back. By itself, redb frees only the end of its file.
+fn open_compacted(path: &Path) -> Result<Database, JournalError> {
+    let mut database = open_database(path)?;
+    let bytes_before = file_bytes(path);
+    if !is_mostly_waste(bytes_before, bytes_of_entries(&database)?) {
+        return Ok(database);
+    }
+    if let Err(error) = database.compact() {
+        tracing::warn!(%error, "journal not compacted");
+        // After an error of the disk, redb refuses all work until it is opened again.
+        drop(database);
+        return open_database(path);
+    }
+    tracing::info!(bytes_before, bytes = file_bytes(path), "journal compacted");
+    Ok(database)
+}
+
+fn bytes_of_entries(database: &Database) -> Result<u64, JournalError> {
+    let transaction = database.begin_read().map_err(redb_error("read"))?;
+    let table = transaction.open_table(ENTRIES).map_err(redb_error("read"))?;
+    let pages = table.stats().map_err(redb_error("read"))?;
+    Ok(pages.stored_bytes() + pages.metadata_bytes() + pages.fragmented_bytes())
+}
+
+fn file_bytes(path: &Path) -> u64 {
+    std::fs::metadata(path).map_or(0, |metadata| metadata.len())
 }
 
 fn open_database(path: &Path) -> Result<Database, JournalError> {

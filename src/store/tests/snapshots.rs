@@ -191,3 +191,43 @@ fn without_disk_space_no_snapshot_is_written_or_loaded() {
     assert!(store.load(&file).is_err());
     assert_eq!((contents(&store), folders()), before);
 }
+
+#[test]
+fn a_loaded_snapshot_has_no_block_in_memory_and_reads_like_its_source() {
+    let (dir, store) = finalised_store();
+    apply_all(&store, (0..500).map(|n| create_user(&format!("user-{n}"))));
+    let (_other, other) = new_store();
+    let loaded = other.load(&write_snapshot(&store, dir.path())).unwrap();
+    let in_memory =
+        |view: &view::View| -> usize { view.blocks.copy().values().map(|table| table.records().count()).sum() };
+
+    let view = &loaded.writer.view;
+    assert_eq!(in_memory(view), 0);
+    let users = view.list::<UserRecord>(key::USERS).unwrap();
+    assert_eq!(users.len(), 500);
+    assert_eq!(users, store.list::<UserRecord>(key::USERS));
+    let table = key::user("global", BUILT_IN, "");
+    assert_eq!(
+        view.blocks.last_key(&table),
+        Some(key::user("global", BUILT_IN, "user-99"))
+    );
+
+    other.replace(loaded).unwrap();
+    assert_eq!(in_memory(&other.view()), in_memory(&store.view()));
+    assert_eq!(other.state_bytes(), store.state_bytes());
+}
+
+#[test]
+fn a_block_that_is_lost_during_an_installation_never_looks_like_a_missing_user() {
+    let (dir, store) = finalised_store();
+    accept(&store, create_user("ada"));
+    let (_other, other) = new_store();
+    let loaded = other.load(&write_snapshot(&store, dir.path())).unwrap();
+    let first_block = key::user("global", BUILT_IN, "");
+    loaded.writer.view.database.write([(first_block, None)]).unwrap();
+
+    assert!(other.replace(loaded).is_err());
+    assert!(other.begin_snapshot().is_none());
+    let read = std::thread::spawn(move || other.has_user("global", BUILT_IN, "ada"));
+    assert!(read.join().is_err());
+}

@@ -54,7 +54,7 @@ pub(super) fn check_files(report: &NodeReport, about: &str) -> Finding {
 pub(super) fn check_memory(report: &NodeReport, about: &str) -> Option<Finding> {
     let memory = report.memory?;
     let found = format!(
-        "{} of {} MiB used",
+        "{} of {} MiB of memory used",
         memory.resident_bytes >> 20,
         memory.limit_bytes >> 20
     );
