@@ -155,11 +155,10 @@ fn last_revision(metrics: &Metrics) -> u64 {
 
 /// Whether this node leads, but no majority has answered it for longer than `limit`.
 pub(super) fn has_lost_quorum(metrics: &Metrics, limit: Duration) -> bool {
-    let mut voters = metrics.membership_config.voter_ids();
     let answered = metrics.last_quorum_acked.as_ref();
     metrics.state == ServerState::Leader
-        && voters.any(|voter| voter != metrics.id)
         && answered.is_some_and(|answered| answered.elapsed() > limit)
+        && metrics.membership_config.voter_ids().any(|voter| voter != metrics.id)
 }
 
 /// Whether a node has answered a message that this leader sent within the last `time`.

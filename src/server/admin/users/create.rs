@@ -114,7 +114,7 @@ impl Admin {
         check_further_databases(first.authenticator_id(), also_in)?;
         // A hash that names its algorithm does not depend on the settings of the authenticator.
         let needs_settings = !also_in.is_empty() || !password.names_algorithm();
-        if needs_settings || self.store.authenticator(&first.authenticator()).is_none() {
+        if needs_settings || !self.store.has_authenticator_of(first) {
             self.ensure_linearizable().await?;
         }
         let mut databases = vec![(first.clone(), self.algorithm_of(first)?)];

@@ -120,7 +120,7 @@ impl Export {
         loop {
             let page = self.store.users(&self.query)?;
             // Deleting an authenticator deletes its users. What is left of them must not look like a complete file.
-            if self.store.authenticator(&self.owner.authenticator()).is_none() {
+            if !self.store.has_authenticator_of(&self.owner) {
                 return Err(AdminError::not_found("authenticator", self.owner.stored_id()));
             }
             for (key, record) in &page.users {

@@ -53,7 +53,7 @@ impl Admin {
         let key = self.find_user_key(&call.target, user_id).await?;
         let owner = &key.owner();
         // Only a new password depends on the settings of the authenticator.
-        if patch.password.is_some() || self.store.authenticator(&owner.authenticator()).is_none() {
+        if patch.password.is_some() || !self.store.has_authenticator_of(owner) {
             self.ensure_linearizable().await?;
         }
         let algorithm = self.algorithm_of(owner)?;
