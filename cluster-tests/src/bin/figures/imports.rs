@@ -128,13 +128,13 @@ async fn plain(table: &mut Table, client: &Client, users: u64) -> Result<()> {
 }
 
 /// Highest memory of a process.
-struct Peak {
+pub(crate) struct Peak {
     ended: Arc<AtomicBool>,
     watching: JoinHandle<Result<f64>>,
 }
 
 impl Peak {
-    fn watch(pid: i32) -> Self {
+    pub(crate) fn watch(pid: i32) -> Self {
         let ended = Arc::new(AtomicBool::new(false));
         let seen = Arc::clone(&ended);
         let watching = thread::spawn(move || {
@@ -148,7 +148,7 @@ impl Peak {
         Self { ended, watching }
     }
 
-    fn end(self) -> Result<f64> {
+    pub(crate) fn end(self) -> Result<f64> {
         self.ended.store(true, Ordering::Relaxed);
         self.watching.join().unwrap_or_else(|_| bail!("a thread panicked"))
     }

@@ -8,6 +8,7 @@ mod bare_stores;
 mod brokers;
 mod bulk;
 mod callgrind;
+mod catch_up;
 mod echo;
 mod etcd;
 mod fleet;
@@ -107,6 +108,9 @@ enum Section {
     /// An import of ten times `--users`, a snapshot on every node, and a restart. It counts elections, and needs more
     /// than ten times the memory.
     Scale,
+    /// A follower with `--users` users is frozen while a quarter of them get new passwords, and again while all do. The reference
+    /// is its memory before. Then all users are deleted.
+    CatchUp,
     /// One token each for HS256, RS256, ES256 and EdDSA, which the node checks at every login. The reference is an
     /// empty call and the signature check.
     Tokens,
@@ -139,7 +143,7 @@ enum Section {
     Idle,
     /// Five voters in three regions 150 ms apart, and ten learners on 1 Mbit/s, of which one is down. All have the default
     /// timing. The reference of a write and of a failover is the same cluster without distance. The section fails if a learner
-    /// refuses a login.
+    /// refuses a login. The 64 writes at a time go to the voters alone, and their reference is the round trip.
     Regions,
     /// A centre of three nodes has a site for each 1,000 of `--users`. This process simulates them: each has its own connection
     /// and polls, but keeps no copy. The reference is the same centre while no site calls. Then a real site with a fifth of
@@ -166,6 +170,7 @@ impl Section {
             Self::Import => imports::measure(table, users).await,
             Self::Bulk => bulk::measure(table, users).await,
             Self::Scale => scale::measure(table, users).await,
+            Self::CatchUp => catch_up::measure(table, span, users).await,
             Self::Tokens => tokens::measure(table, span).await,
             Self::Sql => sql::measure(table, span, users).await,
             Self::Redis => redis::measure(table, span, users).await,
@@ -175,7 +180,7 @@ impl Section {
             Self::SlowBackend => slow_backend::measure(table, users).await,
             Self::Tickets => tickets::measure(table, span, users).await,
             Self::Idle => idle::measure(table, span, users).await,
-            Self::Regions => regions::measure(table, users).await,
+            Self::Regions => regions::measure(table, span, users).await,
             Self::Sites => {
                 sites::measure(table, span, users).await?;
                 site_line::measure(table, span, users).await

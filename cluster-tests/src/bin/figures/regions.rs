@@ -7,14 +7,16 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use cluster_tests::calls::{self, create_user, is_allowed, sha256_file};
 use cluster_tests::line::MEGABIT;
-use cluster_tests::regions::{Place, place_nodes};
+use cluster_tests::regions::{DISTANCE, Place, place_nodes};
 use cluster_tests::{Cluster, Options, let_pass, wait_at_most, wait_for};
 use portcullis::wire::Client;
 use portcullis::wire::pb::v1;
 use tokio::time::Instant;
 
 use crate::node_program;
+use crate::scale::term;
 use crate::table::Table;
+use crate::writes::creates;
 
 const VOTERS: u64 = 5;
 const WRITES: u32 = 10;
@@ -37,7 +39,8 @@ struct Regions {
 }
 
 /// With few `users`, it only shows that the section works.
-pub(crate) async fn measure(table: &mut Table, users: u64) -> Result<()> {
+pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Result<()> {
+    measure_many_writes(table, span).await?;
     let mut regions = Regions::start(if users < 1000 { 2 } else { 10 }).await?;
     for _ in table.rounds() {
         regions.place(|_| Place::in_region(1))?;
@@ -72,6 +75,7 @@ pub(crate) async fn measure(table: &mut Table, users: u64) -> Result<()> {
     for id in VOTERS + 1..regions.absent {
         learners.push(regions.cluster.client(id).await?);
     }
+    let first_term = term(&regions.cluster.client(1).await?).await?;
     tokio::select! {
         done = regions.run_jobs(table, (users / 50).max(1)) => done?,
         failed = keep_logging_in(&learners) => failed?,
@@ -86,8 +90,31 @@ pub(crate) async fn measure(table: &mut Table, users: u64) -> Result<()> {
     })
     .await?;
     table.state("the absent learner catches up", "s", began.elapsed().as_secs_f64(), "");
+    let elections = term(&regions.cluster.client(1).await?).await? - first_term;
+    table.state("elections since the import began", "", elections as f64, "0");
     regions.cluster.agree().await?;
     regions.cluster.passed()
+}
+
+/// The thin lines of learners could not carry so many writes, so this cluster has only voters.
+async fn measure_many_writes(table: &mut Table, span: Duration) -> Result<()> {
+    let cluster = Options::as_shipped(node_program::path()?, VOTERS)
+        .with_proxies()
+        .start()
+        .await?;
+    place_nodes(&cluster, &(1..=VOTERS).map(|id| (id, distant_place(id))).collect())?;
+    let client = cluster.client(cluster.leader().await?).await?;
+    for round in table.rounds() {
+        let median = creates(&client, round, 64, 2 * span).await?.quantile_ms(0.5);
+        table.compare(
+            "one of 64 writes across regions, beside a round trip",
+            "ms",
+            median,
+            DISTANCE.as_secs_f64() * 1000.0,
+            "≤ 1.2",
+        );
+    }
+    cluster.passed()
 }
 
 fn distant_place(id: u64) -> Place {

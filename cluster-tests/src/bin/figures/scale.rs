@@ -67,7 +67,7 @@ async fn take_snapshot(cluster: &Cluster, id: u64) -> Result<()> {
     Ok(())
 }
 
-async fn term(client: &Client) -> Result<u64> {
+pub(crate) async fn term(client: &Client) -> Result<u64> {
     let nodes = list_nodes(client).await?.nodes;
     Ok(nodes.iter().map(|node| node.term).max().unwrap_or(0))
 }
