@@ -17,7 +17,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("model/auth", "text"),
     ("model/rule_limits", "auth fields text"),
     ("store/disk", ""),
-    ("store/journal", ""),
+    ("store/journal", "disk"),
     ("cluster/net", ""),
     ("cluster/wire", "net"),
     ("cluster/raft", "net wire"),

@@ -55,7 +55,7 @@ async fn a_node_refuses_a_snapshot_that_does_not_fit_on_its_disk() {
         .send_snapshot(1, 2, cluster.snapshot(1, taken.index))
         .await
         .unwrap_err();
-    assert!(refused.contains("disk space"), "{refused}");
+    assert!(refused.contains("does not fit on the disk"), "{refused}");
     assert!(cluster.node(2).snapshot_error().is_some());
     assert_eq!(cluster.snapshot_files(2), 0);
 }
