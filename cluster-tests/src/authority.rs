@@ -144,7 +144,7 @@ fn serial_number(name: &str) -> rcgen::SerialNumber {
 }
 
 fn new_key() -> io::Result<KeyPair> {
-    KeyPair::generate().map_err(io::Error::other)
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(io::Error::other)
 }
 
 fn der(pem: &str) -> io::Result<CertificateDer<'static>> {

@@ -199,6 +199,21 @@ fn configured(settings: &TlsSettings) -> io::Result<Option<String>> {
 
 /// A self-signed certificate for a new ECDSA P-256 key. Its name and its dates play no role.
 fn generate() -> io::Result<String> {
-    let generated = rcgen::generate_simple_self_signed(["portcullis".to_owned()]).map_err(io::Error::other)?;
-    Ok([generated.cert.pem(), generated.signing_key.serialize_pem()].concat())
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(io::Error::other)?;
+    let parameters = rcgen::CertificateParams::new(["portcullis".to_owned()]).map_err(io::Error::other)?;
+    let certificate = parameters.self_signed(&key).map_err(io::Error::other)?;
+    Ok([certificate.pem(), key.serialize_pem()].concat())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_node_gets_a_p_256_key_whatever_the_default_of_the_library() {
+        let pem = super::generate().unwrap();
+        let key = &pem[pem.find("-----BEGIN PRIVATE KEY").unwrap()..];
+        assert_eq!(
+            rcgen::KeyPair::from_pem(key).unwrap().algorithm(),
+            &rcgen::PKCS_ECDSA_P256_SHA256
+        );
+    }
 }
