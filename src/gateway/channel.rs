@@ -26,7 +26,7 @@ impl Gateway {
     /// The services for one HTTP request, whose `extensions` have the address of its client.
     pub(super) fn channel(&self, interface: &'static str, key: Option<&str>, mut extensions: Extensions) -> Channel {
         extensions.insert(Interface(interface));
-        let authorization = key.and_then(|key| HeaderValue::try_from(format!("Bearer {key}")).ok());
+        let authorization = key.and_then(|key| HeaderValue::from_bytes(format!("Bearer {key}").as_bytes()).ok());
         Channel {
             api: self.api.clone(),
             authorization,

@@ -51,7 +51,7 @@ fn check_header(name: &str, value: &Value) -> Result<Option<(HeaderName, SecretS
         return Ok(None);
     }
     let text = value.as_str().ok_or("must be text")?;
-    HeaderValue::from_str(text).map_err(|_| "must be one line of ASCII characters")?;
+    HeaderValue::from_bytes(text.as_bytes()).map_err(|_| "must be one line of ASCII characters")?;
     Ok(Some((name, SecretSource::try_from(text.to_owned())?)))
 }
 

@@ -166,7 +166,7 @@ impl TokenResponse {
         }
         let fields = self.fields.as_ref().ok_or("the response is not a JSON object")?;
         let token = fields.get("access_token").and_then(Value::as_str).unwrap_or_default();
-        let mut authorization = match HeaderValue::from_str(&format!("Bearer {token}")) {
+        let mut authorization = match HeaderValue::from_bytes(format!("Bearer {token}").as_bytes()) {
             Ok(authorization) if !token.is_empty() => authorization,
             _ => return Err("the response has no `access_token`".to_owned()),
         };

@@ -132,7 +132,7 @@ pub(super) fn render_header(
     template: &Template,
     credentials: &Credentials,
 ) -> Result<HeaderValue, UnsendableValue> {
-    let mut value = HeaderValue::from_str(&render_text(template, credentials)?)
+    let mut value = HeaderValue::from_bytes(render_text(template, credentials)?.as_bytes())
         .map_err(|_| UnsendableValue(format!("a value has characters that the header `{name}` cannot have")))?;
     value.set_sensitive(true);
     Ok(value)
@@ -204,6 +204,16 @@ mod tests {
             url("http://a/${username}/${clientid}", "").unwrap(),
             "http://a//evil.example"
         );
+    }
+
+    #[test]
+    fn a_name_beyond_ascii_is_sent_in_a_header_as_utf_8() {
+        let header = render_header(
+            &HeaderName::from_static("x-user"),
+            &template("${username}"),
+            &client("jörg"),
+        );
+        assert_eq!(header.unwrap().as_bytes(), "jörg".as_bytes());
     }
 
     #[test]

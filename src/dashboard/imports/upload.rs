@@ -107,9 +107,10 @@ pub(crate) async fn template(
 }
 
 pub(crate) fn csv_file(name: &str, data: Vec<u8>) -> Response {
+    let disposition = format!("attachment; filename=\"{name}\"");
     let headers = [
-        (CONTENT_TYPE, "text/csv; charset=utf-8".to_owned()),
-        (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")),
+        (CONTENT_TYPE, "text/csv; charset=utf-8".as_bytes()),
+        (CONTENT_DISPOSITION, disposition.as_bytes()),
     ];
     (headers, data).into_response()
 }

@@ -62,7 +62,7 @@ fn location_with_base(headers: &HeaderMap, base: &str) -> Option<HeaderValue> {
     if !urls::is_local(location) {
         return None;
     }
-    format!("{base}{location}").parse().ok()
+    HeaderValue::from_bytes(format!("{base}{location}").as_bytes()).ok()
 }
 
 /// Gives the cookies the names that pages know. Those of a dashboard at the root of the same host are dropped.

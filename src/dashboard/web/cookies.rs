@@ -34,7 +34,7 @@ pub(crate) fn delete(headers: &mut HeaderMap, name: &'static str) {
 }
 
 pub(crate) fn set(headers: &mut HeaderMap, cookie: Cookie<'_>) {
-    if let Ok(value) = HeaderValue::from_str(&cookie.to_string()) {
+    if let Ok(value) = HeaderValue::from_bytes(cookie.to_string().as_bytes()) {
         headers.append(SET_COOKIE, value);
     }
 }

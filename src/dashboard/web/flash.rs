@@ -111,7 +111,7 @@ impl Flash {
 
 /// Redirects to a page.
 pub(crate) fn redirect(url: &str) -> Response {
-    (StatusCode::SEE_OTHER, [(LOCATION, url.to_owned())]).into_response()
+    (StatusCode::SEE_OTHER, [(LOCATION, url.as_bytes())]).into_response()
 }
 
 #[cfg(test)]

@@ -247,7 +247,7 @@ fn parse_headers(text: &str) -> Result<MetadataMap, String> {
         }
         let header = line.split_once(':').and_then(|(name, value)| {
             let name: MetadataKey<Ascii> = name.trim().to_ascii_lowercase().parse().ok()?;
-            let value: MetadataValue<Ascii> = value.trim().parse().ok()?;
+            let value: MetadataValue<Ascii> = value.trim().as_bytes().try_into().ok()?;
             Some((name, value))
         });
         let (name, mut value) = header.ok_or_else(|| format!("line {number} is not a header like `name: value`"))?;
