@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::raft::ProposeError;
 
-/// The only way out after most disks are lost. A node cannot tell that from being cut off, so the advice has its condition.
+/// Only a restore helps after most disks are lost. A node cannot tell that loss from a broken network, so the operator must check.
 pub const LOST_MAJORITY_ADVICE: &str = "If most voters have lost their data, and no node names a leader, stop one that still has its \
                                         data, and run `portcullis restore` on its data folder";
 

@@ -35,8 +35,8 @@ impl Handle {
         self.node.handle_message(message_type, &payload).await
     }
 
-    /// Handles a stream of entries. It ends before the first request that this node must not take. The leader then makes a single
-    /// call, whose error has the reason.
+    /// Handles a stream of entries. If this node refuses a request, the stream ends without an error. The leader then repeats the
+    /// request as a single call, and learns the reason from its response.
     pub fn receive_appends(&self, payloads: BoxStream<'static, Bytes>) -> BoxStream<'static, Bytes> {
         let node = Arc::downgrade(&self.node);
         let requests = payloads.map_while(move |payload| node.upgrade()?.admit_append(&payload).ok());

@@ -108,8 +108,8 @@ enum Section {
     /// An import of ten times `--users`, a snapshot on every node, and a restart. It counts elections, and needs more
     /// than ten times the memory.
     Scale,
-    /// A follower with `--users` users is frozen while a quarter of them get new passwords, and again while all do. The reference
-    /// is its memory before. Then all users are deleted.
+    /// A frozen follower misses new passwords for a quarter of `--users`, and catches up from the log. Then it misses new passwords
+    /// for all, and installs a snapshot. The reference is its memory before each pause. At the end, all users are deleted.
     CatchUp,
     /// One token each for HS256, RS256, ES256 and EdDSA, which the node checks at every login. The reference is an
     /// empty call and the signature check.
