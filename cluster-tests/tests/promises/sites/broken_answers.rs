@@ -1,11 +1,14 @@
 //! A centre that sends nonsense, and a site that asks for more than its own. The centre is a relay that changes real pages.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use anyhow::Result;
+use cluster_tests::calls::message;
 use portcullis::wire::Client;
 use portcullis::wire::pb::v1 as pb;
 use portcullis::wire::pb::v1::sites_server::{Sites, SitesServer};
+use serde_json::json;
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Code, Request, Response, Status};
@@ -199,5 +202,26 @@ async fn the_token_of_a_site_can_only_read_its_scope() -> Result<()> {
         .await?;
     wait_for_output(&pair.at_centre, "user get ada --output json", "lastLogin").await?;
     assert_eq!(pair.at_centre.json("user get bob").await?.get("lastLogin"), None);
+    pair.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_receipt_waits_for_a_site_that_has_reported_a_problem() -> Result<()> {
+    let pair = CentreAndSite::prepare("").await?;
+    let site = pair.centre.client_with_key(1, Some(pair.token.clone())).await?;
+    let admin = pair.centre.client(1).await?;
+    let stuck = json!({"digest": "1", "problem": "this site has a chain of its own"});
+    site.sites().poll(message::<pb::PollSiteRequest>(stuck)?).await?;
+    let deletion: pb::DeleteSiteRequest = message(json!({"name": "plant-7"}))?;
+    let revision = admin.sites().delete(deletion).await?.into_inner().revision;
+
+    let mut users = admin.users();
+    let request: pb::GetReceiptRequest = message(json!({"revision": revision}))?;
+    let mut receipt = std::pin::pin!(users.get_receipt(request));
+    let early = tokio::time::timeout(Duration::from_millis(500), &mut receipt).await;
+    assert!(early.is_err(), "the receipt did not wait: {early:?}");
+    let erased: pb::PollSiteRequest = message(json!({"hasErasedCopy": true}))?;
+    site.sites().poll(erased).await?;
+    assert_eq!(receipt.await?.into_inner().confirmed_sites, 1);
     pair.passed()
 }

@@ -147,11 +147,8 @@ impl Admin {
         if until <= now {
             return SiteOutcome::Stopped;
         }
-        let is_stuck = contact.is_some_and(|contact| contact.is_held || contact.problem.is_some());
-        SiteOutcome::Lacking {
-            until,
-            is_in_contact: is_in_contact && !is_stuck,
-        }
+        // A site that has reported a problem is awaited too: the problem can be over, or this change can end it.
+        SiteOutcome::Lacking { until, is_in_contact }
     }
 }
 
