@@ -11,7 +11,7 @@ use portcullis_server::admin::invitation_link;
 
 use super::account_deletion::DeletionOptions;
 use super::options::{GlobalOptions, IfRevision, MAX_PAGE_SIZE, NamespaceOption, NewPasswordOptions, one_of};
-use super::output::{Column, brief, details, join, list, time};
+use super::output::{Column, brief, details, join, list, note, time};
 use super::setup_token::link_to_open;
 use super::{account_deletion, input};
 
@@ -105,6 +105,7 @@ pub(super) async fn run(command: AccountCommand, global: &GlobalOptions) -> anyh
             password_stdin,
         } => {
             let password = input::new_password(password_stdin)?.to_string();
+            warn_of_placeholder(&password);
             let client = global.connect().await?;
             let namespace = NamespaceOption {
                 name: namespace.unwrap_or_default(),
@@ -126,7 +127,10 @@ pub(super) async fn run(command: AccountCommand, global: &GlobalOptions) -> anyh
         AccountCommand::Update(changes) => {
             let request = UpdateAccountRequest {
                 account: Some(account(changes.name, changes.role.unwrap_or_default())),
-                password: changes.password.read()?,
+                password: changes
+                    .password
+                    .read()?
+                    .inspect(|password| warn_of_placeholder(password)),
                 if_revision: changes.condition.if_revision,
                 request_id: global.request_id(),
                 ..UpdateAccountRequest::default()
@@ -210,5 +214,11 @@ fn account(name: String, role: Role) -> Account {
         name,
         role: role.into(),
         ..Account::default()
+    }
+}
+
+fn warn_of_placeholder(password: &str) {
+    if portcullis_model::text::is_unfilled(password) {
+        note("warning: the password is a placeholder that was not filled in, so others can guess it: set another one");
     }
 }

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use portcullis_client::Client;
 use portcullis_client::pb::timestamp;
 use portcullis_client::pb::v1::ban::Kind;
-use portcullis_client::pb::v1::{AddBansRequest, Ban, GetUserRequest, ListBansRequest, RemoveBansRequest};
+use portcullis_client::pb::v1::{AddBansRequest, Ban, Claim, GetUserRequest, ListBansRequest, RemoveBansRequest};
 use portcullis_model::auth::{BanDoubt, ClientSelector, Clock as _, SystemClock};
 use portcullis_server::admin::ban_subject;
 use portcullis_server::words;
@@ -17,7 +17,7 @@ use super::layout::screen;
 use super::namespaces::count_users;
 use super::options::{GlobalOptions, MAX_PAGE_SIZE, NamespaceOption, duration};
 use super::output::{Column, brief, count, list, note, time, warn, without};
-use super::receipt::Wait;
+use super::receipt::{StoredChange, Wait};
 
 /// The length of the list without `--all`.
 const SHOWN_BANS: i32 = 100;
@@ -197,8 +197,16 @@ async fn add(client: &Client, options: NewBanOptions, global: &GlobalOptions) ->
         String::new()
     };
     let text = format!("Banned {values}{end} (revision {})", added.revision);
-    let effect = format!("refuse {values}");
-    options.wait.show(global, &added, text, added.revision, &effect).await
+    let claim = Claim {
+        bans: added.bans.clone(),
+        ..Claim::default()
+    };
+    let change = StoredChange {
+        revision: added.revision,
+        warnings: &[],
+        claims: &[claim],
+    };
+    options.wait.show(global, &added, text, change).await
 }
 
 async fn list_bans(client: &Client, options: BanListOptions, global: &GlobalOptions) -> anyhow::Result<()> {

@@ -66,9 +66,6 @@ pub(super) fn new_password(from_stdin: bool) -> anyhow::Result<Zeroizing<String>
     if !from_stdin && *password != *ask_password("Repeat password: ")? {
         bail!("the passwords differ");
     }
-    if text::is_unfilled(&password) {
-        note("warning: the password is a placeholder that was not filled in, so others can guess it: set another one");
-    }
     Ok(password)
 }
 

@@ -1,6 +1,6 @@
 //! Adds up the responses to the batches of one change of many users.
 
-use crate::pb::v1::{BatchDeleteUsersResponse, BatchUsersResponse};
+use crate::pb::v1::{BatchDeleteUsersResponse, BatchUsersResponse, UserWarning};
 
 impl BatchUsersResponse {
     /// A response names this many of the refused users.
@@ -11,6 +11,7 @@ impl BatchUsersResponse {
         self.changed + self.unchanged + self.missing + self.refused
     }
 
+    /// The sum has no claim, because a claim is about one batch.
     pub fn add(&mut self, batch: Self) {
         self.changed += batch.changed;
         self.unchanged += batch.unchanged;
@@ -22,6 +23,10 @@ impl BatchUsersResponse {
         for (authenticator, users) in batch.namesakes {
             *self.namesakes.entry(authenticator).or_default() += users;
         }
+        for warning in batch.user_warnings {
+            warning.add_to(&mut self.user_warnings);
+        }
+        self.warnings = UserWarning::sentences(&self.user_warnings);
     }
 }
 
@@ -31,6 +36,9 @@ impl From<BatchDeleteUsersResponse> for BatchUsersResponse {
             changed: deletion.deleted,
             missing: deletion.missing,
             revision: deletion.revision,
+            warnings: deletion.warnings,
+            user_warnings: deletion.user_warnings,
+            claim: deletion.claim,
             ..Self::default()
         }
     }

@@ -9,6 +9,7 @@ mod import_losses;
 mod methods;
 mod protocol;
 mod redaction;
+mod user_warnings;
 
 pub use self::client::{CLI_AGENT, Client, ClientError, Connection};
 pub use self::failover::Failover;

@@ -43,7 +43,7 @@ async fn a_denied_client_is_banned_and_a_password_is_rotated_with_a_receipt() ->
         browser.fill("Reason", "stolen").await?;
         browser.click_button("Ban username").await?;
         browser
-            .wait_for_text("The user name a<b is banned. 1 of 1 node refuses it.")
+            .wait_for_text("The user name a<b is banned. 1 of 1 node refuses the user name “a<b”.")
             .await?;
         ensure!(!is_allowed("first").await?);
         browser.wait_for_path("/denials").await?;
@@ -58,7 +58,7 @@ async fn a_denied_client_is_banned_and_a_password_is_rotated_with_a_receipt() ->
         test.open(1, &format!("{user}/rotate")).await?;
         browser.fill("New password", "second").await?;
         browser.click_button("Rotate password").await?;
-        browser.wait_for_text("1 of 1 node accepts the new one.").await?;
+        browser.wait_for_text("1 of 1 node has the change.").await?;
         ensure!(is_allowed("first").await? && is_allowed("second").await?);
         let twin = v1::GetUserRequest {
             authenticator: "scram:built_in_database".into(),

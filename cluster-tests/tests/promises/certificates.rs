@@ -236,8 +236,8 @@ async fn a_certificate_is_admitted_by_its_ca_or_its_pin_and_denied_with_its_reas
     let deleted = shell
         .run("user delete leaver --authenticator certificate --wait")
         .await?;
-    assert!(String::from_utf8(deleted.stderr)?.contains("the certificate can log in again"));
-    assert!(String::from_utf8(deleted.stdout)?.contains("leaver can still log in"));
+    assert!(String::from_utf8(deleted.stderr)?.contains("the certificate can still log in"));
+    assert!(String::from_utf8(deleted.stdout)?.contains("the access is not closed"));
     shell
         .script("rules set 'allow all devices/${username}'\nban add --username ada")
         .await?;
@@ -284,13 +284,9 @@ async fn commands_and_receipts_name_the_other_database_that_has_a_user() -> Resu
     shell
         .script("user create ada --generate\nuser create bob --generate")
         .await?;
-    let one = shell.text("user disable ada --wait").await?;
-    assert!(one.contains("another authenticator"), "{one}");
-    let several = shell.text("user delete ada bob --yes --wait").await?;
-    assert!(
-        several.contains("refuses them in `password_based:built_in_database`"),
-        "{several}"
-    );
+    for command in ["user disable ada --wait", "user delete ada bob --yes --wait"] {
+        shell.refused(command, "in `certificate` is unchanged").await?;
+    }
     cluster.passed()
 }
 

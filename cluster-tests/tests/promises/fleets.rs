@@ -282,6 +282,7 @@ async fn a_receipt_names_the_scram_user_that_is_left_and_a_short_ban_ends_no_lon
     let (cluster, shell) = start().await?;
     create_scram_with_user(&cluster.client(1).await?, "sam", "pencil").await?;
     shell.text("user create ada --scram --password-stdin <<< pw").await?;
+    shell.text("rules set --group quarantine 'deny all #'").await?;
     for command in [
         "update ada --group quarantine",
         "disable ada --wait",
@@ -289,11 +290,11 @@ async fn a_receipt_names_the_scram_user_that_is_left_and_a_short_ban_ends_no_lon
     ] {
         let output = shell.run(&format!("user {command}")).await?;
         assert!(
-            String::from_utf8(output.stderr)?.contains("--authenticator scram:built_in_database"),
+            String::from_utf8(output.stderr)?.contains("in `scram:built_in_database`"),
             "{command}"
         );
         assert_eq!(
-            String::from_utf8(output.stdout)?.contains("can still log in"),
+            String::from_utf8(output.stdout)?.contains("the access is not closed"),
             command.ends_with("--wait")
         );
     }

@@ -482,7 +482,7 @@ async fn a_quarantine_comes_first_or_gets_a_warning(fleet: &Fleet) -> Result<()>
             &[("member", &bob), ("group", "quarantine"), ("place", "last")],
         )
         .await?;
-    shows(&page, &["But meters comes first for bob"])?;
+    shows(&page, &["“bob”: the group “meters” comes first"])?;
     fleet.undo(&page).await?;
 
     let page = fleet
@@ -491,7 +491,7 @@ async fn a_quarantine_comes_first_or_gets_a_warning(fleet: &Fleet) -> Result<()>
             &[("names", "ada,bob"), ("place", "auto")],
         )
         .await?;
-    shows(&page, &["But the own rules of ada come first"])?;
+    shows(&page, &["“ada”: the user's own rules come first"])?;
     assert_eq!(fleet.groups_of("bob").await?, json!(["quarantine", "meters"]));
     fleet.undo(&page).await.map(drop)
 }

@@ -212,7 +212,15 @@ async fn many_users_are_deleted_at_once(cluster: &Cluster) -> Result<()> {
     cluster.agree().await?;
     let other_client = cluster.client(cluster.leader().await?).await?;
     let again = other_client.users().batch_delete(request(&names)).await?.into_inner();
-    assert_eq!(again, deleted, "the repeated request was applied again");
+    assert_eq!(
+        (again.revision, again.deleted),
+        (deleted.revision, 2),
+        "the repeated request was applied again"
+    );
+    assert!(
+        again.warnings[0].starts_with("`ada`: the user has changed again"),
+        "{again:?}"
+    );
     cluster.agree().await?;
     for id in cluster.ids() {
         let remaining = list_users(&cluster.client(id).await?, v1::ListUsersRequest::default()).await?;

@@ -8,6 +8,7 @@ use portcullis_client::pb::v1::{ban, rule_set};
 use tonic::Status;
 
 use super::lists::PAGE_SIZE;
+use crate::cli::output::warn;
 
 const USER_PAGE_SIZE: i32 = 1000;
 
@@ -169,7 +170,7 @@ impl Collection {
                     request_id,
                     namespace,
                 };
-                client.users().batch_delete(request).await?;
+                warn(&client.users().batch_delete(request).await?.into_inner().warnings);
             }
             Self::NameRules { chain, kind } => {
                 let without_rules = |name| pb::RuleSet {

@@ -14,7 +14,7 @@ use super::shown::{deleted_site, site_details, site_list, site_with_token};
 use crate::cli::confirmation::Confirmation;
 use crate::cli::options::{GlobalOptions, IfRevision, MAX_PAGE_SIZE, duration};
 use crate::cli::output::{count, note, span, warn};
-use crate::cli::receipt::Wait;
+use crate::cli::receipt::{StoredChange, Wait};
 
 /// The first call at a node reads all its users.
 const INDEX_TIMEOUT: Duration = Duration::from_secs(60);
@@ -189,8 +189,11 @@ pub(super) async fn delete(
     let mut sites = client.sites().max_decoding_message_size(usize::MAX);
     let deleted = sites.delete(request).await?.into_inner();
     let text = deleted_site(&deleted);
-    wait.show(global, &deleted, text, deleted.revision, "refuse its token")
-        .await
+    let change = StoredChange {
+        revision: deleted.revision,
+        ..StoredChange::default()
+    };
+    wait.show(global, &deleted, text, change).await
 }
 
 pub(super) async fn accept_restore(

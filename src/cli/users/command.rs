@@ -15,11 +15,11 @@ use super::import::ImportArgs;
 use super::list::ListOptions;
 use super::rotate::RotateOptions;
 use super::shown::user_details;
-use super::{bulk, delete, edit, export, import, list, lock, namesakes, rotate};
+use super::{bulk, delete, edit, export, import, list, lock, rotate};
 use crate::cli::hints::with_hint;
 use crate::cli::names::resolve_authenticator;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision, NamespaceOption};
-use crate::cli::receipt::Wait;
+use crate::cli::receipt::{StoredChange, Wait};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum UserCommand {
@@ -140,13 +140,12 @@ async fn run_resolved(command: UserCommand, global: &GlobalOptions) -> anyhow::R
             global.show(client.users().get(request).await?.get_ref(), user_with_rules)?;
         }
         UserCommand::Create(options) => global.show(&edit::create(options, global).await?, user_details)?,
-        UserCommand::Update(options) => global.show(&edit::update(options, global).await?, user_details)?,
+        UserCommand::Update(options) => return edit::update(options, global).await,
         UserCommand::Rotate(options) => return rotate::run(options, global).await,
         UserCommand::Disable { options, wait } => {
             let user = set_disabled(options, true, global).await?;
-            let effect = namesakes::refusal(&global.connect().await?, &user).await;
             let text = done("Disabled", &user);
-            return wait.show(global, &user, text, user.revision, &effect).await;
+            return wait.show(global, &user, text, StoredChange::of_user(&user)).await;
         }
         UserCommand::Enable(options) => global.show(&set_disabled(options, false, global).await?, |user| {
             done("Enabled", user)

@@ -5,14 +5,15 @@ use std::process::ExitCode;
 
 use anyhow::ensure;
 use clap::Args;
-use portcullis_client::pb::v1::{BatchDeleteUsersRequest, BatchDeleteUsersResponse, DeleteUserRequest, User};
+use portcullis_client::pb::v1::{
+    BatchDeleteUsersRequest, BatchDeleteUsersResponse, Claim, DeleteUserRequest, UserWarning,
+};
 
-use super::namesakes::{refusal_after_deletion, warn_if_user_is_optional};
-use super::selection::read_names;
+use super::name_lists::read_names;
 use crate::cli::input::confirm;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision};
 use crate::cli::output::note;
-use crate::cli::receipt::Wait;
+use crate::cli::receipt::{StoredChange, Wait};
 
 /// The most names that one request can have.
 const BATCH_SIZE: usize = 1000;
@@ -52,17 +53,6 @@ pub(super) async fn run(options: DeleteOptions, global: &GlobalOptions) -> anyho
 
 async fn delete_one(name: String, options: DeleteOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     let database = options.database;
-    let (authenticator, namespace) = database
-        .authenticator
-        .split_once('/')
-        .unwrap_or((&database.authenticator, ""));
-    let user = User {
-        chain: database.chain.clone(),
-        authenticator: authenticator.to_owned(),
-        namespace: namespace.to_owned(),
-        user_id: name.clone(),
-        ..User::default()
-    };
     let request = DeleteUserRequest {
         chain: database.chain,
         authenticator: database.authenticator,
@@ -75,14 +65,12 @@ async fn delete_one(name: String, options: DeleteOptions, global: &GlobalOptions
     let deleted = client.users().delete(request).await?.into_inner();
 
     let text = format!("Deleted `{name}` (revision {})", deleted.revision);
-    let mut effect = refusal_after_deletion(&client, &user).await;
-    if warn_if_user_is_optional(&client, &user.chain, &user.authenticator).await {
-        effect = format!("know of the deletion, but {name} can still log in");
-    }
-    options
-        .wait
-        .show(global, &deleted, text, deleted.revision, &effect)
-        .await
+    let change = StoredChange {
+        revision: deleted.revision,
+        warnings: &deleted.warnings,
+        claims: deleted.claim.as_slice(),
+    };
+    options.wait.show(global, &deleted, text, change).await
 }
 
 async fn delete_several(options: DeleteOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
@@ -92,33 +80,32 @@ async fn delete_several(options: DeleteOptions, global: &GlobalOptions) -> anyho
         "--if-revision works with a single user name only"
     );
     let names = if options.stdin {
-        read_names(io::stdin())?
+        read_names(io::stdin())?.into_iter().map(|listed| listed.name).collect()
     } else {
         options.names
     };
     let is_confirmed = options.yes || names.len() == 1 || confirm(&format!("Delete {} users?", names.len()))?;
     ensure!(is_confirmed, "cancelled; no user was deleted");
 
-    let deleted = delete_batches(&names, &database, global).await?;
+    let mut claims = Vec::new();
+    let deleted = delete_batches(&names, &database, &mut claims, global).await?;
     let text = format!(
         "Deleted {} users; {} did not exist (revision {})",
         deleted.deleted, deleted.missing, deleted.revision
     );
-    // Other authenticators can have users of these names.
-    let mut effect = format!("refuse them in `{}`", database.authenticator);
-    if warn_if_user_is_optional(&global.connect().await?, &database.chain, database.authenticator_id()).await {
-        effect = "know of the deletion, but they can still log in".to_owned();
-    }
-    options
-        .wait
-        .show(global, &deleted, text, deleted.revision, &effect)
-        .await
+    let change = StoredChange {
+        revision: deleted.revision,
+        warnings: &deleted.warnings,
+        claims: &claims,
+    };
+    options.wait.show(global, &deleted, text, change).await
 }
 
 /// Deletes one batch after the other. Each has its own request ID, so that a repeated command does not skip any.
 async fn delete_batches(
     names: &[String],
     database: &DatabaseOptions,
+    claims: &mut Vec<Claim>,
     global: &GlobalOptions,
 ) -> anyhow::Result<BatchDeleteUsersResponse> {
     let mut users = global.connect().await?.users();
@@ -144,6 +131,11 @@ async fn delete_batches(
         total.deleted += batch.deleted;
         total.missing += batch.missing;
         total.revision = batch.revision;
+        claims.extend(batch.claim);
+        for warning in batch.user_warnings {
+            warning.add_to(&mut total.user_warnings);
+        }
     }
+    total.warnings = UserWarning::sentences(&total.user_warnings);
     Ok(total)
 }

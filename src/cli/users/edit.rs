@@ -1,6 +1,7 @@
 //! `portcullis user create` and `update`
 
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 
 use anyhow::{Context as _, anyhow, ensure};
 use clap::builder::NonEmptyStringValueParser;
@@ -13,12 +14,12 @@ use portcullis_client::pb::v1::{
 use sha2::{Digest as _, Sha256};
 
 use super::list_edits::ListEdits;
-use super::list_hints::warn_of_groups_without_rules;
-use super::namesakes;
+use super::shown::user_details;
 use crate::cli::input;
 use crate::cli::names::resolve_authenticator;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision, NewPasswordOptions, require_new_node};
 use crate::cli::output::warn;
+use crate::cli::receipt::{StoredChange, Wait};
 use crate::cli::rules::rule;
 
 pub(super) const SCRAM_DATABASE: &str = "scram:built_in_database";
@@ -142,6 +143,8 @@ pub(in crate::cli) struct UserChanges {
     pub(super) database: DatabaseOptions,
     #[command(flatten)]
     condition: IfRevision,
+    #[command(flatten)]
+    wait: Wait,
 }
 
 pub(super) async fn create(mut options: NewUserOptions, global: &GlobalOptions) -> anyhow::Result<User> {
@@ -176,7 +179,7 @@ pub(super) async fn create(mut options: NewUserOptions, global: &GlobalOptions) 
         request_id: global.request_id(),
     };
     let user = client.users().create(request).await?.into_inner();
-    warn_of_groups_without_rules(&client, &user, &user.groups).await;
+    warn(&user.warnings);
     Ok(user)
 }
 
@@ -192,9 +195,8 @@ async fn is_for_certificates(client: &Client, database: &DatabaseOptions) -> boo
     found.is_ok_and(|found| found.get_ref().mechanism == "certificate")
 }
 
-pub(super) async fn update(options: UserChanges, global: &GlobalOptions) -> anyhow::Result<User> {
+pub(super) async fn update(options: UserChanges, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     let paths = options.changed_fields();
-    let changed = paths.clone();
     ensure!(
         !paths.is_empty(),
         "nothing to change. See `portcullis user update --help`."
@@ -223,25 +225,10 @@ pub(super) async fn update(options: UserChanges, global: &GlobalOptions) -> anyh
     };
     let client = global.connect().await?;
     let user = options.lists.update(&client, request).await?;
-    let differs = |other: &User| changed.iter().any(|path| lacks_change(other, &user, path));
-    namesakes::warn_about(&client, &user, differs).await;
-    Ok(user)
-}
-
-/// Whether `other`, a user of the same name, lacks the change of the field at `path` that `user` has got.
-fn lacks_change(other: &User, user: &User, path: &str) -> bool {
-    match path {
-        "client_id" => other.client_id != user.client_id,
-        "groups" => other.groups != user.groups,
-        "acl" => other.acl != user.acl,
-        "attributes" => other.attributes != user.attributes,
-        "is_superuser" => other.is_superuser != user.is_superuser,
-        "disabled" => other.disabled != user.disabled,
-        "expires_at" => other.expires_at != user.expires_at,
-        "old_password_until" => other.old_password_until.is_some(),
-        // A new password concerns every user without a pinned certificate.
-        _ => other.certificate_sha256.is_empty(),
-    }
+    options
+        .wait
+        .show(global, &user, user_details(&user), StoredChange::of_user(&user))
+        .await
 }
 
 impl NewUserOptions {

@@ -3,11 +3,10 @@
 use clap::{ArgGroup, Args};
 use portcullis_client::Client;
 use portcullis_client::pb::v1::{AclRule, GetUserRequest, UpdateUserRequest, User};
+use portcullis_model::auth;
 use tonic::Code;
 
 use super::edit::attribute;
-use super::list_hints;
-use super::list_hints::rule_text;
 use crate::cli::output::warn;
 use crate::cli::rules::rule;
 
@@ -84,7 +83,7 @@ impl ListEdits {
                 continue;
             }
             let after = result?.into_inner();
-            self.report(client, &before, &after).await;
+            self.report(&before, &after);
             return Ok(after);
         }
         anyhow::bail!(
@@ -125,7 +124,7 @@ impl ListEdits {
     }
 
     /// Warns wherever the change has done more or less than its options suggest.
-    async fn report(&self, client: &Client, before: &User, after: &User) {
+    fn report(&self, before: &User, after: &User) {
         let keys = |user: &User| user.attributes.keys().cloned().collect::<Vec<_>>();
         let texts = |rules: &[AclRule]| rules.iter().map(rule_text).collect::<Vec<_>>();
         report_removals("group", &before.groups, &after.groups, &self.remove_group);
@@ -136,12 +135,11 @@ impl ListEdits {
             &texts(&after.acl),
             &texts(&self.remove_rule),
         );
-        let mut joined = after.groups.clone();
-        joined.retain(|group| !before.groups.contains(group) || self.add_group.contains(group));
-        list_hints::warn_of_groups_without_rules(client, after, &joined).await;
-        list_hints::warn_of_overridden_rules(after, &self.add_rule);
-        list_hints::warn_of_overridden_groups(client, after, &self.add_group).await;
     }
+}
+
+fn rule_text(rule: &AclRule) -> String {
+    auth::AclRule::from(rule.clone()).to_string()
 }
 
 /// `named` has the entries that the operator has asked to remove.

@@ -44,17 +44,6 @@ async fn namesakes(client: &Client, user: &User) -> Vec<User> {
     found
 }
 
-/// Warns about each namesake that a change of `user` has not reached. Returns whether there is one.
-pub(super) async fn warn_about(client: &Client, user: &User, is_missed: impl Fn(&User) -> bool) -> bool {
-    let warning = |User { authenticator: id, .. }| {
-        format!("the user of this name in `{id}` is unchanged: repeat the command with `--authenticator {id}`")
-    };
-    let missed = namesakes(client, user).await.into_iter().filter(is_missed);
-    let warnings: Vec<_> = missed.map(warning).collect();
-    warn(&warnings);
-    !warnings.is_empty()
-}
-
 /// The hint for a name that `database` lacks, if another one has it.
 pub(in crate::cli) async fn found_elsewhere(client: &Client, name: &str, database: &DatabaseOptions) -> Option<String> {
     let missing = User {
@@ -70,38 +59,8 @@ pub(in crate::cli) async fn found_elsewhere(client: &Client, name: &str, databas
     ))
 }
 
-/// Continues "3 of 3 nodes" after a user was deleted. A later authenticator of the chain can know its name too.
-pub(super) async fn refusal_after_deletion(client: &Client, user: &User) -> String {
-    if warn_about(client, user, |other| !other.disabled).await {
-        return refusal_beside_namesake(user);
-    }
-    format!("{} in `{}`", plain_refusal(user), user.authenticator)
-}
-
-fn refusal_beside_namesake(user: &User) -> String {
-    format!(
-        "refuse {} in `{}`, but it can still log in with another authenticator",
-        user.user_id, user.authenticator
-    )
-}
-
-fn plain_refusal(user: &User) -> String {
-    if user.namespace.is_empty() {
-        return format!("refuse {}", user.user_id);
-    }
-    format!("refuse {} of the namespace {}", user.user_id, user.namespace)
-}
-
-/// Continues "3 of 3 nodes" after a user was disabled. A receipt must not promise more than that.
-pub(super) async fn refusal(client: &Client, user: &User) -> String {
-    if warn_about(client, user, |other| !other.disabled).await {
-        return refusal_beside_namesake(user);
-    }
-    plain_refusal(user)
-}
-
-/// Warns if the authenticator admits certificates without a user, so that deleting one keeps nobody out. Returns whether it does.
-pub(super) async fn warn_if_user_is_optional(client: &Client, chain: &str, authenticator: &str) -> bool {
+/// Warns if the authenticator admits certificates without a user, so that deleting one keeps nobody out.
+pub(super) async fn warn_if_user_is_optional(client: &Client, chain: &str, authenticator: &str) {
     let request = GetAuthenticatorRequest {
         chain: chain.to_owned(),
         id: authenticator.to_owned(),
@@ -116,5 +75,4 @@ pub(super) async fn warn_if_user_is_optional(client: &Client, chain: &str, authe
     if is_optional {
         warn(&["`require_user` is false, so the certificate can log in again: ban its name, or restore the user and disable it".to_owned()]);
     }
-    is_optional
 }

@@ -7,16 +7,14 @@ use std::time::Duration;
 use anyhow::ensure;
 use clap::Args;
 use portcullis_client::pb::v1::rotate_user_request::Keep;
-use portcullis_client::pb::v1::{GetUserRequest, NewPassword, RotateUserRequest, User};
+use portcullis_client::pb::v1::{NewPassword, RotateUserRequest};
 use portcullis_model::fields::parse_duration;
 
 use super::edit::{SCRAM_DATABASE, fingerprint, new_password};
-use super::namesakes::warn_about;
 use super::shown::user_details;
 use crate::cli::names::resolve_authenticator;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision, one_of};
-use crate::cli::output::warn;
-use crate::cli::receipt::Wait;
+use crate::cli::receipt::{StoredChange, Wait};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -79,23 +77,9 @@ pub(super) async fn run(mut options: RotateOptions, global: &GlobalOptions) -> a
         options.also_in.push(SCRAM_DATABASE.to_owned());
     }
 
-    let DatabaseOptions {
-        chain,
-        authenticator,
-        namespace,
-    } = options.database;
-    let scram_user = GetUserRequest {
-        chain: chain.clone(),
-        authenticator: SCRAM_DATABASE.to_owned(),
-        user_id: options.name.clone(),
-        namespace: namespace.name,
-        with_rules: false,
-    };
-    let mut reached = options.also_in.clone();
-    reached.push(SCRAM_DATABASE.to_owned());
     let request = RotateUserRequest {
-        chain,
-        authenticator,
+        chain: options.database.chain,
+        authenticator: options.database.authenticator,
         namespace: String::new(),
         user_id: options.name,
         password: Some(password),
@@ -106,37 +90,10 @@ pub(super) async fn run(mut options: RotateOptions, global: &GlobalOptions) -> a
         request_id: global.request_id(),
     };
     let client = global.connect().await?;
-    let mut users = client.users();
-    let user = users.rotate(request).await?.into_inner();
-    let misses_scram_user =
-        !has_scram && !options.scram && options.certificate.is_none() && users.get(scram_user).await.is_ok();
-    if misses_scram_user {
-        warn(&["the SCRAM user of this name keeps its password: `--scram` rotates both".to_owned()]);
-    }
-
-    let has_other_password = |other: &User| other.hash != "certificate" && !reached.contains(&other.authenticator);
-    let misses_others = options.certificate.is_none() && warn_about(&client, &user, has_other_password).await;
-
-    let credential = if options.certificate.is_some() {
-        "certificate"
-    } else {
-        "password"
-    };
-    let effect = if !options.overlap.is_zero() {
-        format!("accept the new {credential}")
-    } else if misses_others {
-        format!(
-            "refuse the old password in `{}`, but it can still log in with another authenticator",
-            user.authenticator
-        )
-    } else if misses_scram_user {
-        "refuse the old password, except with SCRAM".to_owned()
-    } else {
-        format!("refuse the old {credential}")
-    };
+    let user = client.users().rotate(request).await?.into_inner();
     options
         .wait
-        .show(global, &user, user_details(&user), user.revision, &effect)
+        .show(global, &user, user_details(&user), StoredChange::of_user(&user))
         .await
 }
 

@@ -1,26 +1,19 @@
 //! The options that choose users, for `user list` and `user bulk`.
 
 use std::collections::BTreeSet;
-use std::io;
-use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use clap::{ArgAction, Args};
 use portcullis_client::Client;
 use portcullis_client::pb::v1::{ListUsersRequest, ListUsersResponse, User};
-use portcullis_model::text::{lines, read_text_file};
 use portcullis_server::admin::BATCH_USERS;
 
 use super::edit::attribute;
-use crate::cli::input::read_input;
+use super::name_lists::{ListedName, read_name_file, warn_of_unknown_names};
 use crate::cli::options::{DatabaseOptions, duration, require_new_node};
 use crate::cli::output::{count, note, warn};
-
-/// These limit a list of names, so that a wrong file does not fill the memory.
-const MAX_NAMES: usize = 1_000_000;
-pub(super) const MAX_LIST_BYTES: usize = 256 << 20;
 
 /// A user must pass all filters.
 #[derive(Args, Debug)]
@@ -129,32 +122,55 @@ impl UserFilter {
         client: &Client,
         database: &DatabaseOptions,
         mut visit: impl FnMut(User),
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<ListMisses> {
         let mut request = self.request(client, database).await?;
         let Some(file) = &self.names else {
-            return visit_pages(client, request, &mut visit).await;
+            visit_pages(client, request, &mut visit).await?;
+            return Ok(ListMisses::default());
         };
-        let names: BTreeSet<_> = read_name_file(file)?.into_iter().collect();
-        let names = Vec::from_iter(names);
-        let mut found = 0;
+        let mut listed = read_name_file(file)?;
+        let mut unknown: BTreeSet<_> = listed.iter().map(|listed| listed.name.clone()).collect();
+        let names = Vec::from_iter(unknown.iter().cloned());
+        let mut filtered_out = 0;
         for batch in names.chunks(BATCH_USERS) {
             request.user_ids = batch.to_vec();
-            let mut count_and_visit = |user| {
-                found += 1;
+            let mut choose = |user: User| {
+                unknown.remove(&user.user_id);
                 visit(user);
             };
-            visit_pages(client, request.clone(), &mut count_and_visit).await?;
+            visit_pages(client, request.clone(), &mut choose).await?;
+            if self.is_given_besides_names() {
+                let unfiltered = ListUsersRequest {
+                    chain: request.chain.clone(),
+                    authenticator: request.authenticator.clone(),
+                    page_size: request.page_size,
+                    user_ids: batch.to_vec(),
+                    ..ListUsersRequest::default()
+                };
+                let mut leave_out = |user: User| filtered_out += u64::from(unknown.remove(&user.user_id));
+                visit_pages(client, unfiltered, &mut leave_out).await?;
+            }
         }
-        // The file can be a wrong one with passwords, so the warning quotes no line.
-        if found < names.len() && !self.is_given_besides_names() {
-            let listed = count(names.len() as u64, "name");
+        if filtered_out > 0 {
             note(&format!(
-                "warning: the list has {listed}; {} of them found no user",
-                names.len() - found
+                "The other filters leave out {} of the list.",
+                count(filtered_out, "user")
             ));
         }
-        Ok(())
+        listed.retain(|listed| unknown.contains(&listed.name));
+        warn_of_unknown_names(&listed);
+        Ok(ListMisses {
+            unknown: listed,
+            is_whole_list: unknown.len() == names.len(),
+        })
     }
+}
+
+/// The lines of `--names` that have found no user.
+#[derive(Default)]
+pub(super) struct ListMisses {
+    pub(super) unknown: Vec<ListedName>,
+    pub(super) is_whole_list: bool,
 }
 
 async fn visit_pages(
@@ -187,50 +203,4 @@ async fn read_page(client: &Client, request: &ListUsersRequest) -> anyhow::Resul
         page.total_size = 0;
     }
     Ok(page)
-}
-
-fn read_name_file(file: &Path) -> anyhow::Result<Vec<String>> {
-    if file == Path::new("-") {
-        return read_names(io::stdin());
-    }
-    let source = format!("`{}`", file.display());
-    let text = read_text_file(file, MAX_LIST_BYTES).with_context(|| format!("cannot read {source}"))?;
-    names_in(&text, &source)
-}
-
-pub(super) fn read_names(input: impl Read) -> anyhow::Result<Vec<String>> {
-    names_in(&read_input(input, MAX_LIST_BYTES)?, "standard input")
-}
-
-/// Reads a name from each line. Spaces belong to the name; empty lines are skipped.
-fn names_in(text: &str, source: &str) -> anyhow::Result<Vec<String>> {
-    let names: Vec<_> = lines(text)
-        .filter(|name| !name.trim().is_empty())
-        .map(str::to_owned)
-        .collect();
-    ensure!(
-        names.len() <= MAX_NAMES,
-        "{source} is too long. Name at most {MAX_NAMES} users at once."
-    );
-    ensure!(!names.is_empty(), "{source} has no names");
-    let padded = names.iter().filter(|name| name.trim().len() < name.len()).count();
-    if padded > 0 {
-        note(&format!(
-            "warning: {padded} names begin or end with a space, which counts as a part of them"
-        ));
-    }
-    Ok(names)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::read_names;
-
-    #[test]
-    fn each_line_is_a_name() {
-        let names = read_names("\u{feff}ann\r\n \n of bob \rzoë".as_bytes()).unwrap();
-        assert_eq!(names, ["ann", " of bob ", "zoë"]);
-        assert_eq!(read_names(&b"zo\xeb\n"[..]).unwrap(), ["zoë"]);
-        assert!(read_names("\n\r\n".as_bytes()).is_err());
-    }
 }

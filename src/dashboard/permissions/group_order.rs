@@ -24,34 +24,3 @@ pub(super) fn only_denies(session: &Session, user: &User, group: &str) -> bool {
     let rules = rules_of_group(session, user, group);
     !rules.is_empty() && !rules.iter().any(AclRule::allows)
 }
-
-/// A warning if a member keeps a topic that this group denies.
-pub(super) fn override_warning(session: &Session, user: &User, group: &str) -> Option<String> {
-    let place = user.groups.iter().position(|other| other == group)?;
-    let mut denying = rules_of_group(session, user, group);
-    denying.retain(|rule| !rule.allows());
-    if denying.is_empty() {
-        return None;
-    }
-    let name = &user.key.user_id;
-    if user.is_superuser {
-        return Some(format!("But {name} is a superuser, so no rule denies it a topic."));
-    }
-    let overrides = |acl: &[AclRule]| {
-        acl.iter()
-            .any(|earlier| denying.iter().any(|rule| earlier.can_override(rule)))
-    };
-    if overrides(&user.acl) {
-        return Some(format!(
-            "But the own rules of {name} come first, and allow topics that {group} denies."
-        ));
-    }
-    let earlier = user
-        .groups
-        .iter()
-        .take(place)
-        .find(|earlier| overrides(&rules_of_group(session, user, earlier)))?;
-    Some(format!(
-        "But {earlier} comes first for {name}, and allows topics that {group} denies."
-    ))
-}

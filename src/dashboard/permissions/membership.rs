@@ -8,12 +8,11 @@ use maud::{Markup, html};
 use portcullis_model::auth::{AuthenticatorKey, UserKey, UserOwner, group_error};
 use portcullis_model::text::lines;
 use portcullis_server::admin::{AdminError, User, UserPatch, op};
-use portcullis_server::words;
 
-use super::group_order::{AUTOMATIC_PLACE, PLACE_HELP, only_denies, override_warning};
+use super::group_order::{AUTOMATIC_PLACE, PLACE_HELP, only_denies};
 use super::members::databases_of;
 use crate::form::FormData;
-use crate::rules::groups::{RuleSetQuery, warn_of_groups_without_rules};
+use crate::rules::groups::RuleSetQuery;
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
 use crate::ui::{Button, Field, FormErrors, Tone, banner, format, hidden, link, select, textarea};
@@ -139,6 +138,7 @@ pub(crate) async fn change(
 
     let mut changed = 0;
     let mut failure = None;
+    let mut users = Vec::new();
     for member in &members {
         let user = match read_member(&session, &query, member) {
             Err(AdminError::NotFound { .. }) => continue,
@@ -151,6 +151,7 @@ pub(crate) async fn change(
                 break;
             }
         }
+        users.push(user);
     }
     let verb = if place == GroupPlace::Removed {
         "removed from"
@@ -158,6 +159,9 @@ pub(crate) async fn change(
         "added to"
     };
     let mut flash = Flash::new(format!("{} {verb} {group}.", format::count_of(changed, "member")));
+    if place != GroupPlace::Removed {
+        flash = flash.with_warnings(&member_warnings(&session, &users, group)?);
+    }
     if let Some(failure) = failure {
         flash.add_warning(&failure);
     }
@@ -174,27 +178,17 @@ async fn change_one(
     let name = &user.key.user_id;
     let owner = user.key.owner();
     let removes = place == GroupPlace::Removed;
-    let Some(mut changed) = place_group(session, user, group, place).await? else {
+    let Some(changed) = place_group(session, user, group, place).await? else {
         let state = if removes { "is not" } else { "is already" };
-        return Ok(Flash::warning(format!("{name} {state} in {group}.")));
+        let flash = Flash::warning(format!("{name} {state} in {group}."));
+        let members = if removes { &[] } else { std::slice::from_ref(user) };
+        return Ok(flash.with_warnings(&member_warnings(session, members, group)?));
     };
 
     let state = if removes { "is no longer" } else { "is now" };
-    let overridden = override_warning(session, &changed, group);
-    changed.groups.retain(|other| other == group);
-    let mut flash = warn_of_groups_without_rules(session, Flash::new(format!("{name} {state} in {group}.")), &changed);
-    if let Some(warning) = overridden {
-        flash.add_warning(&warning);
-    }
-    for (other, _) in session.namesakes(&owner, name) {
-        let namesake = session.admin().local_user(&other, name);
-        if namesake.is_ok_and(|namesake| place.apply(group, &namesake.groups) != namesake.groups) {
-            flash.add_warning(&format!(
-                "But {name} of {} is unchanged.",
-                words::authenticator(other.authenticator_id())
-            ));
-        }
-    }
+    let flash = session
+        .flash_about(format!("{name} {state} in {group}."), &changed)
+        .await;
     let old_place = user.groups.iter().position(|other| other == group);
     let old_place = old_place.map_or_else(|| "none".to_owned(), |index| index.to_string());
     let undo = [
@@ -204,6 +198,18 @@ async fn change_one(
         ("back", back),
     ];
     Ok(flash.with_undo(change_url(owner.chain(), owner.namespace()), &undo))
+}
+
+/// The warnings about these members of a group, also about those that were members before.
+fn member_warnings(session: &Session, members: &[User], group: &str) -> Result<Vec<String>, AdminError> {
+    let mut warnings = Vec::new();
+    for users in members.chunk_by(|one, next| one.key.owner() == next.key.owner()) {
+        let Some(first) = users.first() else { continue };
+        let call = session.form_call(op::ListUsers, first.key.owner())?;
+        let names = users.iter().map(|user| user.key.user_id.clone()).collect();
+        warnings.extend(session.admin().member_warnings(&call, names, group));
+    }
+    Ok(warnings)
 }
 
 fn too_many() -> String {
@@ -318,7 +324,6 @@ pub(crate) async fn add_members(
     }
     let mut added = Vec::new();
     let mut unchanged = 0;
-    let mut overridden = None;
     for user in &pasted.users {
         match place_group(&session, user, &group.name, place).await {
             Ok(changed) => {
@@ -327,8 +332,6 @@ pub(crate) async fn add_members(
                 } else {
                     unchanged += 1;
                 }
-                let member = changed.as_ref().unwrap_or(user);
-                overridden = overridden.or_else(|| override_warning(&session, member, &group.name));
             }
             Err(error) => {
                 errors = FormErrors::general(format!(
@@ -349,10 +352,7 @@ pub(crate) async fn add_members(
     if unchanged > 0 {
         text += &format!(" {} had the group already.", format::count_of(unchanged, "user"));
     }
-    let mut flash = Flash::new(text);
-    if let Some(warning) = overridden {
-        flash.add_warning(&warning);
-    }
+    let flash = Flash::new(text).with_warnings(&member_warnings(&session, &pasted.users, &group.name)?);
     let back = group.page_url();
     let undo_url = change_url(group.chain().name(), &group.namespace);
     let mut undo = vec![("group", group.name.as_str()), ("place", "none"), ("back", &back)];

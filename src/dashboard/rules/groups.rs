@@ -6,7 +6,7 @@ use axum::extract::Query;
 use axum::response::Response;
 use maud::html;
 use portcullis_model::auth::RuleSetKind;
-use portcullis_server::admin::{AdminError, ChainName, User, chain_or_global, op};
+use portcullis_server::admin::{ChainName, chain_or_global, op};
 use serde::Deserialize;
 
 use crate::permissions::check::kept_query;
@@ -15,7 +15,6 @@ use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
 use crate::ui::{empty_state, format, icon, link, primary_link, table};
 use crate::urls;
-use crate::web::flash::Flash;
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
 
@@ -161,21 +160,4 @@ pub(crate) async fn list(session: Session, Query(mut query): Query<RuleSetQuery>
             .lead(lead)
             .actions(add),
     ))
-}
-
-/// Adds a hint to the message about a saved user for each of its groups that has no rules.
-pub(crate) fn warn_of_groups_without_rules(session: &Session, mut flash: Flash, user: &User) -> Flash {
-    let owner = user.key.owner();
-    let Ok(call) = session.call(op::ListRuleSets, ChainName(owner.chain().to_owned())) else {
-        return flash;
-    };
-    for group in &user.groups {
-        let rules = session
-            .admin()
-            .get_rule_set(&call, owner.namespace(), RuleSetKind::Group, group);
-        if matches!(rules, Err(AdminError::NotFound { .. })) {
-            flash.add_warning(&format!("The group “{group}” has no rules, so it has no effect."));
-        }
-    }
-    flash
 }

@@ -3,7 +3,6 @@
 use axum::response::Response;
 use portcullis_model::auth::UserOwner;
 use portcullis_server::admin::{AdminError, op};
-use portcullis_server::words;
 
 use crate::form::FormData;
 use crate::urls;
@@ -26,17 +25,13 @@ pub(crate) async fn delete(
 pub(crate) async fn delete_with_undo(session: &Session, owner: &UserOwner, user_id: &str) -> Result<Flash, PageError> {
     let call = session.call(op::DeleteUsers, owner.clone())?;
     let deletion = session.admin().delete_user(&call, user_id).await?;
-    // A later authenticator of the chain can know the name too.
-    let effect = format!("refuse it in {}", words::authenticator(owner.authenticator_id()));
     let flash = session
-        .flash_with_receipt(format!("{user_id} is deleted."), deletion, &effect)
+        .flash_with_receipt(format!("{user_id} is deleted."), deletion.revision, deletion.claim)
         .await;
-    Ok(session
-        .warn_of_namesakes(flash, owner, &[user_id.to_owned()])
-        .with_undo(
-            urls::of_owner(owner, "/users/restore"),
-            &[("user_id", user_id), ("deletion", &deletion.to_string())],
-        ))
+    Ok(flash.with_warnings(&deletion.warnings).with_undo(
+        urls::of_owner(owner, "/users/restore"),
+        &[("user_id", user_id), ("deletion", &deletion.revision.to_string())],
+    ))
 }
 
 /// `POST /authenticators/{id}/users/restore`.

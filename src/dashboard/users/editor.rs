@@ -13,7 +13,6 @@ use super::rotation::{generate_field, password_page};
 use super::status::meaning;
 use crate::authenticators::backend_status::AuthenticatorDetails;
 use crate::form::FormData;
-use crate::rules::groups::warn_of_groups_without_rules;
 use crate::rules::permissions::read_rules;
 use crate::ui::{Button, Field, FormErrors, folded, hidden, link, password, text};
 use crate::urls;
@@ -122,11 +121,11 @@ pub(crate) async fn create(
     if errors.is_empty() {
         errors = match session.admin().create_user(&call, draft).await {
             Ok(user) if user.generated.is_some() => {
-                let hints = with_hints(&session, Flash::new(""), &user);
+                let hints = with_hints(Flash::new(""), &user);
                 return Ok(password_page(&session, &authenticator, &user, &hints));
             }
             Ok(user) => {
-                let flash = with_hints(&session, Flash::new(format!("{} is added.", user.key.user_id)), &user);
+                let flash = with_hints(Flash::new(format!("{} is added.", user.key.user_id)), &user);
                 return Ok(flash.redirect(&urls::of_owner(&user.key.owner(), "/users")));
             }
             Err(AdminError::AlreadyExists { .. }) => FormErrors::new("user_id", "already exists"),
@@ -228,7 +227,7 @@ pub(crate) async fn update(
 
     if errors.is_empty() {
         let call = call.if_revision(shown_revision);
-        errors = match save(&session, &call, owner, &user_id, user, patch).await {
+        errors = match save(&session, &call, &user_id, user, patch).await {
             Ok(flash) => return Ok(flash.redirect(&urls::user(owner, &user_id, ""))),
             Err(AdminError::RevisionMismatch { .. }) => {
                 FormErrors::general("Another editor has changed this user. Save again to replace the changes.")
@@ -244,39 +243,22 @@ pub(crate) async fn update(
 async fn save(
     session: &Session,
     call: &Call<op::UpdateUser>,
-    owner: &UserOwner,
     user_id: &str,
     stored: User,
     patch: UserPatch,
 ) -> Result<Flash, AdminError> {
-    let effect = if patch.disabled == Some(true) {
-        Some("refuse it")
-    } else if patch.password.is_some() {
-        Some("refuse the old password")
-    } else {
-        None
-    };
     let saved = if changes_nothing(&patch) {
         stored
     } else {
         session.admin().update_user(call, user_id, patch).await?
     };
-
-    let text = format!("{user_id} is saved.");
-    let flash = match effect {
-        Some(effect) => {
-            let flash = session.flash_with_receipt(text, saved.revision, effect).await;
-            session.warn_of_namesakes(flash, owner, &[user_id.to_owned()])
-        }
-        None => Flash::new(text),
-    };
-    Ok(warn_of_groups_without_rules(session, flash, &saved))
+    Ok(session.flash_about(format!("{user_id} is saved."), &saved).await)
 }
 
 /// Adds what keeps a new user from logging in, or from getting its topics.
-fn with_hints(session: &Session, mut flash: Flash, user: &User) -> Flash {
+fn with_hints(mut flash: Flash, user: &User) -> Flash {
     if user.status != UserStatus::Active {
         flash.add_warning(meaning(user));
     }
-    warn_of_groups_without_rules(session, flash, user)
+    flash.with_warnings(&user.warnings)
 }

@@ -174,7 +174,7 @@ pub(crate) async fn delete(session: Session, Path(name): Path<String>, input: Fo
     }
     let revision = session.admin().delete_namespace(&call, &name).await?.revision;
     Ok(session
-        .flash_with_receipt(format!("{name} is deleted."), revision, "refuse its users")
+        .flash_with_receipt(format!("{name} is deleted."), revision, None)
         .await
         .redirect("/namespaces"))
 }

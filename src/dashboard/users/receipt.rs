@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use portcullis_client::pb::millis;
+use portcullis_client::pb::v1::{Claim, GetReceiptRequest, UserWarning};
 use portcullis_model::auth::{Timestamp, UserKind, UserOwner};
-use portcullis_server::admin::op;
+use portcullis_server::admin::{User, op};
 use portcullis_server::words;
 
-use crate::ui::{format, node_count, node_name};
-use crate::web::flash::Flash;
+use crate::ui::{format, node_name};
+use crate::web::flash::{Flash, plain_warning};
 use crate::web::request::Session;
 
 /// The time is rounded up, because it is a promise.
@@ -17,28 +18,35 @@ fn promised_time(until: Timestamp) -> String {
 }
 
 impl Session {
-    /// A message with the receipt of a change. `effect` continues "3 of 3 nodes". A cluster that is not finalised gives none.
-    pub(crate) async fn flash_with_receipt(&self, text: String, revision: u64, effect: &str) -> Flash {
+    /// A message with the warnings about a changed user, and with a receipt if the change closes access.
+    pub(crate) async fn flash_about(&self, text: String, user: &User) -> Flash {
+        let flash = match &user.claim {
+            Some(claim) => self.flash_with_receipt(text, user.revision, Some(claim.clone())).await,
+            None => Flash::new(text),
+        };
+        flash.with_warnings(&user.warnings)
+    }
+
+    /// A message with the receipt of a change. A cluster that is not finalised gives none.
+    pub(crate) async fn flash_with_receipt(&self, text: String, revision: u64, claim: Option<Claim>) -> Flash {
         let Ok(call) = self.form_call(op::GetReceipt, ()) else {
             return Flash::new(text);
         };
-        let Ok(receipt) = self.admin().receipt(&call, revision).await else {
+        let request = GetReceiptRequest {
+            revision,
+            claim,
+            only_check: false,
+        };
+        let Ok(receipt) = self.admin().receipt(&call, &request).await else {
             return Flash::new(text);
         };
 
-        let confirmed = receipt.confirmed_nodes.len();
-        let nodes = node_count(confirmed, words::nodes_of_receipt(&receipt));
-        // The verb is the first word of the effect: one node "refuses it".
-        let effect = if confirmed == 1 {
-            effect.replacen(' ', "s ", 1)
-        } else {
-            effect.to_owned()
-        };
-        let mut text = format!("{text} {nodes} {effect}.");
+        let nodes = plain_warning(&words::confirmed_nodes(&receipt, request.claim.as_slice()));
+        let mut text = format!("{text} {nodes}");
         if let Some(sites) = words::sites_of_receipt(&receipt) {
             text += &format!(" {sites}");
         }
-        let mut flash = Flash::new(text);
+        let mut flash = Flash::new(text).with_warnings(&UserWarning::sentences(&receipt.exceptions));
 
         for node in receipt.silent_nodes.iter().filter(|node| node.clock_ahead.is_none()) {
             let name = node_name(node.node);
@@ -78,22 +86,5 @@ impl Session {
         others
             .filter(|(key, _)| self.admin().local_user(key, user_id).is_ok_and(|user| !user.disabled))
             .collect()
-    }
-
-    /// Adds a warning to the receipt if one of these users can still log in some other way.
-    pub(crate) fn warn_of_namesakes(&self, mut flash: Flash, owner: &UserOwner, names: &[String]) -> Flash {
-        for name in names {
-            if let Some((other, _)) = self.namesakes(owner, name).pop() {
-                let database = words::authenticator(other.authenticator_id());
-                flash.add_warning(&format!("But {name} of {database} is unchanged, and can still log in."));
-                break;
-            }
-        }
-
-        let is_deleted = |name: &String| self.admin().local_user(owner, name).is_err();
-        if self.admin().admits_without_user(owner) && names.iter().any(is_deleted) {
-            flash.add_warning("But a certificate needs no user here, so it can log in again. Ban its name instead.");
-        }
-        flash
     }
 }

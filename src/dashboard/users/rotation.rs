@@ -5,7 +5,6 @@ use maud::{Markup, html};
 use portcullis_model::auth::{Timestamp, UserKind};
 use portcullis_model::fields::parse_duration;
 use portcullis_server::admin::{NewPassword, User, UserPatch, UserRotation, op};
-use portcullis_server::words;
 
 use super::credentials::{end_time, noun, usage_sentence};
 use super::fields::read_password;
@@ -191,22 +190,11 @@ pub(crate) async fn rotate(
         }
     };
 
-    let effect = if overlap.is_zero() && skips_scram {
-        "refuse the old one, except with SCRAM"
-    } else if overlap.is_zero() {
-        "refuse the old one"
-    } else {
-        "accept the new one"
-    };
-    let mut flash = session
-        .flash_with_receipt(format!("{user_id} has a new {}.", noun(&user)), user.revision, effect)
-        .await;
-    for (other, kind) in session.namesakes(&owner, &user_id) {
-        if kind == UserKind::Password && user.certificate_sha256.is_none() {
-            let database = words::authenticator(other.authenticator_id());
-            flash.add_warning(&format!("But {user_id} of {database} keeps its password."));
-        }
-    }
+    let text = format!("{user_id} has a new {}.", noun(&user));
+    let flash = session
+        .flash_with_receipt(text, user.revision, user.claim.clone())
+        .await
+        .with_warnings(&user.warnings);
     Ok(match user.generated {
         Some(_) => password_page(&session, &session.database(&owner)?, &user, &flash),
         None => flash.redirect(&urls::user(&owner, &user_id, "")),
@@ -254,19 +242,6 @@ pub(crate) async fn end(
         ..UserPatch::default()
     };
     let user = session.admin().update_user(&call, &user_id, patch).await?;
-    let effect = format!("refuse the old {}", noun(&user));
-    let mut flash = session
-        .flash_with_receipt("The rotation has ended.".to_owned(), user.revision, &effect)
-        .await;
-    for (other, _) in session.namesakes(&user.key.owner(), &user_id) {
-        if session
-            .admin()
-            .local_user(&other, &user_id)
-            .is_ok_and(|namesake| namesake.old_password_until.is_some())
-        {
-            let database = words::authenticator(other.authenticator_id());
-            flash.add_warning(&format!("But the rotation of {user_id} in {database} goes on."));
-        }
-    }
+    let flash = session.flash_about("The rotation has ended.".to_owned(), &user).await;
     Ok(flash.redirect(&urls::user(&owner, &user_id, "")))
 }

@@ -3,9 +3,9 @@
 use axum::extract::Query;
 use axum::response::Response;
 use maud::html;
+use portcullis_client::pb::v1::Claim;
 use portcullis_model::auth::UserOwner;
 use portcullis_server::admin::{AdminError, Call, UserPatch, op};
-use portcullis_server::words;
 
 use super::bulk;
 use super::deletion::delete_with_undo;
@@ -74,16 +74,15 @@ async fn delete(session: &Session, owner: &UserOwner, names: &[String]) -> Resul
     let deleted = session.admin().delete_users(&call, names.to_vec()).await?;
 
     let text = format!("{} deleted.", format::count_of(deleted.deleted, "user"));
-    let effect = format!("refuse them in {}", words::authenticator(owner.authenticator_id()));
-    let flash = session.flash_with_receipt(text, deleted.revision, &effect).await;
-    Ok(session.warn_of_namesakes(flash, owner, names))
+    let flash = session.flash_with_receipt(text, deleted.revision, deleted.claim).await;
+    Ok(flash.with_warnings(&deleted.warnings))
 }
 
 /// Counts only the users that are changed. An error in the middle does not hide those.
 async fn set_disabled(session: &Session, call: &Call<op::UpdateUser>, names: &[String], disabled: bool) -> Flash {
     let mut changed = Vec::new();
     let mut failures = Vec::new();
-    let mut last_revision = 0;
+    let mut last = None;
     for name in names {
         let patch = UserPatch {
             disabled: Some(disabled),
@@ -91,7 +90,7 @@ async fn set_disabled(session: &Session, call: &Call<op::UpdateUser>, names: &[S
         };
         match session.admin().update_user(call, name, patch).await {
             Ok(user) => {
-                last_revision = user.revision;
+                last = Some(user);
                 changed.push(name.clone());
             }
             Err(AdminError::NotFound { .. }) => failures.push(format!("{name} does not exist.")),
@@ -104,10 +103,14 @@ async fn set_disabled(session: &Session, call: &Call<op::UpdateUser>, names: &[S
 
     let verb = if disabled { "disabled" } else { "enabled" };
     let mut flash = Flash::new(format!("{} {verb}.", user_count(&changed)));
-    if disabled && !changed.is_empty() {
-        let effect = if changed.len() == 1 { "refuse it" } else { "refuse them" };
-        flash = session.flash_with_receipt(flash.text, last_revision, effect).await;
-        flash = session.warn_of_namesakes(flash, call.target(), &changed);
+    if let Some(user) = last
+        && let Some(claim) = user.claim
+    {
+        let claim = Claim {
+            user_ids: changed,
+            ..claim
+        };
+        flash = session.flash_with_receipt(flash.text, user.revision, Some(claim)).await;
     }
     if let Some(last) = failures.last() {
         flash.add_warning(last);

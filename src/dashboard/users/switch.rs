@@ -3,7 +3,7 @@
 use axum::response::Response;
 use maud::html;
 use portcullis_model::auth::UserOwner;
-use portcullis_server::admin::{UserPatch, op};
+use portcullis_server::admin::{User, UserPatch, op};
 use portcullis_server::words;
 
 use crate::form::FormData;
@@ -41,27 +41,26 @@ pub(crate) async fn set_disabled(
     if !others.is_empty() && !input.has("scope") {
         return ask_for_scope(&session, &owner, &name, &others);
     }
-    let mut revision = store(&session, &owner, &name, disabled).await?;
     if input.text("scope") == "all" {
         for other in &others {
-            // The warning of namesakes below names a user that this has failed for.
-            revision = store(&session, other, &name, disabled).await.unwrap_or(revision);
+            // The receipt names a user that this has failed for.
+            let _ = store(&session, other, &name, disabled).await;
         }
     }
-    let flash = session
-        .flash_with_receipt(format!("{name} is disabled."), revision, "refuse it")
-        .await;
-    Ok(session.warn_of_namesakes(flash, &owner, &[name]).redirect(&page))
+    let user = store(&session, &owner, &name, disabled).await?;
+    Ok(session
+        .flash_about(format!("{name} is disabled."), &user)
+        .await
+        .redirect(&page))
 }
 
-/// Returns the revision of the change.
-async fn store(session: &Session, owner: &UserOwner, name: &str, disabled: bool) -> Result<u64, PageError> {
+async fn store(session: &Session, owner: &UserOwner, name: &str, disabled: bool) -> Result<User, PageError> {
     let call = session.call(op::UpdateUser, owner.clone())?;
     let patch = UserPatch {
         disabled: Some(disabled),
         ..UserPatch::default()
     };
-    Ok(session.admin().update_user(&call, name, patch).await?.revision)
+    Ok(session.admin().update_user(&call, name, patch).await?)
 }
 
 fn ask_for_scope(

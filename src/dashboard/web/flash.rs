@@ -6,6 +6,7 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use cookie::time::Duration;
+use portcullis_server::words;
 use serde::{Deserialize, Serialize};
 
 use super::cookies;
@@ -66,6 +67,17 @@ impl Flash {
         self.text.push_str(sentence);
     }
 
+    /// Appends the warnings of the server that the message does not have yet.
+    pub(crate) fn with_warnings(mut self, warnings: &[String]) -> Self {
+        for warning in warnings {
+            let sentence = plain_warning(warning);
+            if !self.text.contains(&sentence) {
+                self.add_warning(&sentence);
+            }
+        }
+        self
+    }
+
     /// Reads the cookie. An undo form that leads to another site is dropped.
     pub(crate) fn decode(text: &str) -> Option<Self> {
         let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
@@ -107,6 +119,21 @@ impl Flash {
         }
         (headers, redirect(url)).into_response()
     }
+}
+
+/// Gives a sentence of the server the titles of the built-in databases, and quotation marks in place of backticks.
+pub(crate) fn plain_warning(sentence: &str) -> String {
+    let mut text = String::new();
+    for (at, part) in words::capitalized(sentence).split('`').enumerate() {
+        if at % 2 == 0 {
+            text += part;
+        } else if part.ends_with(":built_in_database") {
+            text += words::authenticator(part);
+        } else {
+            text += &format!("“{part}”");
+        }
+    }
+    text
 }
 
 /// Redirects to a page.

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use portcullis_client::pb::v1::RemoveBansResponse;
 pub use portcullis_client::pb::v1::ban::Kind as BanKind;
+use portcullis_client::pb::v1::{self as pb, Claim, RemoveBansResponse};
 
 use portcullis_model::auth::{
     AuthenticatorFeed as _, Ban, BanDoubt, ClientSelector, Feature, Timestamp, UserDirectory as _, parse_network,
@@ -32,6 +32,21 @@ pub struct AddedBans {
     /// The bans as they are stored.
     pub bans: Vec<Ban>,
     pub revision: u64,
+}
+
+impl AddedBans {
+    pub fn claim(&self) -> Claim {
+        let named = |ban: &Ban| pb::Ban {
+            kind: ban_kind(&ban.subject).into(),
+            value: ban.subject.to_string(),
+            namespace: ban.namespace.clone(),
+            ..pb::Ban::default()
+        };
+        Claim {
+            bans: self.bans.iter().map(named).collect(),
+            ..Claim::default()
+        }
+    }
 }
 
 /// Empty fields match every ban.

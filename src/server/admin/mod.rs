@@ -21,6 +21,7 @@ mod restore;
 mod retries;
 mod rule_sets;
 mod rules;
+mod safeguards;
 mod sealing;
 mod settings;
 mod sites;

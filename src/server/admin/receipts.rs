@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use portcullis_client::pb::v1::{FastClock, Receipt, SilentNode};
+use portcullis_client::pb::v1::{FastClock, GetReceiptRequest, Receipt, SilentNode};
 use portcullis_client::pb::{millis, timestamp};
 use portcullis_cluster::request;
 use portcullis_model::auth::Timestamp;
@@ -31,9 +31,14 @@ enum ChangeEnd {
 impl Admin {
     /// A node's staleness counts from a moment at which it had all committed changes. For a node that lacks this one, that moment
     /// is before its last confirmation. So it stops deciding within `max_staleness` from then, unless it gets the change.
-    pub async fn receipt(&self, call: &Call<op::GetReceipt>, revision: u64) -> Result<Receipt, AdminError> {
+    pub async fn receipt(
+        &self,
+        call: &Call<op::GetReceipt>,
+        wanted: &GetReceiptRequest,
+    ) -> Result<Receipt, AdminError> {
+        let mut revision = wanted.revision;
         self.require_finalised("receipts need").await?;
-        if self.revision() < revision {
+        if self.revision() < revision || wanted.claim.is_some() {
             self.ensure_linearizable().await?;
         }
         if revision == 0 || self.revision() < revision {
@@ -43,6 +48,15 @@ impl Admin {
             revision,
             ..Receipt::default()
         };
+        if let Some(claim) = &wanted.claim {
+            receipt.exceptions = self.exceptions_to(call, claim)?;
+            receipt.checked = true;
+            // All nodes have the same state at a revision. So the claim holds on each that has what this node has just read.
+            revision = self.store.applied().index;
+        }
+        if wanted.only_check {
+            return Ok(receipt);
+        }
         let mut silent = Vec::new();
         for answer in self.ask_nodes(None, request::AwaitRevision { revision }, TIMEOUT).await {
             match answer.result {
@@ -53,7 +67,7 @@ impl Admin {
         self.add_silent_nodes(&mut receipt, &silent).await;
         self.add_cut_off_brokers(&mut receipt);
         self.check_clocks(&mut receipt);
-        self.add_sites(&mut receipt, &call.scope).await?;
+        self.add_sites(&mut receipt, revision, &call.scope).await?;
         Ok(receipt)
     }
 

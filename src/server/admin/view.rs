@@ -275,14 +275,6 @@ impl ClusterView {
         self.admin.authenticator(self.caller.role, key)
     }
 
-    /// Whether the authenticator admits certificates that have no user.
-    pub fn admits_without_user(&self, owner: &UserOwner) -> bool {
-        let record = self.admin.store.authenticator(&owner.authenticator());
-        record
-            .and_then(|record| user_source(&record))
-            .is_some_and(|users| users.is_optional)
-    }
-
     /// Whether the caller can choose among namespaces.
     pub fn sees_namespaces(&self) -> bool {
         self.caller.scope.namespace.is_none() && !self.admin.store.namespaces().is_empty()

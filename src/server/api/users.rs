@@ -164,7 +164,7 @@ impl Users for Admin {
     async fn get_receipt(&self, request: Request<pb::GetReceiptRequest>) -> RpcResult<pb::Receipt> {
         let (caller, request) = with_caller(request)?;
         let call = self.call(op::GetReceipt, caller, ())?;
-        Ok(self.receipt(&call, request.revision).await?.into())
+        Ok(self.receipt(&call, &request).await?.into())
     }
 
     async fn delete(&self, request: Request<pb::DeleteUserRequest>) -> RpcResult<pb::DeleteUserResponse> {
@@ -174,8 +174,7 @@ impl Users for Admin {
             .call(op::DeleteUsers, caller, owner)?
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
-        let revision = self.delete_user(&call, &request.user_id).await?;
-        Ok(pb::DeleteUserResponse { revision }.into())
+        Ok(self.delete_user(&call, &request.user_id).await?.into())
     }
 
     async fn restore(&self, request: Request<pb::RestoreUserRequest>) -> RpcResult<pb::User> {
@@ -268,6 +267,8 @@ fn message(user: User) -> pb::User {
         attributes: user.attributes,
         acl: user.acl.into_iter().map(Into::into).collect(),
         applied_rules: None,
+        warnings: user.warnings,
+        claim: user.claim,
         hash: user.hash,
         revision: user.revision,
         updated_at: known_timestamp(user.updated_at),

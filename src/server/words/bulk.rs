@@ -7,9 +7,6 @@ use portcullis_client::pb::v1::{BadRow, BatchUsersResponse};
 
 use super::{count, count_of};
 
-/// The effect of adding users to a group that has no rules.
-pub const NO_RULES: &str = "This group has no rules. Check its name.";
-
 /// The action as an order, and what follows from it.
 pub struct BulkWords {
     /// Such as "Disable 12 users". Viewers can read it, so it has no value of an attribute.
@@ -113,12 +110,4 @@ pub fn counts(counts: &BatchUsersResponse, verb: &str) -> String {
 
 pub fn refusal(row: &BadRow) -> String {
     format!("`{}` is refused: `{}` {}", row.user_id, row.column, row.reason)
-}
-
-pub fn namesakes(authenticator: &str, users: u64) -> String {
-    let have = if users == 1 { "name has" } else { "names have" };
-    format!(
-        "{} {have} an enabled user in `{authenticator}` too, which this change does not reach",
-        count(users)
-    )
 }

@@ -16,7 +16,7 @@ pub use self::logins::{
     MECHANISMS, MechanismWords, USER_EXPIRED, WEAK_HASH, authenticator, cause, mechanism, reason, reason_at,
     reason_of_step, verdict,
 };
-pub use self::receipts::{nodes_of_receipt, receipt_remarks, silent_sites, sites_of_receipt};
+pub use self::receipts::{confirmed_nodes, receipt_remarks, silent_sites, sites_of_receipt};
 pub use self::rules::{NO_RULE_MATCHES, RuleList, action, decided_by, denied_by, rule_name, without_rules};
 pub use self::settings::{field, with_labels};
 pub use self::sites::{site_scope, site_state, site_state_meaning, sites_by_state};

@@ -1,15 +1,57 @@
-//! What a receipt says about sites, and about the nodes that have not simply confirmed a change.
+//! What a receipt says about nodes and sites.
 
 use pbjson_types::Timestamp;
-use portcullis_client::pb::v1::Receipt;
+use portcullis_client::pb::v1::{Claim, Receipt};
 
 use super::grammar::{count, count_of};
+use crate::admin::ban_subject;
 
 const MAX_NAMED_SITES: usize = 3;
 
-/// The number of nodes that a receipt is about.
-pub fn nodes_of_receipt(receipt: &Receipt) -> usize {
-    receipt.confirmed_nodes.len() + receipt.silent_nodes.len() + receipt.stopped_nodes.len()
+/// The first sentence of a receipt, such as "3 of 3 nodes refuse …". It repeats the claims of a change only if they hold.
+pub fn confirmed_nodes(receipt: &Receipt, claims: &[Claim]) -> String {
+    let confirmed = receipt.confirmed_nodes.len();
+    let all = confirmed + receipt.silent_nodes.len() + receipt.stopped_nodes.len();
+    let nodes = format!("{confirmed} of {}", count_of(all as u64, "node"));
+    let have = if confirmed == 1 { "has" } else { "have" };
+    let refuse = if confirmed == 1 { "refuses" } else { "refuse" };
+    if !receipt.exceptions.is_empty() {
+        return format!("{nodes} {have} the change, but the access is not closed.");
+    }
+    match what_is_refused(claims) {
+        Some(refused) if receipt.checked => format!("{nodes} {refuse} {refused}."),
+        _ => format!("{nodes} {have} the change."),
+    }
+}
+
+/// The claims are those of the batches of one change. The text names the database, because other backends can know the same names.
+fn what_is_refused(claims: &[Claim]) -> Option<String> {
+    let claim = claims.first()?;
+    match claim.bans.as_slice() {
+        [] => {}
+        [ban] => return Some(format!("the {}", ban_subject(ban.kind(), &ban.value).ok()?.with_kind())),
+        _ => return Some("the clients of these bans".to_owned()),
+    }
+    let names: usize = claims.iter().map(|claim| claim.user_ids.len()).sum();
+    let mut users = match claim.user_ids.first() {
+        Some(name) if names == 1 => name.clone(),
+        _ => count_of(names as u64, "user"),
+    };
+    if !claim.namespace.is_empty() {
+        users += &format!(" of the namespace {}", claim.namespace);
+    }
+    users += &format!(" in `{}`", claim.authenticator);
+    Some(if claim.refused {
+        users
+    } else if claim.new_password {
+        format!("the old credentials of {users}")
+    } else if claim.no_old_password {
+        format!("new logins with the old credentials of {users}")
+    } else if claim.refused_from.is_some() {
+        format!("{users} from the expiry on")
+    } else {
+        format!("the topics that `{}` denies to {users}", claim.denying_groups.first()?)
+    })
 }
 
 /// The end of a sentence that begins with the name of a node, for each node whose clock is ahead or that has stopped deciding.

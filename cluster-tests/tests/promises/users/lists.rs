@@ -14,7 +14,7 @@ user create ada --generate --group sensors --attribute a=1 => `sensors` has no r
 rules set --group sensors 'allow publish data/#'
 rules set --group sensors --namespace acme 'allow publish acme/#' => has no members
 user update ada --add-group quarantene => Did you mean `quarantine`?
-user update ada --remove-group quarantene --add-group quarantine => with --first
+user update ada --remove-group quarantene --add-group quarantine => Put `quarantine` first
 user update ada --add-group quarantine --first
 user update ada --remove-group other => has no group `other`
 user update ada --group sensors => removed the group `quarantine`
@@ -24,7 +24,7 @@ user update ada --remove-attribute c --add-rule 'deny all b/#'
 user update ada --add-rule 'deny publish +/x' => `allow all a/#` is checked before
 user update ada --remove-rule 'deny publish +/x'
 user update ada --rule 'allow all a/#' => removed the rule `deny all b/#`
-user update ada --add-group quarantine --first => own rule `allow all a/#`
+user update ada --add-group quarantine --first => own rules come first
 user create ada --namespace acme --generate --group sensors
 user update ada --namespace acme --add-group quarantine => `acme` has its own groups
 user import - <<< [{\"user_id\": \"bob\", \"password\": \"x\", \"groups\": \"sensors,typo\"}] => `typo` has no rules";

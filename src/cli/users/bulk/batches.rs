@@ -8,15 +8,17 @@ use std::time::Duration;
 use anyhow::anyhow;
 use futures_util::FutureExt as _;
 use indicatif::{ProgressBar, ProgressStyle};
-use portcullis_client::pb::v1::BatchUsersResponse;
-use portcullis_model::text::printable;
+use portcullis_client::pb::v1::{BatchUsersResponse, Claim};
+use portcullis_server::admin::BATCH_USERS;
 use portcullis_server::words;
+use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 use tonic::{Code, Status};
 
 use crate::cli::options::GlobalOptions;
 use crate::cli::output::{note, warn};
-use crate::cli::receipt::Wait;
+use crate::cli::receipt::{StoredChange, Wait};
+use crate::cli::users::name_lists::ListedName;
 
 /// A batch can wait for a slow member, or for the keys of SCRAM users.
 pub(super) const BATCH_TIMEOUT: Duration = Duration::from_secs(120);
@@ -27,6 +29,19 @@ pub(super) struct Batches<'a> {
     pub(super) verb: &'a str,
     /// How the operator continues after an interruption.
     pub(super) advice: &'a str,
+    /// The lines of `--names` that have found no user.
+    pub(super) unknown: &'a [ListedName],
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct SentBatches {
+    #[serde(flatten)]
+    pub(super) counts: BatchUsersResponse,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unknown_lines: Vec<usize>,
+    #[serde(skip)]
+    claims: Vec<Claim>,
 }
 
 impl Batches<'_> {
@@ -36,11 +51,12 @@ impl Batches<'_> {
         users: &[T],
         send: impl AsyncFn(&[T], String) -> Result<BatchUsersResponse, Status>,
         global: &GlobalOptions,
-    ) -> anyhow::Result<BatchUsersResponse> {
+    ) -> anyhow::Result<SentBatches> {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;
         let bar = progress_bar(users.len())?;
         let mut counts = BatchUsersResponse::default();
+        let mut claims = Vec::new();
         for batch in users.chunks(self.size) {
             let is_stopped = interrupt.recv().now_or_never().is_some() || terminate.recv().now_or_never().is_some();
             // A repetition has other batches, so `--request-id` cannot name them.
@@ -62,9 +78,13 @@ impl Batches<'_> {
                 })
             };
             match result {
-                Ok(response) => counts.add(response),
+                Ok(mut response) => {
+                    claims.extend(response.claim.take());
+                    counts.add(response);
+                }
                 Err(error) => {
                     bar.finish_and_clear();
+                    warn(&counts.warnings);
                     let done = words::bulk::counts(&counts, self.verb);
                     let all = words::count_of(users.len() as u64, "user");
                     global.show(&counts, |_| format!("Of {all}: {done} so far"))?;
@@ -75,37 +95,46 @@ impl Batches<'_> {
             bar.set_position(counts.total());
         }
         bar.finish_and_clear();
-        Ok(counts)
+        // The operator has meant the whole list, so its receipt must not hold without these names.
+        if let Some(claim) = claims.first()
+            && !self.unknown.is_empty()
+        {
+            let names = self.unknown.iter().take(BATCH_USERS).map(|listed| listed.name.clone());
+            claims.push(Claim {
+                user_ids: names.collect(),
+                deleted: false,
+                ..claim.clone()
+            });
+        }
+        Ok(SentBatches {
+            counts,
+            unknown_lines: self.unknown.iter().map(|listed| listed.line).collect(),
+            claims,
+        })
     }
 
-    /// Shows the result with `remark` below it. `effect` continues "3 of 3 nodes".
+    /// Shows the result with `remark` below it.
     pub(super) async fn show(
         &self,
-        counts: &BatchUsersResponse,
+        sent: &SentBatches,
         remark: &str,
-        effect: &str,
         wait: Wait,
         global: &GlobalOptions,
     ) -> anyhow::Result<ExitCode> {
-        let refusals = counts.refusals.iter().map(words::bulk::refusal);
-        let namesakes = counts
-            .namesakes
-            .iter()
-            .map(|(id, users)| words::bulk::namesakes(id, *users));
-        let warnings: Vec<_> = refusals
-            .chain(namesakes)
-            .map(|text| printable(&text).into_owned())
-            .collect();
-        warn(&warnings);
+        let counts = &sent.counts;
+        warn(&Vec::from_iter(counts.refusals.iter().map(words::bulk::refusal)));
         let text = format!(
             "{}: {} (revision {})\n{remark}",
             words::count_of(counts.total(), "user"),
             words::bulk::counts(counts, self.verb),
             counts.revision
         );
-        let code = wait
-            .show(global, counts, text.trim_end().to_owned(), counts.revision, effect)
-            .await?;
+        let change = StoredChange {
+            revision: counts.revision,
+            warnings: &counts.warnings,
+            claims: &sent.claims,
+        };
+        let code = wait.show(global, sent, text.trim_end().to_owned(), change).await?;
         Ok(if counts.refused > 0 { ExitCode::FAILURE } else { code })
     }
 }

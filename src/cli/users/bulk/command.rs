@@ -7,22 +7,21 @@ use clap::{Args, Subcommand};
 use pbjson_types::Timestamp;
 use portcullis_client::Client;
 use portcullis_client::pb::v1::batch_update_users_request::{Attribute, Edit, Group};
-use portcullis_client::pb::v1::rule_set::Kind;
-use portcullis_client::pb::v1::{BatchDeleteUsersRequest, BatchUpdateUsersRequest, GetRuleSetRequest};
+use portcullis_client::pb::v1::{BatchDeleteUsersRequest, BatchUpdateUsersRequest};
 use portcullis_model::text::printable;
 use portcullis_server::admin::BATCH_USERS;
-use portcullis_server::words::bulk::{BulkWords, NO_RULES};
+use portcullis_server::words::bulk::BulkWords;
 use serde::Serialize;
-use tonic::Code;
 
 use super::batches::{BATCH_TIMEOUT, Batches, too_old};
 use super::rotation;
 use super::rotation::RotationOptions;
 use crate::cli::input::{can_ask, confirm};
 use crate::cli::options::{DatabaseOptions, GlobalOptions};
-use crate::cli::output::note;
+use crate::cli::output::{note, warn};
 use crate::cli::receipt::Wait;
 use crate::cli::users::edit::{attribute, time};
+use crate::cli::users::name_lists::ListedName;
 use crate::cli::users::namesakes::warn_if_user_is_optional;
 use crate::cli::users::selection::UserFilter;
 
@@ -141,6 +140,8 @@ pub(super) struct ChosenUsers {
     /// How many are in the overlap of a rotation.
     pub(super) in_overlap: u64,
     pub(super) on_old_password: u64,
+    /// The lines of `--names` that have found no user.
+    pub(super) unknown: Vec<ListedName>,
 }
 
 #[derive(Serialize)]
@@ -161,8 +162,18 @@ impl CommonOptions {
             chosen.on_old_password += u64::from(user.uses_old_password);
             chosen.names.push(user.user_id);
         });
-        visit.await?;
+        let misses = visit.await?;
+        ensure!(
+            !misses.is_whole_list,
+            "nothing was changed, because no name of the list has found a user"
+        );
+        chosen.unknown = misses.unknown;
         Ok(chosen)
+    }
+
+    /// Whether an operator reads the plan before anything changes. Otherwise the warnings of the result are enough.
+    const fn shows_plan(&self) -> bool {
+        self.dry_run || !self.yes
     }
 
     /// Shows what will happen to whom. Returns whether to go on, and fails if the operator says no.
@@ -178,7 +189,11 @@ impl CommonOptions {
         if names.len() > SHOWN_NAMES {
             shown.push("…");
         }
-        note(&printable(&format!("{}: {}", words.title, shown.join(", "))));
+        let mut title = words.title.clone();
+        if !self.database.namespace.name.is_empty() {
+            title += &format!(" in the namespace `{}`", self.database.namespace.name);
+        }
+        note(&printable(&format!("{title}: {}", shown.join(", "))));
         if !words.effect.is_empty() {
             note(&printable(&words.effect));
         }
@@ -225,27 +240,14 @@ async fn edit(client: &Client, edit: Edit, common: &CommonOptions, global: &Glob
         };
         Ok(client.users().batch_update(request).await?.into_inner())
     };
-    send(&[], String::new()).await.map_err(too_old)?;
+    let checked = send(&[], String::new()).await.map_err(too_old)?;
     let chosen = common.choose(client).await?;
     let mut words = BulkWords::of_edit(&edit, chosen.names.len() as u64);
     if matches!(edit, Edit::EndOverlap(_)) {
         words.effect += &format!(" Not yet seen with the new password: {}.", chosen.on_old_password);
     }
-    if let Edit::AddGroup(group) = &edit {
-        let request = GetRuleSetRequest {
-            chain: common.database.chain.clone(),
-            kind: Kind::Group.into(),
-            name: group.name.clone(),
-            ..GetRuleSetRequest::default()
-        };
-        if client
-            .rule_sets()
-            .get(request)
-            .await
-            .is_err_and(|error| error.code() == Code::NotFound)
-        {
-            NO_RULES.clone_into(&mut words.effect);
-        }
+    if common.shows_plan() {
+        warn(&checked.warnings);
     }
     if !common.confirm(&words, &chosen.names, global)? {
         return Ok(ExitCode::SUCCESS);
@@ -255,19 +257,19 @@ async fn edit(client: &Client, edit: Edit, common: &CommonOptions, global: &Glob
         size: BATCH_USERS,
         verb: "changed",
         advice: REPEAT,
+        unknown: &chosen.unknown,
     };
-    let counts = batches.send(&chosen.names, send, global).await?;
-    let effect = match edit {
-        Edit::Disabled(true) => format!("refuse them in `{}`", common.database.authenticator),
-        _ => "know of the change".to_owned(),
-    };
-    batches.show(&counts, "", &effect, common.wait, global).await
+    let sent = batches.send(&chosen.names, send, global).await?;
+    batches.show(&sent, "", common.wait, global).await
 }
 
 async fn delete(client: &Client, common: &CommonOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     let database = &common.database;
-    let names = common.choose(client).await?.names;
-    let is_optional = warn_if_user_is_optional(client, &database.chain, database.authenticator_id()).await;
+    let chosen = common.choose(client).await?;
+    let names = chosen.names;
+    if common.shows_plan() {
+        warn_if_user_is_optional(client, &database.chain, database.authenticator_id()).await;
+    }
     if !common.confirm(&BulkWords::of_deletion(names.len() as u64), &names, global)? {
         return Ok(ExitCode::SUCCESS);
     }
@@ -286,12 +288,8 @@ async fn delete(client: &Client, common: &CommonOptions, global: &GlobalOptions)
         size: BATCH_USERS,
         verb: "deleted",
         advice: REPEAT,
+        unknown: &chosen.unknown,
     };
-    let counts = batches.send(&names, send, global).await?;
-    let effect = if is_optional {
-        "know of the deletion, but they can still log in".to_owned()
-    } else {
-        format!("refuse them in `{}`", database.authenticator)
-    };
-    batches.show(&counts, "", &effect, common.wait, global).await
+    let sent = batches.send(&names, send, global).await?;
+    batches.show(&sent, "", common.wait, global).await
 }

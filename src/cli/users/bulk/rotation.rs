@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
 use portcullis_client::Client;
 use portcullis_client::pb::v1::batch_rotate_users_request::Keep;
 use portcullis_client::pb::v1::{BatchRotateUsersRequest, UserPassword};
 use portcullis_hash::generate_password;
 use portcullis_model::fields::{exact_duration, parse_duration};
-use portcullis_model::text::read_text_file;
+use portcullis_model::text::{printable, read_text_file};
 use portcullis_server::admin::{BATCH_USERS, PasswordColumns, read_password_file};
 use portcullis_server::words;
 use portcullis_server::words::bulk::BulkWords;
@@ -20,8 +20,8 @@ use portcullis_server::words::bulk::BulkWords;
 use super::batches::{Batches, too_old};
 use super::command::CommonOptions;
 use crate::cli::options::{GlobalOptions, described, one_of};
+use crate::cli::users::name_lists::{ListedName, MAX_LIST_BYTES};
 use crate::cli::users::password_file::PasswordFile;
-use crate::cli::users::selection::MAX_LIST_BYTES;
 
 /// Each SCRAM user costs a slow hash.
 const SCRAM_BATCH_USERS: usize = 100;
@@ -71,10 +71,11 @@ pub(super) async fn run(client: &Client, options: RotationOptions, global: &Glob
         Ok(client.users().batch_rotate(request).await?.into_inner())
     };
     send(&[], String::new()).await.map_err(too_old)?;
+    let mut unknown = Vec::new();
     let confirmed = if options.resume {
         options.saved_passwords(global)?
     } else {
-        options.new_passwords(client, global).await?
+        options.new_passwords(client, &mut unknown, global).await?
     };
     let Some(users) = confirmed else {
         return Ok(ExitCode::SUCCESS);
@@ -87,20 +88,18 @@ pub(super) async fn run(client: &Client, options: RotationOptions, global: &Glob
         size: if is_scram { SCRAM_BATCH_USERS } else { BATCH_USERS },
         verb: "rotated",
         advice: &advice,
+        unknown: &unknown,
     };
-    let counts = batches.send(&users, send, global).await?;
-    let mut remark = if counts.refused + counts.missing == 0 {
+    let sent = batches.send(&users, send, global).await?;
+    let mut remark = if sent.counts.refused + sent.counts.missing == 0 {
         format!("The new passwords are in `{file}`.")
     } else {
         format!("The new passwords are in `{file}`. Those of users that were refused or not found are not set.")
     };
-    let effect = if options.overlap.is_zero() {
-        format!("refuse their old passwords in `{}`", database.authenticator)
-    } else {
+    if !options.overlap.is_zero() {
         remark += "\n`portcullis user list --old-password --count` shows how many still use the old one.";
-        "accept the new passwords".to_owned()
-    };
-    batches.show(&counts, &remark, &effect, common.wait, global).await
+    }
+    batches.show(&sent, &remark, common.wait, global).await
 }
 
 impl RotationOptions {
@@ -114,20 +113,21 @@ impl RotationOptions {
     async fn new_passwords(
         &self,
         client: &Client,
+        unknown: &mut Vec<ListedName>,
         global: &GlobalOptions,
     ) -> anyhow::Result<Option<Vec<UserPassword>>> {
         let advice = "Name a new file, or add --resume to set the passwords that it has.";
+        let namespace = &self.common.database.namespace.name;
+        let columns = PasswordColumns::of_rotation_in(namespace);
         // A file that cannot be written is reported before the question.
-        drop(PasswordFile::create(
-            &self.passwords,
-            PasswordColumns::OfRotation,
-            advice,
-        )?);
+        drop(PasswordFile::create(&self.passwords, columns, advice)?);
         let chosen = self.common.choose(client).await?;
+        *unknown = chosen.unknown;
         ensure!(
             chosen.in_overlap == 0 || self.keep.is_some() || self.overlap.is_zero(),
             "nothing was changed: the last overlap is still running for {}, and a user has at most two passwords. \
-             Add `--keep used` to keep the one that each device has last used.",
+             Add `--keep used` to keep the one of its last recorded login. Logins are recorded every five minutes, \
+             so wait that long after a device has switched.",
             words::count_of(chosen.in_overlap, "user")
         );
         if !self.confirm(&chosen.names, global)? {
@@ -139,10 +139,10 @@ impl RotationOptions {
             users.push(UserPassword {
                 user_id,
                 password: generate_password()?.to_string(),
-                namespace: String::new(),
+                namespace: namespace.clone(),
             });
         }
-        let mut file = PasswordFile::create(&self.passwords, PasswordColumns::OfRotation, advice)?;
+        let mut file = PasswordFile::create(&self.passwords, columns, advice)?;
         file.add(&users).context("nothing was changed")?;
         Ok(Some(users))
     }
@@ -150,6 +150,18 @@ impl RotationOptions {
     /// The file alone says which users are rotated, so the same command with `--resume` works although its filter now chooses others.
     fn saved_passwords(&self, global: &GlobalOptions) -> anyhow::Result<Option<Vec<UserPassword>>> {
         let users = read(&self.passwords)?;
+        let namespace = &self.common.database.namespace.name;
+        // The files of release 0.4.0 name no namespace.
+        if let Some(other) = users
+            .iter()
+            .find(|user| !user.namespace.is_empty() && user.namespace != *namespace)
+        {
+            bail!(
+                "nothing was changed: `{}` has the passwords of the namespace `{}`. Name it with --namespace.",
+                self.passwords.display(),
+                printable(&other.namespace)
+            );
+        }
         let names: Vec<_> = users.iter().map(|user| user.user_id.clone()).collect();
         let different: HashSet<_> = names.iter().collect();
         ensure!(

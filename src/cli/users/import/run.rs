@@ -121,7 +121,13 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
         Some(_) if options.algorithm.contains('{') => bail!("with --algorithm as JSON, put `salt_position` into that"),
         Some(position) => json!({"name": options.algorithm, "salt_position": position}).to_string(),
     };
-    let new_file = |path| PasswordFile::create(path, PasswordColumns::OfImport, "Name a new file for the passwords.");
+    let new_file = |path| {
+        PasswordFile::create(
+            path,
+            PasswordColumns::WithNamespace,
+            "Name a new file for the passwords.",
+        )
+    };
     let passwords = options.generate_passwords.as_deref().map(new_file).transpose()?;
     // With the same seed, an attempt also gets the passwords whose message the one before it has lost.
     let password_seed = PasswordSeed::random()?.expose().to_vec().into();
@@ -190,7 +196,7 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
 }
 
 /// Imports a file as a part of another command, and returns the counts.
-/// `losses` gets the warnings about what users lose, also if the import fails halfway.
+/// `losses` gets all warnings, also if the import fails halfway.
 pub(in crate::cli) async fn import_file(
     file: &Path,
     header: ImportUsersHeader,
@@ -210,10 +216,10 @@ pub(in crate::cli) async fn import_file(
         .run(global.connect_with_timeout(TIMEOUT).await?, global, DEFAULT_RETRY_FOR)
         .await;
     import.bar.finish_and_clear();
-    for warning in import
+    let lost = import
         .summary
-        .loss_warnings(import.header.dry_run, "on_conflict: merge")
-    {
+        .loss_warnings(import.header.dry_run, "on_conflict: merge");
+    for warning in import.summary.total.warnings.iter().chain(&lost) {
         losses.push(format!("{}: {warning}", file.display()));
     }
     result.map_err(|error| in_words(error, file))?;

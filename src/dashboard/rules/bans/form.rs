@@ -176,7 +176,9 @@ async fn add_or_ask(session: &Session, call: &Call<op::ChangeBans>, input: &Form
         ""
     };
     let message = format!("The {} is banned{reach}.", draft.description);
-    let flash = session.flash_with_receipt(message, added.revision, "refuse it").await;
+    let flash = session
+        .flash_with_receipt(message, added.revision, Some(added.claim()))
+        .await;
     Ok(flash.redirect(back(input)))
 }
 

@@ -8,11 +8,10 @@ use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_client::pb::v1::UserPassword;
 use portcullis_client::pb::v1::batch_update_users_request::Edit;
-use portcullis_model::auth::{RuleSetKind, UserOwner};
+use portcullis_model::auth::UserOwner;
 use portcullis_server::admin::{
-    AdminError, BulkAction, BulkChange, Call, ChainName, PasswordColumns, PasswordSeed, SelectedUsers, op,
+    AdminError, BulkAction, BulkChange, Call, PasswordColumns, PasswordSeed, SelectedUsers, op,
 };
-use portcullis_server::words::bulk::NO_RULES;
 use sha2::{Digest as _, Sha256};
 
 use super::progress::change_url;
@@ -26,7 +25,7 @@ use crate::urls::OwnerInUrl;
 use crate::users::list::silent_sites_banner;
 use crate::users::query::UserListQuery;
 use crate::web::cookies;
-use crate::web::flash::redirect;
+use crate::web::flash::{plain_warning, redirect};
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
 
@@ -46,6 +45,7 @@ struct PlannedChange {
     is_counted: bool,
     /// A warning that the selection can have users which are in use at a site.
     silent_sites: Markup,
+    warnings: Vec<String>,
 }
 
 /// The plan, or the form with its errors.
@@ -70,9 +70,10 @@ async fn plan(session: &Session, owner: UserOwner, input: &FormData) -> Result<P
     }
 
     let admin = session.admin();
-    if let Err(error) = admin.check_bulk_action(&call, &action).await {
-        return refuse(&FormErrors::from(&error).at_controls(&action::CONTROLS));
-    }
+    let warnings = match admin.check_bulk_action(&call, &action).await {
+        Ok(warnings) => warnings,
+        Err(error) => return refuse(&FormErrors::from(&error).at_controls(&action::CONTROLS)),
+    };
     let list = session.call(op::ListUsers, owner.clone())?;
     let users = admin.select_users(&list, query.request(&owner)).await?;
     if users.names.is_empty() {
@@ -96,6 +97,7 @@ async fn plan(session: &Session, owner: UserOwner, input: &FormData) -> Result<P
     let silent_sites = silent_sites_banner(session, &owner, &query).await?;
     Ok(Ok(PlannedChange {
         silent_sites,
+        warnings,
         call,
         query,
         action,
@@ -169,16 +171,7 @@ impl PlannedChange {
 
     fn page(&self, session: &Session, input: &FormData, errors: &FormErrors) -> Result<Response, PageError> {
         let owner = self.call.target();
-        let mut words = action::words(&self.action, self.users.names.len());
-        if let BulkAction::Edit(Edit::AddGroup(group)) = &self.action {
-            let call = session.call(op::ListRuleSets, ChainName(owner.chain().to_owned()))?;
-            let rules = session
-                .admin()
-                .get_rule_set(&call, owner.namespace(), RuleSetKind::Group, &group.name);
-            if rules.is_err() {
-                NO_RULES.clone_into(&mut words.effect);
-            }
-        }
+        let words = action::words(&self.action, self.users.names.len());
         let order = words.title.replace('`', "");
         let tone = if words.cuts_off { Tone::Warn } else { Tone::Info };
         let start = if words.cuts_off {
@@ -192,6 +185,7 @@ impl PlannedChange {
             @if !words.effect.is_empty() { (banner(tone, &with_code(&words.effect), None)) }
             (self.chosen_users())
             (self.silent_sites)
+            @for warning in &self.warnings { (banner(Tone::Warn, &html! { (plain_warning(warning)) }, None)) }
             @if self.seed().is_some() {
                 form.form method="post" action=(url("/bulk/passwords.csv")) data-download {
                     (self.hidden_fields(input))
@@ -263,14 +257,15 @@ pub(crate) async fn download(
 }
 
 fn password_file(seed: &PasswordSeed, namespace: &str, names: Vec<String>) -> String {
-    let mut file = PasswordColumns::OfRotation.header().to_owned();
+    let columns = PasswordColumns::of_rotation_in(namespace);
+    let mut file = columns.header().to_owned();
     for user_id in names {
         let user = UserPassword {
             password: seed.password_of(namespace, &user_id).to_string(),
             user_id,
-            namespace: String::new(),
+            namespace: namespace.to_owned(),
         };
-        PasswordColumns::OfRotation.add_row(&mut file, &user);
+        columns.add_row(&mut file, &user);
     }
     file
 }

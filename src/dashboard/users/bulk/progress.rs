@@ -14,7 +14,7 @@ use crate::app_state::AppState;
 use crate::ui::format::{count, count_of};
 use crate::ui::{Button, Tone, banner, link, node_name, with_code};
 use crate::urls;
-use crate::web::flash::{Flash, redirect};
+use crate::web::flash::{Flash, plain_warning, redirect};
 use crate::web::live::{Gone, LiveParts};
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
@@ -115,6 +115,7 @@ fn progress(change: &NodeBulkChange) -> Markup {
                 }
                 ImportState::Running => (warning(&format!("This change runs on {}, which does not answer. Last known: {done}. {repeat}", node_name(change.node)))),
                 ImportState::Done if counts.refused > 0 => (warning(&format!("Done, but not for all users: {done}."))),
+                ImportState::Done if !counts.warnings.is_empty() => (warning(&format!("Done: {done}. Read the warnings below."))),
                 ImportState::Done => (banner(Tone::Ok, &html! { "Done: " (done) "." }, None)),
                 ImportState::Stopped => (warning(&format!("Stopped: {done}, {rest} left. {advice}"))),
                 ImportState::Failed => {
@@ -126,30 +127,24 @@ fn progress(change: &NodeBulkChange) -> Markup {
                 (warning("Your file also has passwords for the users that were refused or not found. Those are not set."))
             }
             @for refusal in &counts.refusals { (warning(&format!("{}.", words::bulk::refusal(refusal)))) }
-            @for (id, users) in &counts.namesakes { (warning(&format!("{}.", words::bulk::namesakes(id, *users)))) }
+            @for text in &counts.warnings { (warning(&plain_warning(text))) }
         }
     }
 }
 
-/// Says which nodes refuse the users, if the change has cut them off.
+/// Says which nodes have a change that cuts users off. Only its job had their names, and has checked each batch.
 async fn receipt(session: &Session, change: &NodeBulkChange) -> Markup {
     let report = &change.report;
-    let effect = match report.kind() {
-        Kind::Deletion if session.admin().admits_without_user(&change.owner()) => {
-            let text = "A certificate needs no user here, so it can log in again. Ban its name instead.";
-            return banner(Tone::Warn, &html! { (text) }, None);
-        }
-        Kind::Disabling | Kind::Deletion => "refuse them in this database",
-        Kind::Replacement => "refuse their old passwords in this database",
-        Kind::Rotation | Kind::Unspecified => return html! {},
-    };
+    if matches!(report.kind(), Kind::Rotation | Kind::Unspecified) {
+        return html! {};
+    }
     let Some(counts) = &report.counts else {
         return html! {};
     };
     if report.state() != ImportState::Done {
         return html! {};
     }
-    let receipt = session.flash_with_receipt(String::new(), counts.revision, effect).await;
+    let receipt = session.flash_with_receipt(String::new(), counts.revision, None).await;
     html! {
         @if receipt.is_warning { (banner(Tone::Warn, &html! { (receipt.text) }, None)) } @else { p { (receipt.text) } }
     }

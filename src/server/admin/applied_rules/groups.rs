@@ -21,7 +21,7 @@ pub struct ClientGroup {
 }
 
 impl Admin {
-    pub(super) fn client_group(&self, chain: &str, namespace: &str, name: &str) -> ClientGroup {
+    pub(in crate::admin) fn client_group(&self, chain: &str, namespace: &str, name: &str) -> ClientGroup {
         let has_rules = |name: &str| self.store.has_rule_set(chain, namespace, RuleSetKind::Group, name);
         let mut group = ClientGroup {
             name: name.to_owned(),

@@ -48,6 +48,7 @@ impl Admin {
         findings.extend(self.check_client_ids());
         findings.extend(self.check_tenant_topics());
         findings.extend(self.check_group_order());
+        findings.extend(self.check_quarantines());
         findings.extend(self.check_stored_rules());
         findings.extend(self.check_shared_client_ids());
         findings.extend(self.check_forgotten_clients());

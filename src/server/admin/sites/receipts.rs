@@ -39,8 +39,13 @@ enum SiteOutcome {
 }
 
 impl Admin {
-    /// Adds the sites that a caller with this scope may count. This node must have applied the change.
-    pub(crate) async fn add_sites(&self, receipt: &mut Receipt, caller: &KeyScope) -> Result<(), AdminError> {
+    /// Adds the sites that a caller with this scope may count. This node must have applied `revision`, which the sites need too.
+    pub(crate) async fn add_sites(
+        &self,
+        receipt: &mut Receipt,
+        revision: u64,
+        caller: &KeyScope,
+    ) -> Result<(), AdminError> {
         if !self.store.is_centre() {
             return Ok(());
         }
@@ -51,7 +56,7 @@ impl Admin {
         let outcomes = loop {
             ticks.tick().await;
             let knows_all = self.gather_contacts().await;
-            let outcome = |copy| self.outcome_at_site(copy, receipt.revision, knows_all);
+            let outcome = |copy| self.outcome_at_site(copy, revision, knows_all);
             let outcomes: Vec<_> = expected.iter().map(outcome).collect();
             let is_coming = |one: &SiteOutcome| {
                 matches!(

@@ -266,7 +266,7 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- yyy yyy yyy yyy" Unrecorded ListDatabases => done(admin.list_databases(call));
         "--- y-- y-- yyy yyy" Read ListNamespaces => done(admin.list_namespaces(call));
         "--- --- --- yyy --y" Change DeleteNamespace => admin.delete_namespace(call, "acme").await;
-        "--- yyy yyy yyy yyy" Read GetReceipt => admin.receipt(call, 0).await;
+        "--- yyy yyy yyy yyy" Read GetReceipt => admin.receipt(call, &Default::default()).await;
         "--- y1- y1- yyy yyy" Read ListRuleSets => admin.get_rule_set(call, "", portcullis_model::auth::RuleSetKind::Group, "a");
         "--- --- y1- yyy -yy" Change SetRuleSets => admin.set_rule_sets(call, "", Vec::new(), false).await;
         "--- y-- y-- yyy yyy" Read DumpConfiguration => admin.dump(call).await;

@@ -85,7 +85,9 @@ impl Admin {
             users.push((key, user));
         }
         let command = command::CreateUsers { users };
-        self.write_user(options, command, &plain, generated).await
+        let mut user = self.write_user(options, command, &plain, generated).await?;
+        self.review_creation(&call.scope, &mut user, draft.password.password.as_ref());
+        Ok(user)
     }
 
     /// Checks the fields that are the same in every database.

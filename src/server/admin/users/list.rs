@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use portcullis_backends::NameLock;
+use portcullis_client::pb::v1::Claim;
 use portcullis_model::auth::{
     AclRule, AuthenticatorKey, Ban, Reason, Secret, Timestamp, UserDirectory as _, UserKey, UserOwner, UserRecord,
 };
@@ -24,7 +25,7 @@ const FAST_HASHES: [&str; 5] = ["plain", "md5", "sha", "sha256", "sha512"];
 const SEARCH_TIME: Duration = Duration::from_millis(400);
 
 /// A user without its password hash.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct User {
     pub key: UserKey,
     pub is_superuser: bool,
@@ -52,6 +53,9 @@ pub struct User {
     pub certificate_sha256: Option<String>,
     /// A generated password is set only in the reply to the change that has generated it.
     pub generated: Option<Secret>,
+    /// Only the reply to a change has warnings and a claim.
+    pub warnings: Vec<String>,
+    pub claim: Option<Claim>,
 }
 
 impl User {
@@ -80,6 +84,8 @@ impl User {
             last_login: record.last_login.time(),
             certificate_sha256: portcullis_hash::pinned_certificate(record.password.expose()).map(str::to_owned),
             generated: None,
+            warnings: Vec::new(),
+            claim: None,
         }
     }
 
@@ -123,7 +129,7 @@ impl UserListRequest {
 }
 
 /// A page of users, sorted by name.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct UserList {
     pub users: Vec<User>,
     /// Empty on the last page.

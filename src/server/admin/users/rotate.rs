@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use portcullis_hash::{Algorithm, ScramRecord};
-use portcullis_model::auth::{PasswordRecord, UserDirectory as _, UserKey};
+use portcullis_model::auth::{
+    OldPassword, PasswordRecord, StatedFields, UserDirectory as _, UserField, UserKey, UserRecord,
+};
 use portcullis_store::command::{RotatePasswords, Rotation};
 
 use super::list::User;
@@ -11,6 +13,7 @@ use super::passwords::{CheckedPassword, NewPassword};
 use crate::admin::access::{Call, ChainName, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
+use crate::admin::safeguards::UserWrite;
 
 const MAX_OVERLAP: Duration = Duration::from_secs(366 * 24 * 3600);
 
@@ -71,12 +74,30 @@ impl Admin {
             users.push(Rotation { key, password });
         }
 
+        let before = users.first().and_then(|first| self.user_record(&first.key));
         let command = RotatePasswords {
             users,
             overlap_ms,
             keeps_old: rotation.keeps_old,
         };
-        self.write_user(&call.options, command, &plain, generated).await
+        let mut user = self.write_user(&call.options, command, &plain, generated).await?;
+        if let Some(stored) = self.user_record(&user.key) {
+            let mut wanted = UserRecord::clone(&stored);
+            if rotation.overlap.is_zero() {
+                wanted.old_password = OldPassword::default();
+            }
+            let mut named = StatedFields::default();
+            named.insert(UserField::Password);
+            let write = UserWrite {
+                key: &user.key.clone(),
+                before: before.as_deref(),
+                wanted: &wanted,
+                named,
+            };
+            self.review_change(&call.scope, &mut user, write, rotation.password.password.as_ref())
+                .await;
+        }
+        Ok(user)
     }
 
     /// A SCRAM client gets the salt before it says which password it has. So both need the same salt and iterations.

@@ -13,16 +13,16 @@ use crate::admin::handle::Admin;
 use crate::admin::users::list::User;
 
 /// Describes the users of one authenticator. Most users need none of its settings, so these are read on first use.
-pub(super) struct StatusReader<'a> {
+pub(in crate::admin) struct StatusReader<'a> {
     admin: &'a Admin,
     authenticator: AuthenticatorRecord,
     settings: OnceCell<ParsedSettings>,
     source: OnceCell<UserSource>,
-    now: Timestamp,
+    pub(in crate::admin) now: Timestamp,
 }
 
 impl<'a> StatusReader<'a> {
-    pub(super) fn new(admin: &'a Admin, owner: &UserOwner) -> Self {
+    pub(in crate::admin) fn new(admin: &'a Admin, owner: &UserOwner) -> Self {
         Self {
             admin,
             authenticator: admin.store.authenticator(&owner.authenticator()).unwrap_or_default(),
@@ -32,7 +32,7 @@ impl<'a> StatusReader<'a> {
         }
     }
 
-    pub(super) fn user(&self, key: UserKey, record: &UserRecord) -> User {
+    pub(in crate::admin) fn user(&self, key: UserKey, record: &UserRecord) -> User {
         let mut user = User::new(key, record, self.now);
         user.lock = self.lock_of(&user.key);
         user.ban = self.ban_of(&user);

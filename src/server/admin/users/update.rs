@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use portcullis_client::pb::v1::BatchDeleteUsersResponse;
-use portcullis_model::auth::{AclRule, KeyScope, OldPassword, Timestamp, UserKey, UserOwner};
+use portcullis_client::pb::v1::{BatchDeleteUsersResponse, Claim, DeleteUserResponse, UserWarning};
+use portcullis_model::auth::{AclRule, KeyScope, OldPassword, Timestamp, UserKey, UserOwner, UserRecord};
 use portcullis_model::fields::Violation;
 use portcullis_model::rule_limits::check_rules;
 use portcullis_store::{ChangeRecord, Command, UserChange, WriteOptions, command};
@@ -13,6 +13,7 @@ use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, already_applied};
 use crate::admin::rules::check_rules_inside;
+use crate::admin::safeguards::{UserCheck, UserWrite, claim_for, fields_of};
 use crate::admin::users::create::{check_attributes, check_client_id};
 use crate::admin::users::list::User;
 use crate::admin::users::names::stored_user_id_error;
@@ -52,8 +53,8 @@ impl Admin {
         let options = &call.options;
         let key = self.find_user_key(&call.target, user_id).await?;
         let owner = &key.owner();
-        // Only a new password depends on the settings of the authenticator.
-        if patch.password.is_some() || !self.store.has_authenticator_of(owner) {
+        // Only a new password depends on the settings of the authenticator. The safeguards need the user.
+        if patch.password.is_some() || self.user_record(&key).is_none() {
             self.ensure_linearizable().await?;
         }
         let algorithm = self.algorithm_of(owner)?;
@@ -79,7 +80,12 @@ impl Admin {
         if patch.password.is_none() && change == UserChange::default() {
             violations.push(nothing_to_change());
         }
-        let password = match patch.password.map(|password| password.check(&algorithm)).transpose() {
+        let password = match patch
+            .password
+            .as_ref()
+            .map(|password| password.check(&algorithm))
+            .transpose()
+        {
             Ok(password) => password,
             Err(found) => {
                 violations.extend(found);
@@ -92,8 +98,29 @@ impl Admin {
         if let Some(password) = password {
             change.password = Some(self.hash_password(password).await?);
         }
-        let command = command::UpdateUser { key, change };
-        self.write_user(options, command, &plain, generated).await
+        let before = self.user_record(&key);
+        let command = command::UpdateUser {
+            key: key.clone(),
+            change: change.clone(),
+        };
+        let mut user = self.write_user(options, command, &plain, generated).await?;
+        if let Some(before) = before.or_else(|| self.user_record(&key)) {
+            let named = fields_of(&change);
+            // A new password ends an overlap.
+            if change.password.is_some() {
+                change.old_password = Some(OldPassword::default());
+            }
+            let write = UserWrite {
+                key: &key,
+                before: Some(&before),
+                wanted: &UserRecord::clone(&before).changed(change, user.revision, user.updated_at),
+                named,
+            };
+            let password = patch.password.and_then(|new| new.password);
+            self.review_change(&call.scope, &mut user, write, password.as_ref())
+                .await;
+        }
+        Ok(user)
     }
 
     fn check_user_change(&self, change: &UserChange, owner: &UserOwner, scope: &KeyScope) -> Vec<Violation> {
@@ -112,13 +139,48 @@ impl Admin {
         violations
     }
 
-    /// Deletes a user. Returns the revision. The same operator can undo it for half an hour.
-    pub async fn delete_user(&self, call: &Call<op::DeleteUsers>, user_id: &str) -> Result<u64, AdminError> {
-        let options = &call.options;
-        let owner = &call.target;
-        let key = self.find_user_key(owner, user_id).await?;
-        let command = command::DeleteUser { key, can_restore: true };
-        Ok(self.write(options, command).await?.revision)
+    /// Deletes a user. The same operator can undo it for half an hour.
+    pub async fn delete_user(
+        &self,
+        call: &Call<op::DeleteUsers>,
+        user_id: &str,
+    ) -> Result<DeleteUserResponse, AdminError> {
+        let key = self.find_user_key(&call.target, user_id).await?;
+        let command = command::DeleteUser {
+            key: key.clone(),
+            can_restore: true,
+        };
+        let revision = self.write(&call.options, command).await?.revision;
+        let mut reviewed = BatchDeleteUsersResponse::default();
+        self.review_deletion(&call.scope, &key.owner(), vec![key.user_id], &mut reviewed);
+        Ok(DeleteUserResponse {
+            revision,
+            warnings: reviewed.warnings,
+            claim: reviewed.claim,
+        })
+    }
+
+    /// Adds the claim and the warnings to the response of a deletion, which this node has applied.
+    pub(super) fn review_deletion(
+        &self,
+        scope: &KeyScope,
+        owner: &UserOwner,
+        user_ids: Vec<String>,
+        response: &mut BatchDeleteUsersResponse,
+    ) {
+        let claim = Claim {
+            refused: true,
+            deleted: true,
+            ..Claim::default()
+        };
+        let mut check = UserCheck::new(self, owner, scope);
+        response.claim = claim_for(owner, user_ids, claim);
+        if let Some(claim) = &response.claim {
+            check.verify_stored(owner, claim);
+        }
+        check.add_unknown_names(response.missing);
+        response.user_warnings = check.finish();
+        response.warnings = UserWarning::sentences(&response.user_warnings);
     }
 
     /// Restores a user that the same operator deleted at the revision `deletion`. Refused if the name exists again.
@@ -213,6 +275,7 @@ impl Admin {
             total.missing += response.missing;
             total.revision = response.revision;
         }
+        self.review_deletion(&call.scope, &call.target, user_ids, &mut total);
         Ok(total)
     }
 
@@ -236,6 +299,7 @@ impl Admin {
             deleted: counts.deleted,
             missing: counts.missing,
             revision: outcome.revision,
+            ..BatchDeleteUsersResponse::default()
         })
     }
 }

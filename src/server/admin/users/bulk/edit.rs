@@ -3,9 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use portcullis_backends::user_source;
+use portcullis_client::pb::timestamp;
 use portcullis_client::pb::v1::batch_update_users_request::Edit;
-use portcullis_client::pb::v1::{BadRow, BatchUsersResponse};
-use portcullis_model::auth::{AuthenticatorFeed as _, Feature, Timestamp, UserDirectory as _, UserOwner};
+use portcullis_client::pb::v1::{BadRow, BatchUsersResponse, Claim, UserWarning};
+use portcullis_model::auth::{
+    AuthenticatorFeed as _, Feature, KeyScope, Timestamp, UserDirectory as _, UserOwner, UserRecord,
+};
 use portcullis_model::fields::Violation;
 use portcullis_store::command::{EditCounts, EditUsers, UserEdit};
 use portcullis_store::{TypedOutcome, UserChange};
@@ -13,6 +16,7 @@ use portcullis_store::{TypedOutcome, UserChange};
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
+use crate::admin::safeguards::{UserCheck, UserWrite, claim_for, fields_of};
 use crate::admin::users::create::{check_attributes, check_groups, check_in_namespace};
 
 /// The most users in one batch.
@@ -26,12 +30,14 @@ impl Admin {
         user_ids: Vec<String>,
         edit: &Edit,
     ) -> Result<BatchUsersResponse, AdminError> {
-        self.edit_batch(&call.options, &call.target, user_ids, edit).await
+        self.edit_batch(&call.options, &call.scope, &call.target, user_ids, edit)
+            .await
     }
 
     pub(super) async fn edit_batch(
         &self,
         options: &WriteOptions,
+        scope: &KeyScope,
         owner: &UserOwner,
         user_ids: Vec<String>,
         edit: &Edit,
@@ -44,9 +50,12 @@ impl Admin {
         }
 
         let now = self.clock.now();
+        let mut check = UserCheck::new(self, owner, scope);
+        let mut claim = claim_of_edit(&edit, owner, &mut check);
         let mut changed = Vec::new();
-        for user_id in user_ids {
-            let Some(user) = self.store.user(owner.chain(), owner.stored_id(), &user_id) else {
+        for user_id in &user_ids {
+            let key = owner.user(user_id);
+            let Some(user) = self.user_record(&key) else {
                 response.missing += 1;
                 continue;
             };
@@ -54,20 +63,33 @@ impl Admin {
                 response.unchanged += 1;
                 continue;
             };
-            match exceeded_limit(&change) {
-                Some(violation) => refuse(&mut response, &user_id, violation),
-                None => changed.push(user_id),
+            if let Some(violation) = exceeded_limit(&change) {
+                refuse(&mut response, user_id, violation);
+                continue;
             }
+            if claim.no_old_password {
+                claim
+                    .rotated_at
+                    .insert(user_id.clone(), user.old_password.since_revision);
+            }
+            check.compare(UserWrite {
+                key: &key,
+                named: fields_of(&change),
+                before: Some(&user),
+                wanted: &UserRecord::clone(&user).changed(change, user.revision, now),
+            });
+            changed.push(key.user_id);
         }
-        if changed.is_empty() {
-            return Ok(response);
+        if !changed.is_empty() {
+            let command = EditUsers {
+                owner: owner.clone(),
+                user_ids: changed,
+                edit,
+            };
+            response = with_outcome(response, options, self.write(options, command).await?)?;
         }
-        let command = EditUsers {
-            owner: owner.clone(),
-            user_ids: changed,
-            edit,
-        };
-        with_outcome(response, options, self.write(options, command).await?)
+        response.claim = claim_for(owner, Vec::from_iter(user_ids), claim);
+        Ok(with_warnings(response, owner, check))
     }
 
     /// Checks what every batch needs, and brings this node up to date. Returns the response of a batch that writes nothing.
@@ -108,6 +130,39 @@ impl Admin {
         }
         counts
     }
+}
+
+/// Also checks the group of the edit, so that a request without users warns about a misspelt one.
+fn claim_of_edit(edit: &UserEdit, owner: &UserOwner, check: &mut UserCheck<'_>) -> Claim {
+    let mut claim = Claim::default();
+    match edit {
+        UserEdit::SetDisabled(disabled) => claim.refused = *disabled,
+        UserEdit::SetExpiry(end) => claim.refused_from = end.map(timestamp),
+        UserEdit::EndOverlap => claim.no_old_password = true,
+        UserEdit::AddGroup(group) | UserEdit::AddGroupFirst(group) => {
+            check.check_group_has_rules(owner, group);
+            if check.only_denies(owner, group) {
+                claim.denying_groups.push(group.clone());
+            }
+        }
+        UserEdit::RemoveGroup(_) | UserEdit::SetAttribute(..) | UserEdit::RemoveAttribute(_) => {}
+    }
+    claim
+}
+
+/// Checks the claim of a batch that this node has applied, and adds all warnings.
+pub(super) fn with_warnings(
+    mut response: BatchUsersResponse,
+    owner: &UserOwner,
+    mut check: UserCheck<'_>,
+) -> BatchUsersResponse {
+    match &response.claim {
+        Some(claim) => check.verify_stored(owner, claim),
+        None => check.add_unknown_names(response.missing),
+    }
+    response.user_warnings = check.finish();
+    response.warnings = UserWarning::sentences(&response.user_warnings);
+    response
 }
 
 pub(super) fn refuse(response: &mut BatchUsersResponse, user_id: &str, violation: Violation) {

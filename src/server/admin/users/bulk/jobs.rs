@@ -12,7 +12,7 @@ use portcullis_client::pb::v1::BatchUsersResponse;
 use portcullis_client::pb::v1::batch_update_users_request::Edit;
 use portcullis_cluster::{ImportState, request};
 use portcullis_hash::PasswordSeed;
-use portcullis_model::auth::{Secret, UserOwner};
+use portcullis_model::auth::{KeyScope, Secret, UserOwner};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -148,6 +148,7 @@ struct BulkTask {
     admin: Admin,
     id: String,
     author: WriteOptions,
+    scope: KeyScope,
     owner: UserOwner,
     action: BulkAction,
     may_run: watch::Receiver<bool>,
@@ -161,7 +162,7 @@ impl BulkTask {
                 if *self.may_run.borrow() {
                     match self
                         .admin
-                        .run_batch(&self.author, &self.owner, batch, &self.action)
+                        .run_batch(&self.author, &self.scope, &self.owner, batch, &self.action)
                         .await
                     {
                         Ok(counts) => {
@@ -212,6 +213,7 @@ impl Admin {
     async fn run_batch(
         &self,
         author: &WriteOptions,
+        scope: &KeyScope,
         owner: &UserOwner,
         names: &[String],
         action: &BulkAction,
@@ -221,15 +223,16 @@ impl Admin {
             ..author.clone()
         };
         match action {
-            BulkAction::Edit(edit) => self.edit_batch(&options, owner, names.to_vec(), edit).await,
+            BulkAction::Edit(edit) => self.edit_batch(&options, scope, owner, names.to_vec(), edit).await,
             BulkAction::Rotate(rotation, seed) => {
                 let password = |name: &String| Secret::new(seed.password_of(owner.namespace(), name).as_str());
                 let passwords = names.iter().map(|name| (name.clone(), password(name))).collect();
-                self.rotate_batch(&options, owner, passwords, *rotation).await
+                self.rotate_batch(&options, scope, owner, passwords, *rotation).await
             }
             BulkAction::Delete if names.is_empty() => Ok(BatchUsersResponse::default()),
             BulkAction::Delete => {
-                let deleted = self.delete_users_of(&options, owner.clone(), names.to_vec()).await?;
+                let mut deleted = self.delete_users_of(&options, owner.clone(), names.to_vec()).await?;
+                self.review_deletion(scope, owner, names.to_vec(), &mut deleted);
                 Ok(BatchUsersResponse {
                     namesakes: self.count_namesakes(owner, names.iter()),
                     ..deleted.into()
@@ -238,14 +241,21 @@ impl Admin {
         }
     }
 
-    /// Fails if the action would fail for every user. It changes nothing.
-    pub async fn check_bulk_action(&self, call: &Call<op::UpdateUser>, action: &BulkAction) -> Result<(), AdminError> {
+    /// Fails if the action would fail for every user, and returns the warnings that hold for every user. It changes nothing.
+    pub async fn check_bulk_action(
+        &self,
+        call: &Call<op::UpdateUser>,
+        action: &BulkAction,
+    ) -> Result<Vec<String>, AdminError> {
         match action {
             BulkAction::Edit(_) => {}
             BulkAction::Rotate(..) => self.require_also(call, op::RotateUser)?,
             BulkAction::Delete => self.require_also(call, op::DeleteUsers)?,
         }
-        self.run_batch(&call.options, &call.target, &[], action).await.map(drop)
+        let checked = self
+            .run_batch(&call.options, &call.scope, &call.target, &[], action)
+            .await?;
+        Ok(checked.warnings)
     }
 
     /// Starts a change in the background. Its id finds it on every node.
@@ -272,6 +282,7 @@ impl Admin {
             admin: self.clone(),
             id: id.clone(),
             author: call.options.clone(),
+            scope: call.scope.clone(),
             owner: call.target.clone(),
             action: change.action,
             may_run: may_run.map_err(|why| AdminError::unavailable(UnavailableReason::Overloaded, why))?,

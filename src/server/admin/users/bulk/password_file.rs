@@ -7,16 +7,24 @@ use portcullis_model::text::lines;
 /// The columns of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PasswordColumns {
-    /// All users of a rotation have the same namespace.
-    OfRotation,
-    OfImport,
+    WithoutNamespace,
+    WithNamespace,
 }
 
 impl PasswordColumns {
+    /// A tenant's file names its namespace, so that its passwords are never given to other users of the same names.
+    pub const fn of_rotation_in(namespace: &str) -> Self {
+        if namespace.is_empty() {
+            Self::WithoutNamespace
+        } else {
+            Self::WithNamespace
+        }
+    }
+
     pub const fn header(self) -> &'static str {
         match self {
-            Self::OfRotation => "user_id,password\n",
-            Self::OfImport => "user_id,password,namespace\n",
+            Self::WithoutNamespace => "user_id,password\n",
+            Self::WithNamespace => "user_id,password,namespace\n",
         }
     }
 
@@ -37,7 +45,7 @@ impl PasswordColumns {
             file.extend(["\"", mark, &name.replace('"', "\"\""), "\""]);
         }
         file.extend([",", &user.password]);
-        if self == Self::OfImport {
+        if self == Self::WithNamespace {
             let mark = if is_formula(&user.namespace) { "'" } else { "" };
             file.extend([",", mark, &user.namespace]);
         }
@@ -48,12 +56,16 @@ impl PasswordColumns {
 /// Reads the file of a rotation, also after a spreadsheet has saved it. An error continues "the file", and quotes nothing of it.
 pub fn read_password_file(text: &str) -> Result<Vec<UserPassword>, String> {
     let header = lines(text).next().unwrap_or_default().replace('"', "");
-    let separator = match header.trim_end() {
-        "user_id,password" => b',',
-        "user_id;password" => b';',
-        "user_id\tpassword" => b'\t',
-        _ => return Err("is not the file of a rotation: its first line must be `user_id,password`".to_owned()),
-    };
+    let header = header.trim_end();
+    let columns: Vec<_> = header.split([',', ';', '\t']).collect();
+    if !matches!(
+        columns.as_slice(),
+        ["user_id", "password"] | ["user_id", "password", "namespace"]
+    ) {
+        return Err("is not the file of a rotation: its first line must be `user_id,password`".to_owned());
+    }
+    let separator = header.bytes().find(|sign| b";\t".contains(sign)).unwrap_or(b',');
+    let unmarked = |cell: &str| cell.strip_prefix('\'').unwrap_or(cell).to_owned();
     let mut reader = csv::ReaderBuilder::new();
     let reader = reader.delimiter(separator).flexible(true).from_reader(text.as_bytes());
     let mut users = Vec::new();
@@ -63,13 +75,16 @@ pub fn read_password_file(text: &str) -> Result<Vec<UserPassword>, String> {
         if cells.iter().all(|cell| cell.trim().is_empty()) {
             continue;
         }
-        let [name, password] = cells.as_slice() else {
+        if cells.len() != columns.len() {
+            return Err(format!("must have {} columns in row {row}", columns.len()));
+        }
+        let [name, password, namespace @ ..] = cells.as_slice() else {
             return Err(format!("must have a name and a password in row {row}"));
         };
         users.push(UserPassword {
-            user_id: name.strip_prefix('\'').unwrap_or(name).to_owned(),
+            user_id: unmarked(name),
             password: password.trim().to_owned(),
-            namespace: String::new(),
+            namespace: unmarked(namespace.concat().trim()),
         });
     }
     Ok(users)
@@ -86,9 +101,9 @@ mod tests {
             password: "secret".to_owned(),
             namespace: String::new(),
         });
-        let mut file = PasswordColumns::OfRotation.header().to_owned();
+        let mut file = PasswordColumns::WithoutNamespace.header().to_owned();
         for user in &users {
-            PasswordColumns::OfRotation.add_row(&mut file, user);
+            PasswordColumns::WithoutNamespace.add_row(&mut file, user);
         }
         assert!(
             file.starts_with("user_id,password\nann,secret\n'=1+1,secret\n"),

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use portcullis_client::pb::v1::BatchUsersResponse;
+use portcullis_client::pb::v1::{BatchUsersResponse, Claim};
 use portcullis_hash::{Algorithm, ScramRecord, hash_generated, looks_generated};
-use portcullis_model::auth::{PasswordRecord, Secret, UserDirectory as _, UserOwner, UserRecord};
+use portcullis_model::auth::{KeyScope, PasswordRecord, Secret, UserDirectory as _, UserOwner, UserRecord};
 use portcullis_model::fields::Violation;
 use portcullis_store::command::{KeptPassword, RotateUsers};
 
-use super::edit::{refuse, with_outcome};
+use super::edit::{refuse, with_outcome, with_warnings};
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions};
+use crate::admin::safeguards::{UserCheck, claim_for};
 use crate::admin::users::rotate::overlap_millis;
 
 const NOT_GENERATED: &str = "is not a generated password, which a rotation of many users needs";
@@ -34,13 +35,14 @@ impl Admin {
         passwords: BTreeMap<String, Secret>,
         rotation: BatchRotation,
     ) -> Result<BatchUsersResponse, AdminError> {
-        self.rotate_batch(&call.options, &call.target, passwords, rotation)
+        self.rotate_batch(&call.options, &call.scope, &call.target, passwords, rotation)
             .await
     }
 
     pub(super) async fn rotate_batch(
         &self,
         options: &WriteOptions,
+        scope: &KeyScope,
         owner: &UserOwner,
         passwords: BTreeMap<String, Secret>,
         rotation: BatchRotation,
@@ -56,6 +58,15 @@ impl Admin {
 
         let now = self.clock.now();
         let needs_choice = overlap_ms > 0 && rotation.kept.is_none();
+        let mut check = UserCheck::new(self, owner, scope);
+        let ends_old_passwords = overlap_ms == 0;
+        let mut claim = Claim {
+            new_password: ends_old_passwords,
+            no_old_password: ends_old_passwords,
+            twins_have_password: ends_old_passwords,
+            ..Claim::default()
+        };
+        let mut names: Vec<_> = passwords.keys().cloned().collect();
         let mut users = Vec::new();
         for (user_id, password) in passwords {
             let Some(user) = self.store.user(owner.chain(), owner.stored_id(), &user_id) else {
@@ -64,7 +75,15 @@ impl Admin {
             };
             if !std::str::from_utf8(password.expose()).is_ok_and(looks_generated) {
                 refuse(&mut response, &user_id, Violation::new("password", NOT_GENERATED));
+                names.retain(|name| *name != user_id);
                 continue;
+            }
+            let key = owner.user(&user_id);
+            if !ends_old_passwords {
+                check.check_twins_rotate(&key);
+            } else if claim.twins_have_password {
+                // Each twin costs a slow hash, so the first one with another password ends these checks.
+                claim.twins_have_password = check.twins_have(&key, &password).await;
             }
             let hash = self.hash_beside(&user, &password, &algorithm).await?;
             if hash == user.password {
@@ -75,16 +94,17 @@ impl Admin {
                 users.push((user_id, hash));
             }
         }
-        if users.is_empty() {
-            return Ok(response);
+        if !users.is_empty() {
+            let command = RotateUsers {
+                owner: owner.clone(),
+                users,
+                overlap_ms,
+                kept: rotation.kept,
+            };
+            response = with_outcome(response, options, self.write(options, command).await?)?;
         }
-        let command = RotateUsers {
-            owner: owner.clone(),
-            users,
-            overlap_ms,
-            kept: rotation.kept,
-        };
-        with_outcome(response, options, self.write(options, command).await?)
+        response.claim = claim_for(owner, names, claim);
+        Ok(with_warnings(response, owner, check))
     }
 
     /// The result is equal to the user's hash if the user has this password. For SCRAM it has the same salt, as an overlap needs.

@@ -1,21 +1,18 @@
-//! Compares the rows of an import with the stored users, to report what these lose and which groups have no rules.
+//! Compares the rows of an import with the stored users, to report what these lose.
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
 
 use portcullis_client::pb::v1::ImportLosses;
-use portcullis_foreign::user_files::{MAX_SHOWN_CHARS, shown};
+use portcullis_foreign::user_files::MAX_SHOWN_CHARS;
 use portcullis_hash::pinned_certificate;
-use portcullis_model::auth::{RuleSetKind, Timestamp, UserDirectory as _, UserRecord};
+use portcullis_model::auth::{Timestamp, UserDirectory as _, UserRecord};
 use portcullis_model::text::first_chars;
 use portcullis_store::{LiftedRestrictions, NewUser, OnConflict, Store};
 
 use super::batches::{Batch, with_fields};
 use super::options::ImportOptions;
 use super::rows::{ImportedUser, PasswordSource};
-
-/// An import warns about this many groups without rules.
-const MAX_NAMED_GROUPS: usize = 5;
 
 pub(super) struct ImportComparison<'a> {
     store: &'a Store,
@@ -25,7 +22,6 @@ pub(super) struct ImportComparison<'a> {
     lifted_users: HashSet<u64>,
     cleared_users: HashSet<u64>,
     hasher: RandomState,
-    named_groups: HashSet<String>,
 }
 
 impl<'a> ImportComparison<'a> {
@@ -37,15 +33,11 @@ impl<'a> ImportComparison<'a> {
             lifted_users: HashSet::new(),
             cleared_users: HashSet::new(),
             hasher: RandomState::new(),
-            named_groups: HashSet::new(),
         }
     }
 
-    /// Adds the losses and warnings to a batch that is not written yet.
+    /// Adds the losses to a batch that is not written yet.
     pub(super) fn compare(&mut self, mut batch: Batch) -> Batch {
-        for user in &batch.users {
-            self.check_groups(user, &mut batch.warnings);
-        }
         if self.options.on_conflict == OnConflict::Skip {
             return batch;
         }
@@ -59,27 +51,6 @@ impl<'a> ImportComparison<'a> {
             self.show_kept_fields(&mut batch);
         }
         batch
-    }
-
-    fn check_groups(&mut self, user: &ImportedUser, warnings: &mut Vec<String>) {
-        let owner = &self.options.owner;
-        let namespace = if user.namespace.is_empty() {
-            owner.namespace()
-        } else {
-            &user.namespace
-        };
-        for group in &user.record.groups {
-            if self.named_groups.len() == MAX_NAMED_GROUPS || self.named_groups.contains(group) {
-                continue;
-            }
-            if !self
-                .store
-                .has_rule_set(owner.chain(), namespace, RuleSetKind::Group, group)
-            {
-                self.named_groups.insert(group.clone());
-                warnings.push(format!("the group {} has no rules, so it has no effect", shown(group)));
-            }
-        }
     }
 
     fn count(&mut self, user: &ImportedUser, stored: &UserRecord, losses: &mut ImportLosses) {

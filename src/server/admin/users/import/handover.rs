@@ -38,7 +38,7 @@ impl GeneratedPasswords {
     pub(super) fn add(&mut self, users: &[UserPassword]) {
         self.last_added = Instant::now();
         for user in users {
-            PasswordColumns::OfImport.add_row(&mut self.rows, user);
+            PasswordColumns::WithNamespace.add_row(&mut self.rows, user);
         }
     }
 
@@ -89,7 +89,7 @@ impl Admin {
             };
             let part = self.ask_node_of_job(import.node, request).await?;
             if part.is_empty() {
-                return Ok([PasswordColumns::OfImport.header().as_bytes(), &rows].concat());
+                return Ok([PasswordColumns::WithNamespace.header().as_bytes(), &rows].concat());
             }
             rows.extend(part);
         }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use portcullis_client::pb::v1::UserPassword;
+use portcullis_client::pb::v1::{UserPassword, UserWarning};
 use portcullis_hash::{HashError, Lane};
 use portcullis_model::auth::{PasswordRecord, Secret, StatedFields, UserDirectory as _, UserField, UserRecord};
 use portcullis_store::{Command, ImportCounts, NewUser, OnConflict, Outcome, TypedOutcome, WriteResponse, command};
@@ -21,6 +21,7 @@ use super::report::ProgressReporter;
 use super::rows::{ImportedUser, PasswordSource};
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::handle::{Admin, WriteOptions, accepted};
+use crate::admin::safeguards::{UserCheck, UserWrite};
 
 /// The reader of the file is at most this many batches ahead.
 const BATCHES_AHEAD: usize = 2;
@@ -89,7 +90,10 @@ impl ImportTask {
         let options = self.options.clone();
         let algorithms = self.algorithms.clone();
         let reading = spawn_blocking(move || read_batches(file, &options, &algorithms, sender));
-        let result = match self.write_all(batches, &mut report).await {
+        let mut check = UserCheck::new(&self.admin, &self.options.owner, &self.options.scope);
+        let written = self.write_all(batches, &mut check, &mut report).await;
+        report.progress.warnings.extend(UserWarning::sentences(&check.finish()));
+        let result = match written {
             Ok(()) if self.options.stop.is_cancelled() => Err(AdminError::import_stopped()),
             // A file that was not read to its end is not a shorter file.
             Ok(()) => reading
@@ -101,12 +105,22 @@ impl ImportTask {
     }
 
     /// Writes several batches at once, and counts them in the order of the file.
-    async fn write_all(&self, batches: mpsc::Receiver<Batch>, report: &mut ProgressReporter) -> Result<(), AdminError> {
+    async fn write_all(
+        &self,
+        batches: mpsc::Receiver<Batch>,
+        check: &mut UserCheck<'_>,
+        report: &mut ProgressReporter,
+    ) -> Result<(), AdminError> {
         let permits = Semaphore::new(MAX_WRITES as usize);
         let mut comparison = ImportComparison::new(&self.admin.store, &self.options, self.admin.clock.now());
         let prepared = ReceiverStream::new(batches).then(|batch| self.prepare(comparison.compare(batch)));
         // The batches that are being written are still counted.
         let prepared = prepared.take_until(self.options.stop.cancelled());
+        let prepared = prepared.inspect_ok(|(_, users)| {
+            for user in users {
+                self.review(user, check);
+            }
+        });
         let written = prepared.map(|prepared| async {
             let (batch, users) = prepared?;
             // The last row of a user wins. So a batch that replaces earlier rows is written after them, and before all later batches.
@@ -138,6 +152,42 @@ impl ImportTask {
         }
     }
 
+    /// Runs the safeguards on a row that is not written yet.
+    fn review(&self, user: &HashedUser, check: &mut UserCheck<'_>) {
+        // Most rows of a large import end here.
+        if !check.can_have_twins() && user.record.groups.is_empty() && !self.options.merges {
+            return;
+        }
+        let key = self.options.owner.in_namespace(&user.namespace).user(&user.user_id);
+        let before = self.admin.user_record(&key);
+        let mut named = if self.options.merges {
+            user.stated
+        } else {
+            user.all_fields()
+        };
+        let mut wanted = user.record.clone();
+        if let Some(before) = &before {
+            if self.options.on_conflict == OnConflict::Skip {
+                return;
+            }
+            if wanted.password == before.password || self.admin.store.has_upgraded(&key, before, &wanted.password) {
+                named.remove(UserField::Password);
+            }
+            wanted = named.merge(&wanted, before);
+            if before.old_password_at(self.admin.clock.now()).is_none() {
+                named.remove(UserField::OldPassword);
+            }
+        }
+        // The row will get a later revision than any stored user has.
+        let wanted = &wanted.into_record(u64::MAX, self.admin.clock.now());
+        check.review(UserWrite {
+            key: &key,
+            before: before.as_deref(),
+            wanted,
+            named,
+        });
+    }
+
     fn stored_user(&self, namespace: &str, user_id: &str) -> Option<Arc<UserRecord>> {
         let owner = self.options.owner.in_namespace(namespace);
         self.admin.store.user(owner.chain(), owner.stored_id(), user_id)
@@ -145,16 +195,16 @@ impl ImportTask {
 
     /// Hashes the passwords of a batch. A dry run counts what would happen instead.
     async fn prepare(&self, mut batch: Batch) -> Result<(Batch, Vec<HashedUser>), AdminError> {
-        let users = std::mem::take(&mut batch.users);
+        let mut users = std::mem::take(&mut batch.users);
         if self.options.dry_run {
-            for mut user in users {
+            for user in &mut users {
                 let stored = self.stored_user(&user.namespace, &user.user_id);
                 if let Some(stored) = &stored {
-                    user.record = self.predicted_record(&user, stored).await?;
+                    user.record = self.predicted_record(user, stored).await?;
                 }
-                predict(&user, stored.as_deref(), self.options.on_conflict, &mut batch.counts);
+                predict(user, stored.as_deref(), self.options.on_conflict, &mut batch.counts);
             }
-            return Ok((batch, Vec::new()));
+            return Ok((batch, users.into_iter().map(HashedUser::from).collect()));
         }
         batch.generated = users.iter().filter_map(|user| self.generated_password(user)).collect();
         if users.iter().all(|user| user.plain_password.is_none()) {
@@ -254,14 +304,14 @@ impl ImportTask {
         Ok(())
     }
 
-    /// Writes the users of a batch. Returns `None` if it has none.
+    /// Writes the users of a batch. Returns `None` if it has none, and in a dry run.
     async fn write(
         &self,
         first_row: u64,
         row_count: u64,
         mut users: Vec<HashedUser>,
     ) -> Result<Option<TypedOutcome<ImportCounts>>, AdminError> {
-        if users.is_empty() {
+        if users.is_empty() || self.options.dry_run {
             return Ok(None);
         }
         let mut stated_fields = Vec::new();

@@ -1,0 +1,152 @@
+//! Compares a claim with the stored users and bans.
+
+use portcullis_client::pb::millis;
+use portcullis_client::pb::v1::{Claim, UserWarning};
+use portcullis_model::auth::{UserKey, UserOwner, UserRecord};
+
+use super::check::{Twin, UserCheck};
+use super::gap::{Gap, TwinGap};
+use crate::admin::users::create::check_groups;
+use crate::admin::{Admin, AdminError, BATCH_USERS, Call, Target as _, ban_subject, op, user_database};
+
+/// Names the users of a claim. `None` if the claim says nothing.
+pub(in crate::admin) fn claim_for(owner: &UserOwner, mut user_ids: Vec<String>, claim: Claim) -> Option<Claim> {
+    if claim == Claim::default() || user_ids.is_empty() {
+        return None;
+    }
+    user_ids.sort();
+    user_ids.dedup();
+    Some(Claim {
+        chain: owner.chain().to_owned(),
+        authenticator: owner.authenticator_id().to_owned(),
+        namespace: owner.namespace().to_owned(),
+        user_ids,
+        ..claim
+    })
+}
+
+impl Admin {
+    /// Returns where a claim does not hold in the state of this node.
+    pub(in crate::admin) fn exceptions_to(
+        &self,
+        call: &Call<op::GetReceipt>,
+        claim: &Claim,
+    ) -> Result<Vec<UserWarning>, AdminError> {
+        if !(1..=BATCH_USERS).contains(&(claim.user_ids.len() + claim.bans.len())) {
+            return Err(AdminError::invalid(
+                "claim",
+                format!("must have 1 to {BATCH_USERS} users or bans"),
+            ));
+        }
+        if let Some(violation) = check_groups(&claim.denying_groups) {
+            return Err(AdminError::invalid("claim.denying_groups", violation.why));
+        }
+        let mut exceptions = Vec::new();
+        if !claim.user_ids.is_empty() {
+            let mut owner = user_database(&claim.chain, &claim.authenticator).in_namespace(&claim.namespace);
+            if let Some(namespace) = &call.scope.namespace {
+                owner.enter(namespace);
+            }
+            call.require_within(&owner)?;
+            self.algorithm_of(&owner)?;
+            let mut check = UserCheck::new(self, &owner, &call.scope);
+            check.verify_stored(&owner, claim);
+            exceptions = check.finish();
+        }
+        for ban in &claim.bans {
+            self.require_also(call, op::ListBans)?;
+            let subject = ban_subject(ban.kind(), &ban.value)?;
+            let stored = self.store.ban(&call.namespace(&ban.namespace)?, &subject);
+            if !stored.is_some_and(|stored| stored.is_active(self.clock.now())) {
+                let exception = UserWarning {
+                    text: "the ban was lifted or has ended. Add it again with a new request ID.".to_owned(),
+                    users: 1,
+                    examples: vec![subject.visible()],
+                };
+                exception.add_to(&mut exceptions);
+            }
+        }
+        Ok(exceptions)
+    }
+}
+
+impl UserCheck<'_> {
+    /// Checks all users that the claim names, as this node has them.
+    pub(in crate::admin) fn verify_stored(&mut self, owner: &UserOwner, claim: &Claim) {
+        let prefixes = self.admin.prefix_reader(owner);
+        for name in &claim.user_ids {
+            let mut key = owner.user(name);
+            if self.admin.user_record(&key).is_none()
+                && let Some(of_tenant) = prefixes.as_ref().and_then(|prefixes| prefixes.claimed(name))
+            {
+                key = of_tenant;
+            }
+            self.verify(claim, &key, self.admin.user_record(&key).as_deref());
+        }
+    }
+
+    /// Checks one user and its twins.
+    pub(super) fn verify(&mut self, claim: &Claim, key: &UserKey, user: Option<&UserRecord>) {
+        if self.is_chain_open {
+            self.add(key, &Gap::OpenChain);
+        }
+        match user {
+            Some(user) => self.verify_user(claim, key, user),
+            None if !claim.deleted => self.add_unknown_names(1),
+            None if self.source.is_optional => self.add(key, &Gap::CertificateNeedsNoUser),
+            None => {}
+        }
+        for twin in self.twins(key) {
+            if let Some(gap) = self.gap_of_twin(claim, key, user, &twin) {
+                self.add_twin(&twin, gap);
+            }
+        }
+    }
+
+    fn verify_user(&mut self, claim: &Claim, key: &UserKey, user: &UserRecord) {
+        if outlasts(user, claim) && self.can_log_in(key, user) {
+            self.add(key, &Gap::StillLogsIn);
+        }
+        if user.blocked(self.now).is_some() {
+            return;
+        }
+        if claim.has_same_password {
+            self.add(key, &Gap::SamePassword);
+        }
+        if claim.no_old_password && user.old_password_at(self.now).is_some() {
+            self.add(key, &Gap::OverlapGoesOn);
+        }
+        for group in &claim.denying_groups {
+            if let Some(cause) = self.override_of(group, key, user, self.source) {
+                self.add(key, &Gap::Denial(group.clone(), cause));
+            }
+        }
+    }
+
+    fn gap_of_twin(&mut self, claim: &Claim, key: &UserKey, user: Option<&UserRecord>, twin: &Twin) -> Option<TwinGap> {
+        let record = &twin.record;
+        if outlasts(record, claim) {
+            return Some(TwinGap::LogsIn);
+        }
+        if twin.has_like_credential {
+            let is_in_overlap = claim.no_old_password && record.old_password_at(self.now).is_some();
+            let rotated_at = claim.rotated_at.get(&key.user_id).copied().unwrap_or(0);
+            let was_not_rotated = record.revision < rotated_at && record.old_password.hash.is_none();
+            let is_older =
+                user.is_some_and(|user| record.logins_valid_from().revision < user.logins_valid_from().revision);
+            let lacks_new_password = claim.new_password && !claim.twins_have_password && is_older;
+            if is_in_overlap || was_not_rotated || lacks_new_password {
+                return Some(TwinGap::KeepsPassword);
+            }
+        }
+        let mut groups = claim.denying_groups.iter();
+        let group = groups.find(|group| self.override_of(group, &twin.key, record, twin.source).is_some())?;
+        Some(TwinGap::Denial(group.clone()))
+    }
+}
+
+/// Whether a user that can log in now can do so for longer than the claim says.
+fn outlasts(user: &UserRecord, claim: &Claim) -> bool {
+    let ends_later = |claimed| user.expires_at.is_none_or(|end| end > millis(claimed));
+    claim.refused || claim.refused_from.is_some_and(ends_later)
+}

@@ -1,0 +1,150 @@
+//! Finds the groups without rules, and the rules that are checked before the denials of a group.
+
+use std::sync::Arc;
+
+use portcullis_client::pb::v1::{Claim, UserWarning};
+use portcullis_model::auth::{
+    AclRule, NameKind, RuleSetKind, SourcePlace, UserKey, UserName, UserOwner, UserRecord, UserSource,
+};
+
+use super::check::UserCheck;
+use super::gap::{Gap, Override};
+use crate::admin::{Admin, Call, ChainName, Target as _, op};
+
+/// A call warns about this many groups without rules.
+const MAX_NAMED_GROUPS: usize = 5;
+/// An import can have a group for each row.
+const MAX_CACHED_GROUPS: usize = 1000;
+
+impl Admin {
+    /// Where a group has no effect on these stored members.
+    pub fn member_warnings(&self, call: &Call<op::ListUsers>, user_ids: Vec<String>, group: &str) -> Vec<String> {
+        let owner = &call.target;
+        let mut check = UserCheck::new(self, owner, &call.scope);
+        check.check_group_has_rules(owner, group);
+        if !check.rules_of_group(owner, group).iter().all(AclRule::allows) {
+            let claim = Claim {
+                user_ids,
+                denying_groups: vec![group.to_owned()],
+                ..Claim::default()
+            };
+            check.verify_stored(owner, &claim);
+        }
+        UserWarning::sentences(&check.finish())
+    }
+}
+
+impl UserCheck<'_> {
+    fn rules_of_group(&mut self, owner: &UserOwner, group: &str) -> Arc<[AclRule]> {
+        if self.known_groups.len() >= MAX_CACHED_GROUPS {
+            self.known_groups.clear();
+        }
+        let store = &self.admin.store;
+        let read = || {
+            let set = store.rule_set(owner.chain(), owner.namespace(), RuleSetKind::Group, group);
+            set.unwrap_or_default().acl.into()
+        };
+        let name = [owner.namespace().to_owned(), group.to_owned()];
+        self.known_groups.entry(name).or_insert_with(read).clone()
+    }
+
+    pub(in crate::admin) fn only_denies(&mut self, owner: &UserOwner, group: &str) -> bool {
+        let rules = self.rules_of_group(owner, group);
+        !rules.is_empty() && !rules.iter().any(AclRule::allows)
+    }
+
+    pub(in crate::admin) fn check_group_has_rules(&mut self, owner: &UserOwner, group: &str) {
+        if self.groups_without_rules.len() == MAX_NAMED_GROUPS
+            || !self.rules_of_group(owner, group).is_empty()
+            || !self.groups_without_rules.insert(group.to_owned())
+        {
+            return;
+        }
+        let mut similar = None;
+        if ChainName(owner.chain().to_owned()).is_within(self.scope) {
+            similar = self.admin.client_group(owner.chain(), owner.namespace(), group).similar;
+        }
+        let gap = Gap::GroupWithoutRules {
+            group: group.to_owned(),
+            namespace: owner.namespace().to_owned(),
+            similar,
+        };
+        self.add_unnamed(&gap, 0);
+    }
+
+    /// `None` if all denials of the group hold for this user. `permissions/rules.rs` says which rules precede a group.
+    pub(super) fn override_of(
+        &mut self,
+        group: &str,
+        key: &UserKey,
+        user: &UserRecord,
+        source: UserSource,
+    ) -> Option<Override> {
+        let owner = key.owner();
+        let rules = self.rules_of_group(&owner, group);
+        let denials: Vec<_> = rules.iter().filter(|rule| !rule.allows()).collect();
+        let overrides = |earlier: &[AclRule]| {
+            earlier
+                .iter()
+                .any(|rule| denials.iter().any(|denial| rule.can_override(denial)))
+        };
+        if denials.is_empty() {
+            return Some(Override::NoDenial);
+        }
+        let Some(place) = user.groups.iter().position(|name| name == group) else {
+            return Some(Override::NoMember);
+        };
+        if user.is_superuser {
+            return Some(Override::Superuser);
+        }
+        if overrides(&user.acl) {
+            return Some(Override::OwnRules);
+        }
+        for earlier in user.groups.iter().take(place) {
+            if overrides(&self.rules_of_group(&owner, earlier)) {
+                return Some(Override::EarlierGroup(earlier.clone()));
+            }
+        }
+        let reconciler = self.admin.reconciler.upgrade()?;
+        let chains = reconciler.chains();
+        if !chains.skips_stored_rules(&key.chain) && overrides(&self.rules_of_names(key, user, source)) {
+            return Some(Override::NameRules);
+        }
+        let sources = chains.source_steps(&key.chain, "", "");
+        let has_earlier_source = sources.iter().any(|step| step.link.place == SourcePlace::First);
+        has_earlier_source.then_some(Override::RuleSource)
+    }
+
+    /// The rules for the names of a user. A device without a tied client ID most often uses its user name as one.
+    fn rules_of_names(&self, key: &UserKey, user: &UserRecord, source: UserSource) -> Vec<AclRule> {
+        let owner = key.owner();
+        let namespace = owner.namespace();
+        let user_id = key.user_id.as_str();
+        let mut spellings = vec![user_id.to_owned()];
+        if let Some(separator) = source.separator
+            && !namespace.is_empty()
+        {
+            spellings.push(UserName { namespace, user_id }.whole(separator));
+        }
+
+        let mut rules = Vec::new();
+        let mut add = |kind: RuleSetKind, name: &str| {
+            let find = |namespace: &str| self.admin.store.rule_set(&key.chain, namespace, kind, name);
+            rules.extend(find(namespace).unwrap_or_default().acl);
+            // A name that has its namespace in it can have rules outside of that namespace too.
+            if !namespace.is_empty() && name != user_id && name.contains(namespace) {
+                rules.extend(find("").unwrap_or_default().acl);
+            }
+        };
+        for name in &spellings {
+            add(RuleSetKind::Username, name);
+            if user.client_id.is_empty() || source.id_type == NameKind::ClientId {
+                add(RuleSetKind::ClientId, name);
+            }
+        }
+        if !user.client_id.is_empty() {
+            add(RuleSetKind::ClientId, &user.client_id);
+        }
+        rules
+    }
+}

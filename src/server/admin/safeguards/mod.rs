@@ -1,0 +1,17 @@
+//! Finds out where a change of users has less effect than it seems. Every interface passes these warnings on, and computes none.
+//!
+//! A change that closes access has a *claim*, such as "these users are refused". The write checks its claim, and returns each
+//! exception as a warning. A receipt checks the same claim again, with the same code.
+//!
+//! A *twin* is a user of the same name in another built-in database of the chain, such as the second user of `user create --scram`.
+
+mod check;
+mod claims;
+mod gap;
+mod groups;
+mod passwords;
+mod writes;
+
+pub(super) use self::check::UserCheck;
+pub(super) use self::claims::claim_for;
+pub(super) use self::writes::{UserWrite, fields_of};

@@ -1,0 +1,50 @@
+//! What only a write can know about a password, because it has the plain text.
+
+use portcullis_hash::{ScramRecord, StoredHash};
+use portcullis_model::auth::{PasswordRecord, Secret, UserKey};
+use portcullis_model::text::is_unfilled;
+
+use super::check::UserCheck;
+use super::gap::TwinGap;
+use crate::admin::Admin;
+
+pub(super) fn is_placeholder(password: &Secret) -> bool {
+    str::from_utf8(password.expose()).is_ok_and(is_unfilled)
+}
+
+impl Admin {
+    /// A hash that this node cannot verify counts as that of another password.
+    pub(super) async fn is_hash_of(&self, hash: &PasswordRecord, password: &Secret) -> bool {
+        if let Ok(keys) = ScramRecord::parse(hash.expose()) {
+            let derived = self.hasher.hash_like(keys, password.expose()).await;
+            return derived.is_ok_and(|derived| derived == hash.expose());
+        }
+        let Ok(stored) = StoredHash::parse(hash.expose()) else {
+            return false;
+        };
+        let checked = self.hasher.verify(&stored, password.expose()).await;
+        checked.is_ok_and(|checked| checked.is_correct)
+    }
+}
+
+impl UserCheck<'_> {
+    /// Whether each twin has this password, as it does when an operator changes one user after the other.
+    pub(in crate::admin) async fn twins_have(&mut self, key: &UserKey, password: &Secret) -> bool {
+        let twins = self.twins(key);
+        for twin in twins.iter().filter(|twin| twin.has_like_credential) {
+            if !self.admin.is_hash_of(&twin.record.password, password).await {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// A rotation with an overlap closes nothing yet, and so has no claim. But it leaves out the twins that are in no overlap.
+    pub(in crate::admin) fn check_twins_rotate(&mut self, key: &UserKey) {
+        for twin in self.twins(key) {
+            if twin.has_like_credential && twin.record.old_password_at(self.now).is_none() {
+                self.add_twin(&twin, TwinGap::KeepsPassword);
+            }
+        }
+    }
+}
