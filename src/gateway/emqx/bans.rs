@@ -136,7 +136,11 @@ pub(super) async fn create(mut call: EmqxCall) -> EmqxResult {
             status: StatusCode::BAD_REQUEST,
             ..error.into()
         }),
-        added => ok(&shown_with_warnings(added?.get_ref())),
+        added => {
+            let added = added?.into_inner();
+            call.warnings.add(&added.warnings);
+            ok(&shown_with_warnings(&added))
+        }
     }
 }
 

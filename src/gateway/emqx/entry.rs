@@ -88,7 +88,9 @@ pub(super) async fn create(call: &EmqxCall, mut settings: Map<String, Value>) ->
         authenticator,
         ..Default::default()
     };
-    Ok(client(call).create(request).await?.into_inner())
+    let created = client(call).create(request).await?.into_inner();
+    call.warnings.add(&created.warnings);
+    Ok(created)
 }
 
 /// Replaces all that EMQX knows of an entry, and keeps its other settings.
@@ -103,7 +105,10 @@ pub(super) async fn replace(call: &EmqxCall, id: &str, mut settings: Map<String,
         }
         let request = update_request(stored, settings.clone())?;
         match client(call).update(request).await {
-            Ok(_) => return no_content(),
+            Ok(updated) => {
+                call.warnings.add(&updated.get_ref().warnings);
+                return no_content();
+            }
             Err(error) if error.code() == Code::Aborted && attempts < MAX_ATTEMPTS => attempts += 1,
             Err(error) => return Err(error.into()),
         }
@@ -172,7 +177,8 @@ pub(super) async fn delete(call: &EmqxCall, id: String) -> EmqxResult {
         id,
         ..Default::default()
     };
-    client(call).delete(request).await?;
+    let deleted = client(call).delete(request).await?;
+    call.warnings.add(&deleted.get_ref().warnings);
     no_content()
 }
 
@@ -182,7 +188,8 @@ pub(super) async fn set_enabled(call: &EmqxCall, id: String, enabled: bool) -> E
         enabled,
         ..Default::default()
     };
-    client(call).set_enabled(request).await?;
+    let updated = client(call).set_enabled(request).await?;
+    call.warnings.add(&updated.get_ref().warnings);
     no_content()
 }
 

@@ -55,11 +55,15 @@ pub(super) async fn import(mut call: EmqxCall) -> EmqxResult {
 
     let mut last = pb::ImportUsersProgress::default();
     let mut bad_rows = Vec::new();
+    let mut warnings = Vec::new();
     while let Some(progress) = messages.message().await? {
         let listed = progress.bad_rows.iter().take(LISTED_BAD_ROWS - bad_rows.len());
         bad_rows.extend(listed.map(|row| format!("line {}: {} {}", row.line, row.column, row.reason)));
+        warnings.extend(progress.warnings.iter().cloned());
         last = progress;
     }
+    // The last warnings are those about open access, and only a few fit.
+    call.warnings.add(warnings.iter().rev());
     if last.failed > 0 {
         return Err(bad_request(format!(
             "nothing was imported, because the file has invalid rows: {}",

@@ -15,5 +15,6 @@ mod settings;
 mod sources;
 mod stored_rules;
 mod users;
+mod warnings;
 
 pub(super) use self::routes::routes;

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use tonic::{Code, Status};
 
 use super::query::QueryParameters;
+use super::warnings::Warnings;
 use crate::body::SentBody;
 use crate::channel::{Channel, Gateway, connect_code, json_response, parse_body, refuse_browsers};
 
@@ -94,6 +95,7 @@ pub(super) struct EmqxCall {
     /// The variables of the path, decoded.
     path: HashMap<String, String>,
     pub(super) query: QueryParameters,
+    pub(super) warnings: Warnings,
     pub(super) content_type: Option<HeaderValue>,
     /// The mutex exists only because a body is not `Sync`.
     body: std::sync::Mutex<SentBody>,
@@ -123,6 +125,7 @@ impl FromRequest<Gateway> for EmqxCall {
                 .map(|(name, value)| (name.to_owned(), value.to_owned()))
                 .collect(),
             query,
+            warnings: head.extensions.remove().unwrap_or_default(),
             content_type: head.headers.remove(CONTENT_TYPE),
             body: SentBody::new(&head.headers, body).into(),
             max_json_bytes: gateway.max_json_bytes(),

@@ -11,7 +11,7 @@ use serde_json::json;
 use tower::ServiceExt as _;
 
 use super::request::{EmqxError, EmqxResult, channel_for, not_found, not_implemented, ok, read_json};
-use super::{authenticators, bans, import, rules, settings, sources, users};
+use super::{authenticators, bans, import, rules, settings, sources, users, warnings};
 use crate::body::SentBody;
 use crate::channel::{Gateway, json_response, refuse_browsers};
 
@@ -83,6 +83,7 @@ pub(crate) fn routes(gateway: Gateway) -> Router {
             )
         })
         .fallback(unknown_path)
+        .layer(axum::middleware::from_fn(warnings::pass_on))
         .with_state(gateway.clone());
     Router::new()
         .route("/status", get(status))

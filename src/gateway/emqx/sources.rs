@@ -1,8 +1,6 @@
 //! `/authorization/sources`: the stored rules, and the rule sources of the global chain.
 
-use axum::http::header::WARNING;
-use axum::http::{HeaderValue, StatusCode};
-use axum::response::Response;
+use axum::http::StatusCode;
 use portcullis_backends::acl_conf::AclFile;
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::move_authenticator_request::Position;
@@ -17,7 +15,6 @@ use super::request::{EmqxCall, EmqxError, EmqxResult, bad_request, no_content, n
 use super::stored_rules::{self, BUILT_IN};
 
 const OWN_TYPES: [&str; 6] = [ACL_FILE, "http", "mongodb", "mysql", "postgresql", "redis"];
-const MAX_WARNING_CHARS: usize = 300;
 
 #[derive(Deserialize)]
 struct SentSource {
@@ -53,14 +50,10 @@ impl SentSource {
         Ok(self.settings)
     }
 
-    /// EMQX's response has no body, so a header names the first rule that allows less here.
-    fn warning(&self) -> Option<HeaderValue> {
+    /// Names the first rule that allows less here.
+    fn warning(&self) -> Option<String> {
         let file = AclFile::read(self.settings.get("rules")?.as_str()?, "rules").ok()?;
-        let letters = file.losses.first()?.chars().take(MAX_WARNING_CHARS);
-        let text: String = letters
-            .filter(|letter| (' '..='~').contains(letter) && !"\"\\".contains(*letter))
-            .collect();
-        format!("299 - \"{text}\"").parse().ok()
+        file.losses.first().cloned()
     }
 }
 
@@ -121,9 +114,9 @@ pub(super) async fn create(mut call: EmqxCall) -> EmqxResult {
     if sent.only_disables_file() {
         return no_content();
     }
-    let warning = sent.warning();
+    call.warnings.add(&sent.warning());
     let id = add(&call, sent).await?;
-    Ok(with_warning(move_to_front(&call, id).await?, warning))
+    move_to_front(&call, id).await
 }
 
 /// Adds a source at the end, and returns its ID.
@@ -140,11 +133,6 @@ async fn add(call: &EmqxCall, sent: SentSource) -> Result<String, EmqxError> {
     Ok(id)
 }
 
-fn with_warning(mut response: Response, warning: Option<HeaderValue>) -> Response {
-    response.headers_mut().extend(warning.map(|text| (WARNING, text)));
-    response
-}
-
 pub(super) async fn update(mut call: EmqxCall) -> EmqxResult {
     let sent: SentSource = call.json().await?;
     let kind = call.path("type");
@@ -155,16 +143,15 @@ pub(super) async fn update(mut call: EmqxCall) -> EmqxResult {
         return stored_rules::set_enabled(&call, sent.is_enabled()).await;
     }
     let id = id_of(&kind)?;
-    let warning = sent.warning();
+    call.warnings.add(&sent.warning());
     // A new EMQX has a file as its last source, so scripts do not create one.
     let lacks_file = kind == ACL_FILE && entry::find(&call, &id).await?.is_none();
-    let response = match (lacks_file, sent.only_disables_file()) {
+    match (lacks_file, sent.only_disables_file()) {
         (true, true) => no_content(),
         (false, true) => entry::set_enabled(&call, id, false).await,
         (true, false) => add(&call, sent).await.and(no_content()),
         (false, false) => entry::replace(&call, &id, sent.into_settings()?).await,
-    };
-    Ok(with_warning(response?, warning))
+    }
 }
 
 pub(super) async fn delete(call: EmqxCall) -> EmqxResult {

@@ -100,6 +100,7 @@ pub(super) async fn create(mut call: EmqxCall) -> EmqxResult {
         ..Default::default()
     };
     let user = client(&call).create(request).await?.into_inner();
+    call.warnings.add(&user.warnings);
     let namespace = non_empty(user.namespace);
     Ok(json_response(
         StatusCode::CREATED,
@@ -130,7 +131,9 @@ pub(super) async fn update(mut call: EmqxCall) -> EmqxResult {
         update_mask: Some(FieldMask { paths }),
         ..Default::default()
     };
-    ok(&shown(client(&call).update(request).await?.get_ref()))
+    let updated = client(&call).update(request).await?.into_inner();
+    call.warnings.add(&updated.warnings);
+    ok(&shown(&updated))
 }
 
 pub(super) async fn delete(mut call: EmqxCall) -> EmqxResult {
@@ -141,7 +144,8 @@ pub(super) async fn delete(mut call: EmqxCall) -> EmqxResult {
         user_id: call.path("name"),
         ..Default::default()
     };
-    client(&call).delete(request).await?;
+    let deleted = client(&call).delete(request).await?;
+    call.warnings.add(&deleted.get_ref().warnings);
     no_content()
 }
 
