@@ -26,6 +26,7 @@ mod certificates;
 mod chains;
 mod cli;
 mod client_ids;
+mod closed_access;
 mod cluster_settings;
 mod cluster_status;
 mod confirmations;
