@@ -2,11 +2,13 @@
 
 use clap::Args;
 use portcullis_client::Client;
+use portcullis_client::pb::millis;
 use portcullis_client::pb::v1::{DeleteAccountRequest, Operator, Role};
+use portcullis_server::admin::Consequence;
 
 use super::accounts::list_accounts;
 use super::input::{can_ask, confirm};
-use super::operators::{broker_warning, list_operators};
+use super::operators::list_operators;
 use super::options::{GlobalOptions, IfRevision};
 use super::output::{count, printable, warn};
 
@@ -77,7 +79,8 @@ async fn keys_of(client: &Client, name: &str) -> anyhow::Result<Vec<Operator>> {
 
 fn confirm_key(account: &str, key: &Operator) -> anyhow::Result<bool> {
     if key.role() == Role::Client {
-        warn(&[broker_warning(key)]);
+        let last_use = key.last_used_at.map(millis);
+        warn(&[Consequence::BrokerLosesKey { last_use }.to_string()]);
     }
     let role = key.role().as_str_name().to_ascii_lowercase();
     let name = printable(&key.name);

@@ -7,16 +7,15 @@ use clap::{Args, Subcommand};
 use portcullis_client::Client;
 use portcullis_client::pb::timestamp;
 use portcullis_client::pb::v1::ban::Kind;
-use portcullis_client::pb::v1::{AddBansRequest, Ban, Claim, GetUserRequest, ListBansRequest, RemoveBansRequest};
-use portcullis_model::auth::{BanDoubt, ClientSelector, Clock as _, SystemClock};
+use portcullis_client::pb::v1::preview_request::Change;
+use portcullis_client::pb::v1::{AddBansRequest, Ban, Claim, ListBansRequest, RemoveBansRequest};
+use portcullis_model::auth::{Clock as _, SystemClock};
 use portcullis_server::admin::ban_subject;
-use portcullis_server::words;
 
 use super::confirmation::Confirmation;
 use super::layout::screen;
-use super::namespaces::count_users;
 use super::options::{GlobalOptions, MAX_PAGE_SIZE, NamespaceOption, duration};
-use super::output::{Column, brief, count, list, note, time, warn, without};
+use super::output::{Column, brief, count, list, note, time, without};
 use super::receipt::{StoredChange, Wait};
 
 /// The length of the list without `--all`.
@@ -160,20 +159,12 @@ async fn add(client: &Client, options: NewBanOptions, global: &GlobalOptions) ->
         spare_namesakes: !options.all_namespaces,
         file_of: String::new(),
     };
-    let doubts = doubts(client, &request, options.confirmation).await?;
-    options.confirmation.accept(&doubts)?;
-
+    let accepted = options
+        .confirmation
+        .accept_change(client, Change::AddBans(request.clone()))
+        .await?;
     let added = client.bans().add(request).await?.into_inner();
-    warn(added.warnings.iter().filter(|warning| !doubts.contains(warning)));
-    if let [ban] = added.bans.as_slice()
-        && screen().stderr.is_some()
-        && lacks_user(client, ban).await
-    {
-        note(&format!(
-            "The built-in database has no user `{}`. Unless it logs in elsewhere, check its spelling.",
-            ban.value
-        ));
-    }
+    accepted.warn_of_others(&added.warnings);
     if !options.no_tenants
         && added
             .bans
@@ -257,55 +248,6 @@ async fn remove(
         let bans = count(removed.removed, "ban");
         format!("Removed {bans} (revision {})", removed.revision)
     })
-}
-
-/// Whether the ban is of a user name that the default database does not have.
-async fn lacks_user(client: &Client, ban: &Ban) -> bool {
-    if ban.kind() != Kind::Username {
-        return false;
-    }
-    let request = GetUserRequest {
-        user_id: ban.value.clone(),
-        namespace: ban.namespace.clone(),
-        ..GetUserRequest::default()
-    };
-    let found = client.users().get(request).await;
-    found.is_err_and(|status| status.code() == tonic::Code::NotFound)
-}
-
-/// Returns a warning for each ban that may match no client. The node reports invalid bans.
-async fn doubts(client: &Client, request: &AddBansRequest, confirmation: Confirmation) -> anyhow::Result<Vec<String>> {
-    let mut namespace_doubt = None;
-    if confirmation.will_ask()
-        && !request.namespace.is_empty()
-        && count_users(client, &request.namespace).await?.is_none()
-    {
-        namespace_doubt = Some(BanDoubt::UnknownNamespace);
-    }
-    let warning = |ban: &Ban| {
-        let subject = ban_subject(ban.kind(), &ban.value).ok()?;
-        Some(subject.doubt().or(namespace_doubt)?.warning(&subject))
-    };
-    let mut doubts: Vec<_> = request.bans.iter().filter_map(warning).collect();
-    if confirmation.will_ask() {
-        doubts.extend(request.bans.iter().filter_map(wide_network));
-    }
-    Ok(doubts)
-}
-
-/// Warns of a network that is larger than that of one site.
-fn wide_network(ban: &Ban) -> Option<String> {
-    let ClientSelector::Network(network) = ban_subject(ban.kind(), &ban.value).ok()? else {
-        return None;
-    };
-    let size = if network.addr().is_ipv4() && network.prefix_len() < 24 {
-        format!("{} addresses", words::count(1 << (32 - network.prefix_len())))
-    } else if network.addr().is_ipv6() && network.prefix_len() < 56 {
-        format!("2^{} addresses", 128 - network.prefix_len())
-    } else {
-        return None;
-    };
-    Some(format!("{network} has {size}. All clients there are cut off."))
 }
 
 fn reach(ban: &Ban) -> String {

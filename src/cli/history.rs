@@ -5,15 +5,15 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use portcullis_client::Client;
+use portcullis_client::pb::v1::preview_request::Change;
 use portcullis_client::pb::v1::{
     ChainPart, Difference, ListSettingsVersionsRequest, ListSignInVersionsRequest, ListVersionsRequest,
     ListVersionsResponse, ObjectVersion, RestoreRequest, RestoreSettingsRequest, RestoreSignInRequest,
 };
 
-use super::authenticators::get;
-use super::confirmation::{Confirmation, RiskyChange, clients_of};
+use super::confirmation::{AcceptedWarnings, Confirmation};
 use super::options::{GlobalOptions, IfRevision};
-use super::output::{Column, list, time, warn};
+use super::output::{Column, list, time};
 
 const MAX_NAMED_FIELDS: usize = 4;
 
@@ -111,11 +111,7 @@ impl<T: HistoryTarget> HistoryCommand<T> {
                 condition: IfRevision { if_revision },
                 confirmation,
             } => {
-                let object = target.object();
-                if confirmation.will_ask() && revision > 0 {
-                    confirm_restore(&client, &object, revision, confirmation).await?;
-                }
-                restore(&client, object, revision, if_revision, global).await?;
+                restore(&client, target.object(), revision, if_revision, confirmation, global).await?;
             }
         }
         Ok(ExitCode::SUCCESS)
@@ -127,9 +123,11 @@ async fn restore(
     object: HistoryObject,
     revision: u64,
     if_revision: u64,
+    confirmation: Confirmation,
     global: &GlobalOptions,
 ) -> anyhow::Result<()> {
     let request_id = global.request_id();
+    let mut accepted = AcceptedWarnings::default();
     let response = match object {
         HistoryObject::InChain { chain, id, part } => {
             let request = RestoreRequest {
@@ -140,6 +138,9 @@ async fn restore(
                 if_revision,
                 request_id,
             };
+            accepted = confirmation
+                .accept_change(client, Change::Restore(request.clone()))
+                .await?;
             client.authenticators().restore(request).await?
         }
         HistoryObject::ClusterSettings => {
@@ -148,6 +149,9 @@ async fn restore(
                 if_revision,
                 request_id,
             };
+            accepted = confirmation
+                .accept_change(client, Change::RestoreSettings(request.clone()))
+                .await?;
             client.nodes().restore_settings(request).await?
         }
         HistoryObject::SignIn => {
@@ -159,53 +163,10 @@ async fn restore(
             client.operators().restore_sign_in(request).await?
         }
     };
-    warn(&response.get_ref().warnings);
+    accepted.warn_of_others(&response.get_ref().warnings);
     global.show(response.get_ref(), |new| {
         format!("Restored revision {revision} as revision {}", new.revision)
     })
-}
-
-/// Asks if the old version cuts off clients or opens a chain.
-async fn confirm_restore(
-    client: &Client,
-    object: &HistoryObject,
-    revision: u64,
-    confirmation: Confirmation,
-) -> anyhow::Result<()> {
-    let found = versions(client, object.clone(), Some(revision)).await?;
-    let brings_back = |field: &str, value: &str| {
-        let mut differences = found.versions.iter().take(1).flat_map(|newest| &newest.differences);
-        differences
-            .any(|difference| difference.field.trim_start_matches("settings.") == field && difference.before == value)
-    };
-    match object {
-        HistoryObject::InChain {
-            chain,
-            id,
-            part: ChainPart::Authenticator,
-        } if brings_back("enabled", "false") => {
-            confirmation
-                .accept_change(client, RiskyChange::Disable { chain, id })
-                .await
-        }
-        HistoryObject::InChain {
-            chain,
-            id,
-            part: ChainPart::Authenticator,
-        } if brings_back("user_id_type", "clientid") || brings_back("user_id_type", "username") => {
-            let clients = clients_of(client, &get(client, chain, id).await?).await?;
-            confirmation.accept(&Vec::from_iter(clients.with_other_id_type()))
-        }
-        HistoryObject::InChain {
-            chain,
-            part: ChainPart::Rules,
-            ..
-        } if brings_back("no_match", "allow") => confirmation.accept_open_topics(chain),
-        HistoryObject::ClusterSettings if brings_back("no_authenticator", "allow") => {
-            confirmation.accept_change(client, RiskyChange::AllowEmptyChains).await
-        }
-        _ => Ok(()),
-    }
 }
 
 /// The differences refer to the revision `compare_to`, or else to the version before each one.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use portcullis_client::Client;
+use portcullis_client::pb::v1::preview_request::Change;
 use portcullis_client::pb::v1::{
     CreateOperatorRequest, CreateOperatorResponse, CreateSetupTokenRequest, DeleteOperatorRequest, KeyScope,
     ListOperatorsRequest, ListOperatorsResponse, Operator, Role, RotateOperatorRequest,
@@ -226,29 +227,19 @@ async fn delete(
     let client = global.connect().await?;
     let mut id = name.clone();
     resolve_operator(&client, &mut id).await?;
-    if confirmation.will_ask()
-        && let Some(key) = find_operator(&client, &id).await?
-        && key.role() == Role::Client
-    {
-        confirmation.accept(&[broker_warning(&key)])?;
-    }
     let request = DeleteOperatorRequest {
         id,
         if_revision: condition.if_revision,
         request_id: global.request_id(),
     };
-    global.show(client.operators().delete(request).await?.get_ref(), |deleted| {
+    let accepted = confirmation
+        .accept_change(&client, Change::DeleteOperator(request.clone()))
+        .await?;
+    let deleted = client.operators().delete(request).await?.into_inner();
+    accepted.warn_of_others(&deleted.warnings);
+    global.show(&deleted, |deleted| {
         format!("Deleted `{name}` (revision {})", deleted.revision)
     })
-}
-
-/// What the deletion of a key with the role `client` causes.
-pub(super) fn broker_warning(key: &Operator) -> String {
-    let last_use = match &key.last_used_at {
-        Some(day) => format!("It was last used on {}.", date(Some(day))),
-        None => "No use of it is recorded yet.".to_owned(),
-    };
-    format!("A broker that uses this key can no longer check any login or topic of its clients. {last_use}")
 }
 
 async fn find_operator(client: &Client, id: &str) -> anyhow::Result<Option<Operator>> {

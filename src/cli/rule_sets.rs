@@ -2,16 +2,16 @@
 
 use clap::Args;
 use portcullis_client::Client;
+use portcullis_client::pb::v1::preview_request::Change;
 use portcullis_client::pb::v1::rule_set::Kind;
 use portcullis_client::pb::v1::{
     AclRule, GetRuleSetRequest, ListRuleSetsRequest, ListRuleSetsResponse, RuleSet, SetRuleSetsRequest,
 };
-use portcullis_server::words;
 
 use super::confirmation::Confirmation;
 use super::options::{GlobalOptions, MAX_PAGE_SIZE, NamespaceOption};
 use super::output;
-use super::output::{Column, author, fields, time, warn};
+use super::output::{Column, author, fields, time};
 use super::rules::rule_table;
 
 pub(super) const KINDS: [Kind; 4] = [Kind::ClientId, Kind::Username, Kind::Group, Kind::Namespace];
@@ -96,14 +96,9 @@ pub(super) async fn set(
     let mut verb = "Set the rules of";
     if acl.is_empty() {
         verb = "Removed the rules of";
-        match client.rule_sets().get(key.clone()).await {
-            Err(error) if error.code() == tonic::Code::NotFound => {
-                verb = "Nothing to remove: the cluster has no rules of"
-            }
-            Ok(set) if confirmation.will_ask() => {
-                confirmation.accept(&Vec::from_iter(words::loses_rules(set.get_ref().members)))?;
-            }
-            _ => {}
+        let stored = client.rule_sets().get(key.clone()).await;
+        if stored.is_err_and(|error| error.code() == tonic::Code::NotFound) {
+            verb = "Nothing to remove: the cluster has no rules of";
         }
     }
     let name = if key.kind() == Kind::Namespace {
@@ -127,8 +122,11 @@ pub(super) async fn set(
         if_revision,
         request_id: global.request_id(),
     };
+    let accepted = confirmation
+        .accept_change(&client, Change::SetRuleSets(request.clone()))
+        .await?;
     let changed = client.rule_sets().set(request).await?;
-    warn(&changed.get_ref().warnings);
+    accepted.warn_of_others(&changed.get_ref().warnings);
     global.show(changed.get_ref(), |changed| {
         format!("{verb} {owner} (revision {}){}", changed.revision, rule_table(&acl))
     })

@@ -7,6 +7,7 @@ use anyhow::anyhow;
 use clap::{Args, Subcommand};
 use pbjson_types::FieldMask;
 use portcullis_client::Client;
+use portcullis_client::pb::v1::preview_request::Change;
 use portcullis_client::pb::v1::{AclRule, ChainPart, ChainRules, Decision, GetRulesRequest, UpdateRulesRequest};
 use portcullis_model::auth;
 use portcullis_model::auth::GLOBAL_CHAIN;
@@ -15,7 +16,7 @@ use super::confirmation::Confirmation;
 use super::history::{HistoryCommand, HistoryObject, HistoryTarget};
 use super::input::read_text;
 use super::options::{GlobalOptions, IfRevision, NamespaceOption, one_of};
-use super::output::{author, fields, note, table, time};
+use super::output::{author, fields, note, table, time, warn};
 use super::rule_sets;
 use super::rule_sets::RuleOwnerArgs;
 
@@ -129,7 +130,8 @@ async fn get(client: &Client, chain: String, owner: &RuleOwnerArgs, global: &Glo
         return rule_sets::get(key, global).await;
     }
     let rules = client.authenticators().get_rules(GetRulesRequest { chain }).await?;
-    show(rules.get_ref(), global)
+    warn(&rules.get_ref().warnings);
+    global.show(rules.get_ref(), details)
 }
 
 async fn set(client: &Client, changes: RuleChanges, global: &GlobalOptions) -> anyhow::Result<()> {
@@ -137,18 +139,14 @@ async fn set(client: &Client, changes: RuleChanges, global: &GlobalOptions) -> a
         let acl = changes.rules.into_iter().flat_map(|RuleList(rules)| rules).collect();
         return rule_sets::set(key, acl, changes.condition.if_revision, changes.confirmation, global).await;
     }
-    if changes.no_match == Some(Decision::Allow) {
-        changes.confirmation.accept_open_topics(&changes.chain)?;
-    }
-    let rules = client.authenticators().update_rules(changes.request(global)).await?;
-    show(rules.get_ref(), global)
-}
-
-fn show(rules: &ChainRules, global: &GlobalOptions) -> anyhow::Result<()> {
-    if rules.no_match() == Decision::Allow {
-        note("warning: every client may use every topic that no rule denies");
-    }
-    global.show(rules, details)
+    let confirmation = changes.confirmation;
+    let request = changes.request(global);
+    let accepted = confirmation
+        .accept_change(client, Change::UpdateRules(request.clone()))
+        .await?;
+    let rules = client.authenticators().update_rules(request).await?.into_inner();
+    accepted.warn_of_others(&rules.warnings);
+    global.show(&rules, details)
 }
 
 fn details(rules: &ChainRules) -> String {

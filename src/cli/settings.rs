@@ -6,10 +6,11 @@ use std::time::Duration;
 use anyhow::ensure;
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches, Subcommand, value_parser};
 use portcullis_client::pb::v1::cluster_settings::NoAuthenticator;
+use portcullis_client::pb::v1::preview_request::Change;
 use portcullis_client::pb::v1::{ClusterSettings, GetSettingsRequest, Networks, UpdateSettingsRequest};
 use portcullis_server::cluster_settings::{SETTINGS, Setting, SettingKind};
 
-use super::confirmation::{Confirmation, RiskyChange};
+use super::confirmation::Confirmation;
 use super::history::{HistoryCommand, HistoryObject, HistoryTarget};
 use super::options::{GlobalOptions, IfRevision, duration, one_of};
 use super::output::{author, fields, span, time, warn, yes_no};
@@ -51,13 +52,12 @@ pub(super) async fn run(command: SettingsCommand, global: &GlobalOptions) -> any
         SettingsCommand::Versions(command) => return command.run(global).await,
         SettingsCommand::Get => nodes.get_settings(GetSettingsRequest {}).await?,
         SettingsCommand::Set(options) => {
-            if options.flags.given.no_authenticator() == NoAuthenticator::Allow {
-                options
-                    .confirmation
-                    .accept_change(&client, RiskyChange::AllowEmptyChains)
-                    .await?;
-            }
-            nodes.update_settings(options.request(global)?).await?
+            let confirmation = options.confirmation;
+            let request = options.request(global)?;
+            confirmation
+                .accept_change(&client, Change::UpdateSettings(request.clone()))
+                .await?;
+            nodes.update_settings(request).await?
         }
     };
     let settings = response.into_inner();

@@ -118,7 +118,7 @@ async fn every_method_checks_role_and_scope(cluster: &Cluster) -> Result<()> {
         Authenticators/Update Authenticators/Delete Authenticators/SetEnabled Authenticators/Move Authenticators/Reorder \
         Authenticators/Test Authenticators/ResetMetrics Authenticators/PurgeCache Authenticators/UpdateRules \
         Authenticators/Restore Users/Restore Users/Unlock Users/Rotate RuleSets/Set Bans/Add Bans/Remove \
-        Configuration/Apply Denials/UnlockAddress Users/BatchUpdate Users/BatchRotate";
+        Configuration/Apply Configuration/Preview Denials/UnlockAddress Users/BatchUpdate Users/BatchRotate";
     create_built_in(&cluster.client(1).await?, json!({"chain": "shop"})).await?;
     for (options, expected) in [
         ("client", &[LOGINS][..]),
@@ -126,8 +126,11 @@ async fn every_method_checks_role_and_scope(cluster: &Cluster) -> Result<()> {
         ("viewer", &[CONSTANTS, READS]),
         ("editor", &[LOGINS, CONSTANTS, READS, WRITES]),
         // Its logins go to its own chain.
-        ("editor --chain shop", &[LOGINS, CONSTANTS, "Login/Explain"]),
-        ("editor --authenticator other", &[CONSTANTS]),
+        (
+            "editor --chain shop",
+            &[LOGINS, CONSTANTS, "Login/Explain Configuration/Preview"],
+        ),
+        ("editor --authenticator other", &[CONSTANTS, "Configuration/Preview"]),
     ] {
         let expected: BTreeSet<_> = expected
             .iter()

@@ -8,6 +8,7 @@ use anyhow::ensure;
 use clap::Args;
 use portcullis_client::Client;
 use portcullis_client::pb::v1::authenticator_status::Status;
+use portcullis_client::pb::v1::preview_request::Change;
 use portcullis_client::pb::v1::{
     Authenticator, CreateAuthenticatorRequest, NodeTest, TestAuthenticatorRequest, TestAuthenticatorResponse,
 };
@@ -15,7 +16,7 @@ use portcullis_model::auth::GLOBAL_CHAIN;
 
 use super::file::{AuthenticatorFile, require_match};
 use super::tables::{authenticator_details, test_results};
-use crate::cli::confirmation::{Confirmation, RiskyChange};
+use crate::cli::confirmation::{AcceptedWarnings, Confirmation};
 use crate::cli::layout::screen;
 use crate::cli::options::{GlobalOptions, IfRevision};
 use crate::cli::output::{exit_code, warn};
@@ -63,12 +64,15 @@ pub(super) async fn create(
         authenticator.chain = chain;
     }
     let client = global.connect_with_timeout(TEST_TIMEOUT).await?;
+    let request = CreateAuthenticatorRequest {
+        authenticator: Some(authenticator.clone()),
+        request_id: global.request_id(),
+    };
+    let mut accepted = AcceptedWarnings::default();
     // A disabled authenticator gets no logins, so it need not work yet.
     if authenticator.enabled == Some(false) {
-        let chain = &authenticator.chain;
-        let id = &authenticator.id;
-        confirmation
-            .accept_change(&client, RiskyChange::Disable { chain, id })
+        accepted = confirmation
+            .accept_change(&client, Change::CreateAuthenticator(request.clone()))
             .await?;
     } else if !no_test {
         let errors = test_errors(&client, &authenticator).await?;
@@ -78,12 +82,8 @@ pub(super) async fn create(
              To create it anyway, use --no-test, or set `\"enable\": false` in the file."
         );
     }
-    let request = CreateAuthenticatorRequest {
-        authenticator: Some(authenticator),
-        request_id: global.request_id(),
-    };
     let created = client.authenticators().create(request).await?.into_inner();
-    warn(&created.warnings);
+    accepted.warn_of_others(&created.warnings);
     global.show(&created, |created| {
         if screen().stdout.is_none() {
             return authenticator_details(created);

@@ -7,25 +7,27 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use portcullis_client::Client;
 use portcullis_client::pb::v1::move_authenticator_request::Position;
+use portcullis_client::pb::v1::preview_request::Change;
 use portcullis_client::pb::v1::{
     Authenticator, ChainPart, DeleteAuthenticatorRequest, EveryNodeResponse, GetAuthenticatorRequest,
     GetAuthenticatorStatusRequest, ListAuthenticatorsRequest, ListAuthenticatorsResponse, MoveAuthenticatorRequest,
     PurgeCacheRequest, ReorderAuthenticatorsRequest, ResetMetricsRequest, SetEnabledRequest,
+    UpdateAuthenticatorRequest,
 };
 use portcullis_model::auth::GLOBAL_CHAIN;
 
 use super::changes::{AuthenticatorId, ChangeTarget, create, test};
-use super::tables::{authenticator_list, node_outcomes, show, status_list};
+use super::tables::{authenticator_details, authenticator_list, node_outcomes, show, status_list};
 use super::types::{show_backends, show_example, show_schema};
 use super::update;
 use super::update::UpdateOptions;
-use crate::cli::confirmation::{Confirmation, RiskyChange, clients_of};
+use crate::cli::confirmation::{AcceptedWarnings, Confirmation};
 use crate::cli::hints::near_miss;
 use crate::cli::history::{HistoryCommand, HistoryObject, HistoryTarget};
 use crate::cli::input::can_ask;
 use crate::cli::names::{resolve_authenticator, resolve_with_versions};
 use crate::cli::options::{GlobalOptions, MAX_PAGE_SIZE};
-use crate::cli::output::{count, exit_code, note, warn};
+use crate::cli::output::{count, exit_code, note};
 
 const FILE_HELP: &str = "\
 The file has the fields of the API, or is an authenticator of EMQX.
@@ -210,7 +212,16 @@ pub(in crate::cli) async fn run(mut command: AuthenticatorCommand, global: &Glob
         Update(options) => update::run(options, global).await?,
         Versions(command) => return command.run(global).await,
         Delete(target) => delete(target, global).await?,
-        Enable(target) => set_enabled(&global.connect().await?, target, true, global).await?,
+        Enable(target) => {
+            set_enabled(
+                &global.connect().await?,
+                target,
+                true,
+                &AcceptedWarnings::default(),
+                global,
+            )
+            .await?
+        }
         Disable(target) => disable(target, global).await?,
         Move { target, position } => {
             let request = MoveAuthenticatorRequest {
@@ -240,12 +251,10 @@ pub(in crate::cli) async fn run(mut command: AuthenticatorCommand, global: &Glob
         }
         PurgeCache { target, confirmation } => {
             let AuthenticatorId { id, chain } = target;
-            if confirmation.will_ask() {
-                let client = global.connect().await?;
-                let clients = clients_of(&client, &get(&client, &chain, &id).await?).await?;
-                confirmation.accept(&Vec::from_iter(clients.after_purge()))?;
-            }
             let request = PurgeCacheRequest { chain, id };
+            confirmation
+                .accept_change(&global.connect().await?, Change::PurgeCache(request.clone()))
+                .await?;
             return show_outcomes(connect().await?.purge_cache(request).await?.get_ref(), global);
         }
         Backends => show_backends(global).await?,
@@ -285,23 +294,17 @@ async fn delete(options: RiskyTarget, global: &GlobalOptions) -> anyhow::Result<
     let RiskyTarget { target, confirmation } = options;
     let AuthenticatorId { id, chain } = &target.authenticator;
     let client = global.connect().await?;
-    if confirmation.will_ask() {
-        let mut consequences = lost_users(&client, chain, id).await?;
-        consequences.extend(
-            confirmation
-                .consequences(&client, RiskyChange::Delete { chain, id })
-                .await?,
-        );
-        confirmation.accept(&consequences)?;
-    }
     let request = DeleteAuthenticatorRequest {
         chain: chain.clone(),
         id: id.clone(),
         if_revision: target.condition.if_revision,
         request_id: global.request_id(),
     };
+    let accepted = confirmation
+        .accept_change(&client, Change::DeleteAuthenticator(request.clone()))
+        .await?;
     let deleted = client.authenticators().delete(request).await?.into_inner();
-    warn(&deleted.warnings);
+    accepted.warn_of_others(&deleted.warnings);
     global.show(&deleted, |deleted| {
         let revision = deleted.revision;
         if !deleted.existed {
@@ -321,47 +324,29 @@ async fn delete(options: RiskyTarget, global: &GlobalOptions) -> anyhow::Result<
     Ok(())
 }
 
-/// A warning if the authenticator stores users.
-async fn lost_users(client: &Client, chain: &str, id: &str) -> anyhow::Result<Vec<String>> {
-    // After this linearizable read, the node counts every user that was created before the command.
-    match get(client, chain, id).await {
-        Ok(stored) if stored.backend == "built_in_database" || stored.mechanism == "certificate" => {}
-        Err(status) if status.code() != tonic::Code::NotFound => return Err(status.into()),
-        _ => return Ok(Vec::new()),
-    }
-    let request = GetAuthenticatorStatusRequest {
-        chain: chain.to_owned(),
-        id: id.to_owned(),
-    };
-    let users = match client.authenticators().get_status(request).await?.into_inner().users {
-        Some(0) => return Ok(Vec::new()),
-        Some(users) => count(users, "user"),
-        // A node of an earlier release does not count them.
-        None => "users".to_owned(),
-    };
-    Ok(vec![format!(
-        "This deletes `{id}` and its {users}. A restore brings back only its settings; `portcullis user export` saves users."
-    )])
-}
-
 async fn disable(options: RiskyTarget, global: &GlobalOptions) -> anyhow::Result<()> {
     let RiskyTarget { target, confirmation } = options;
     let client = global.connect().await?;
-    if confirmation.will_ask() {
-        let AuthenticatorId { id, chain } = &target.authenticator;
-        // An unknown ID fails before the question.
-        get(&client, chain, id).await?;
-        confirmation
-            .accept_change(&client, RiskyChange::Disable { chain, id })
-            .await?;
-    }
-    set_enabled(&client, target, false, global).await
+    let update = UpdateAuthenticatorRequest {
+        authenticator: Some(Authenticator {
+            chain: target.authenticator.chain.clone(),
+            id: target.authenticator.id.clone(),
+            enabled: Some(false),
+            ..Authenticator::default()
+        }),
+        ..UpdateAuthenticatorRequest::default()
+    };
+    let accepted = confirmation
+        .accept_change(&client, Change::UpdateAuthenticator(update))
+        .await?;
+    set_enabled(&client, target, false, &accepted, global).await
 }
 
 async fn set_enabled(
     client: &Client,
     target: ChangeTarget,
     enabled: bool,
+    accepted: &AcceptedWarnings,
     global: &GlobalOptions,
 ) -> anyhow::Result<()> {
     let request = SetEnabledRequest {
@@ -371,7 +356,9 @@ async fn set_enabled(
         if_revision: target.condition.if_revision,
         request_id: global.request_id(),
     };
-    show(client.authenticators().set_enabled(request).await?.get_ref(), global)
+    let changed = client.authenticators().set_enabled(request).await?.into_inner();
+    accepted.warn_of_others(&changed.warnings);
+    global.show(&changed, authenticator_details)
 }
 
 fn show_chain(chain: &ListAuthenticatorsResponse, global: &GlobalOptions) -> anyhow::Result<()> {

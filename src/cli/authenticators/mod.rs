@@ -8,5 +8,5 @@ mod tables;
 mod types;
 mod update;
 
-pub(super) use self::command::{AuthenticatorCommand, get, list_all, run};
+pub(super) use self::command::{AuthenticatorCommand, list_all, run};
 pub(super) use self::file::from_object;

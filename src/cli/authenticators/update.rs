@@ -7,6 +7,7 @@ use clap::Args;
 use pbjson_types::FieldMask;
 use portcullis_backends::kind;
 use portcullis_client::Client;
+use portcullis_client::pb::v1::preview_request::Change;
 use portcullis_client::pb::v1::{Authenticator, UpdateAuthenticatorRequest};
 use serde_json::Value;
 use tonic::{Code, Status};
@@ -17,7 +18,7 @@ use super::file::{AuthenticatorFile, require_match};
 use super::patch;
 use super::patch::{Assignment, FlagChanges};
 use super::tables::{authenticator_details, settings_of};
-use crate::cli::confirmation::{Confirmation, RiskyChange, changes_id_type, clients_of};
+use crate::cli::confirmation::{Confirmation, preview};
 use crate::cli::input::can_ask;
 use crate::cli::options::GlobalOptions;
 use crate::cli::output::{note, warn};
@@ -92,20 +93,6 @@ pub(super) async fn run(options: UpdateOptions, global: &GlobalOptions) -> anyho
     }
 
     let AuthenticatorFile { authenticator, changes } = plan.file;
-    if authenticator.enabled == Some(false) {
-        let change = RiskyChange::Disable { chain, id };
-        plan.warnings
-            .extend(options.confirmation.consequences(&client, change).await?);
-    }
-    if options.confirmation.will_ask() {
-        let stored = get(&client, chain, id).await?;
-        if changes_id_type(&stored, &authenticator) {
-            plan.warnings
-                .extend(clients_of(&client, &stored).await?.with_other_id_type());
-        }
-    }
-    options.confirmation.accept(&plan.warnings)?;
-
     let in_file = settings_of(&authenticator);
     let request = UpdateAuthenticatorRequest {
         authenticator: Some(Authenticator {
@@ -117,6 +104,12 @@ pub(super) async fn run(options: UpdateOptions, global: &GlobalOptions) -> anyho
         if_revision: plan.if_revision,
         request_id: global.request_id(),
     };
+    if options.confirmation.will_ask() {
+        let mut further = preview(&client, Change::UpdateAuthenticator(request.clone())).await?;
+        further.retain(|warning| !plan.warnings.contains(warning));
+        plan.warnings.extend(further);
+    }
+    options.confirmation.accept(&plan.warnings)?;
     let updated = client.authenticators().update(request).await?.into_inner();
     warn(
         updated

@@ -20,7 +20,7 @@ use super::lists::UploadMode;
 use super::mistakes::Mistakes;
 use super::outcome::{ApplyOutcome, objects_not_in_files};
 use super::place::Place;
-use super::{cut_off, shared_chains};
+use super::shared_chains;
 use crate::cli::confirmation::Confirmation;
 use crate::cli::error::Hint;
 use crate::cli::options::GlobalOptions;
@@ -121,9 +121,6 @@ pub(in crate::cli) async fn apply(options: ApplyOptions, global: &GlobalOptions)
     if !options.dry_run {
         let mut questions = lost_users(&response);
         questions.extend(risks);
-        if options.confirmation.will_ask() {
-            questions.extend(cut_off::warnings(&client, &request).await?);
-        }
         options.confirmation.accept(&questions)?;
         let shown = response.warnings;
         request.dry_run = false;

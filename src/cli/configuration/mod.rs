@@ -2,7 +2,6 @@
 
 mod apply;
 mod collection;
-mod cut_off;
 mod difference;
 mod dump;
 mod dump_content;

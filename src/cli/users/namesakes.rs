@@ -1,10 +1,9 @@
 //! Users of the same name in other databases of a chain, such as the second user of `user create --scram`.
 
 use portcullis_client::Client;
-use portcullis_client::pb::v1::{GetAuthenticatorRequest, GetUserRequest, ListAuthenticatorsRequest, User};
+use portcullis_client::pb::v1::{GetUserRequest, ListAuthenticatorsRequest, User};
 
 use crate::cli::options::DatabaseOptions;
-use crate::cli::output::warn;
 
 /// These databases are searched if the key may not list the authenticators.
 const USUAL_DATABASES: [&str; 3] = [
@@ -57,22 +56,4 @@ pub(in crate::cli) async fn found_elsewhere(client: &Client, name: &str, databas
     Some(format!(
         "Another authenticator has this user: add `--authenticator {id}`."
     ))
-}
-
-/// Warns if the authenticator admits certificates without a user, so that deleting one keeps nobody out.
-pub(super) async fn warn_if_user_is_optional(client: &Client, chain: &str, authenticator: &str) {
-    let request = GetAuthenticatorRequest {
-        chain: chain.to_owned(),
-        id: authenticator.to_owned(),
-    };
-    let settings = client
-        .authenticators()
-        .get(request)
-        .await
-        .ok()
-        .and_then(|found| found.into_inner().settings);
-    let is_optional = settings.is_some_and(|settings| settings.fields.get("require_user") == Some(&false.into()));
-    if is_optional {
-        warn(&["`require_user` is false, so the certificate can log in again: ban its name, or restore the user and disable it".to_owned()]);
-    }
 }

@@ -2,10 +2,9 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use portcullis_model::auth::{AuthenticatorKey, NoAuthenticator, OnFailure};
-use portcullis_server::admin::{AuthenticatorPatch, EffectiveChain, op};
+use portcullis_model::auth::{AuthenticatorKey, OnFailure};
+use portcullis_server::admin::{AuthenticatorPatch, Consequence, op};
 use portcullis_server::words;
-use portcullis_server::words::AuthenticatorClients;
 
 use super::backend_status::AuthenticatorDetails;
 use crate::form::FormData;
@@ -15,7 +14,7 @@ use crate::ui::page::DashboardPage;
 use crate::ui::{Button, Tone, banner, hidden, link};
 use crate::urls;
 use crate::urls::AuthenticatorInUrl;
-use crate::web::flash::Flash;
+use crate::web::flash::{Flash, plain_warning};
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
 
@@ -44,10 +43,13 @@ pub(crate) async fn set_enabled(
         _ => return Err(PageError::invalid_request("The field `enabled` must be true or false.")),
     };
     if !enabled && !input.has("sure") {
-        let cut_off = clients_of(&session, &authenticator).without_it();
-        let result = result_without(&session, &key);
-        if cut_off.is_some() || result.is_some() {
-            return Ok(confirm_disabling(&session, &key, name, cut_off, result));
+        let patch = AuthenticatorPatch {
+            enabled: Some(false),
+            ..AuthenticatorPatch::default()
+        };
+        let consequences = session.admin().preview_update(&call, patch)?;
+        if !consequences.is_empty() {
+            return Ok(confirm_disabling(&session, &key, name, &consequences));
         }
     }
     session.admin().set_authenticator_enabled(&call, enabled).await?;
@@ -66,39 +68,7 @@ pub(crate) async fn set_enabled(
         .redirect(&page.unwrap_or_else(|| page_of_sources(&session, &key.chain))))
 }
 
-/// Result of every login after disabling this authenticator. `None` if other authenticators remain, or none is enabled now.
-fn result_without(session: &Session, key: &AuthenticatorKey) -> Option<NoAuthenticator> {
-    let admin = session.admin();
-    if matches!(admin.effective_chain(&key.chain), EffectiveChain::Empty(_)) {
-        return None;
-    }
-    match admin.effective_chain_if_disabled(key) {
-        EffectiveChain::Empty(result) => Some(result),
-        EffectiveChain::Own | EffectiveChain::Global => None,
-    }
-}
-
-pub(crate) fn clients_of(session: &Session, authenticator: &AuthenticatorDetails) -> AuthenticatorClients {
-    let admin = session.admin();
-    let status = admin.authenticator_status(authenticator.key());
-    let total = status.map(|status| status.total).unwrap_or_default();
-    let is_rule_source = authenticator.is_rule_source();
-    AuthenticatorClients {
-        is_enabled: authenticator.view.record.enabled,
-        is_rule_source,
-        users: admin.count_users(authenticator.key()),
-        decisions: total.success + if is_rule_source { total.failed } else { 0 },
-    }
-}
-
-/// `result` is that of every login if no authenticator is left.
-fn confirm_disabling(
-    session: &Session,
-    key: &AuthenticatorKey,
-    name: &str,
-    cut_off: Option<String>,
-    result: Option<NoAuthenticator>,
-) -> Response {
+fn confirm_disabling(session: &Session, key: &AuthenticatorKey, name: &str, consequences: &[Consequence]) -> Response {
     let last_one = |result, setting| {
         let text = html! {
             strong { "Every client will be " (result) ". " }
@@ -106,14 +76,23 @@ fn confirm_disabling(
         };
         banner(Tone::Error, &text, None)
     };
-    let (warning, button) = match result {
-        Some(NoAuthenticator::Allow) => (last_one("allowed", "allow"), "Disable and allow every login"),
-        Some(NoAuthenticator::Deny) => (last_one("denied", "deny"), "Disable and deny every login"),
-        None => (html! {}, "Disable"),
-    };
+    let mut button = "Disable";
+    let mut banners = Vec::new();
+    for consequence in consequences.iter().rev() {
+        banners.push(match consequence {
+            Consequence::OpensChain(_) => {
+                button = "Disable and allow every login";
+                last_one("allowed", "allow")
+            }
+            Consequence::ClosesChain(_) => {
+                button = "Disable and deny every login";
+                last_one("denied", "deny")
+            }
+            other => banner(Tone::Warn, &html! { (plain_warning(&other.to_string())) }, None),
+        });
+    }
     let body = html! {
-        (warning)
-        @if let Some(cut_off) = cut_off { (banner(Tone::Warn, &html! { (cut_off) }, None)) }
+        @for banner in banners { (banner) }
         form.actions method="post" action=(urls::authenticator(key, "/enabled")) {
             (hidden("enabled", "false"))
             (hidden("sure", "true"))
@@ -151,7 +130,8 @@ pub(crate) async fn confirm_clearing_cache(
     session: Session,
     AuthenticatorInUrl(key): AuthenticatorInUrl,
 ) -> Result<Response, PageError> {
-    session.require(op::PurgeCache)?;
+    let call = session.call(op::PurgeCache, key.clone())?;
+    let counted = session.admin().preview_purge(&call).pop();
     let step = session.authenticator(&key)?;
     let title = format!("Clear the cache of {}?", step.name());
     let effect = if step.is_rule_source() {
@@ -160,7 +140,7 @@ pub(crate) async fn confirm_clearing_cache(
         "The clients that its tokens or its backend have admitted are cut off until they log in again."
     };
     let body = html! {
-        (banner(Tone::Warn, &html! { (clients_of(&session, &step).after_purge().unwrap_or_else(|| effect.to_owned())) }, None))
+        (banner(Tone::Warn, &html! { @if let Some(counted) = counted { (counted.to_string()) } @else { (effect) } }, None))
         form.actions method="post" action=(urls::authenticator(&key, "/purge")) {
             (Button::primary("Clear cache").disabled(session.why_disabled(op::PurgeCache))) (link(&urls::authenticator(&key, ""), "Cancel"))
         }

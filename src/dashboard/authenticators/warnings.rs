@@ -2,7 +2,6 @@
 
 use portcullis_model::auth::{AuthenticatorKey, OnFailure, RULES_MECHANISM};
 use portcullis_server::admin::{AuthenticatorDraft, ClusterView, EffectiveChain, NodeTest};
-use portcullis_server::words::AuthenticatorClients;
 
 use super::backend_status::AuthenticatorDetails;
 use super::settings_form::stored_draft;
@@ -58,13 +57,6 @@ pub(super) fn of_change(
         warnings.push(format!(
             "{users} will keep their hash until the next login. Only a stronger hash replaces it."
         ));
-    }
-    if is_changed("user_id_type") {
-        let clients = AuthenticatorClients {
-            users,
-            ..AuthenticatorClients::default()
-        };
-        warnings.extend(clients.with_other_id_type());
     }
     warnings
 }

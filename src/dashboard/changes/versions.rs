@@ -5,7 +5,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_client::pb::v1::{ChainPart, RestoreResponse};
 use portcullis_model::auth::UserOwner;
-use portcullis_server::admin::{Policy, WholeCluster, op};
+use portcullis_server::admin::{Consequence, Policy, WholeCluster, op};
 use portcullis_server::audit::Difference;
 use portcullis_server::words::changes::{
     describe, field_names, object_name, object_title, stored_detail, value_changes,
@@ -15,7 +15,6 @@ use portcullis_store::VersionedObject;
 use serde::Deserialize;
 
 use crate::authenticators::details::Tab;
-use crate::authenticators::switches::clients_of;
 use crate::form::FormData;
 use crate::logins::history::whole_chain;
 use crate::ui::navigation::Section;
@@ -23,7 +22,7 @@ use crate::ui::page::DashboardPage;
 use crate::ui::{Button, Tone, banner, format, hidden, link, table};
 use crate::urls;
 use crate::urls::AuthenticatorInUrl;
-use crate::web::flash::Flash;
+use crate::web::flash::{Flash, plain_warning};
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
 
@@ -182,27 +181,29 @@ pub(crate) async fn restore(
     let objects = session.admin().changed_objects(change);
     let object = query.choose(&objects).cloned().ok_or_else(PageError::no_such_page)?;
     session.require(restore_operation(&object))?;
-    if !input.has("sure")
-        && let Some(warning) = cut_off_by_restore(&session, &object, version)
-    {
-        let url = part_url(&format!("/changes/{change}/restore/{version}"), &object);
+    let url = part_url(&format!("/changes/{change}/restore/{version}"), &object);
+    let question = |consequences: &[Consequence]| {
+        if input.has("sure") || consequences.is_empty() {
+            return None;
+        }
         let body = html! {
-            (banner(Tone::Warn, &html! { (warning) }, None))
+            @for consequence in consequences { (banner(Tone::Warn, &html! { (plain_warning(&consequence.to_string())) }, None)) }
             form.actions method="post" action=(url) {
                 (hidden("sure", "true")) (Button::danger("Restore this version")) (link(&format!("/changes/{change}"), "Cancel"))
             }
         };
         let title = format!("Restore revision {version}?");
-        return Ok(
-            session.page(DashboardPage::new(Section::Changes, &title, body).breadcrumbs([("/changes", "Changes")]))
-        );
-    }
+        Some(session.page(DashboardPage::new(Section::Changes, &title, body).breadcrumbs([("/changes", "Changes")])))
+    };
     let (key, part) = match object {
         VersionedObject::Authenticator(key) => (key, ChainPart::Authenticator),
         VersionedObject::Order(chain) => (whole_chain(&chain), ChainPart::Order),
         VersionedObject::Rules(chain) => (whole_chain(&chain), ChainPart::Rules),
         VersionedObject::Settings => {
             let call = session.call(op::UpdateSettings, WholeCluster)?;
+            if let Some(page) = question(&session.admin().preview_old_settings(&call, version)?) {
+                return Ok(page);
+            }
             let restored = session.admin().restore_settings(&call, version).await?;
             return Ok(show_restored(version, &restored));
         }
@@ -213,37 +214,15 @@ pub(crate) async fn restore(
         }
     };
     let call = session.call(op::RestoreVersion, key)?;
+    if let Some(page) = question(&session.admin().preview_restore(&call, part, version)?) {
+        return Ok(page);
+    }
     let restored = session.admin().restore_version(&call, part, version).await?;
     Ok(show_restored(version, &restored))
 }
 
-/// Whom an old version of an authenticator would cut off.
-fn cut_off_by_restore(session: &Session, object: &VersionedObject, version: u64) -> Option<String> {
-    let VersionedObject::Authenticator(key) = object else {
-        return None;
-    };
-    let clients = clients_of(session, &session.authenticator(key).ok()?);
-    let newest = session
-        .admin()
-        .versions(object, Some(version))
-        .ok()?
-        .into_iter()
-        .next()?;
-    newest
-        .differences
-        .iter()
-        .find_map(|difference| match difference.field.trim_start_matches("settings.") {
-            "enabled" if difference.before == "false" => clients.without_it(),
-            "user_id_type" => clients.with_other_id_type(),
-            _ => None,
-        })
-}
-
 /// Redirects to the change that has restored a version.
 fn show_restored(version: u64, restored: &RestoreResponse) -> Response {
-    let mut flash = Flash::new(format!("Revision {version} is restored."));
-    for warning in &restored.warnings {
-        flash.add_warning(&words::capitalized(&warning.replace('`', "")));
-    }
+    let flash = Flash::new(format!("Revision {version} is restored.")).with_warnings(&restored.warnings);
     flash.redirect(&format!("/changes/{}", restored.revision))
 }

@@ -50,12 +50,14 @@ impl Deletion {
     fn of_key(session: &Session, id: &str) -> Result<Self, PageError> {
         let mut keys = session.admin().operators().into_iter();
         let key = keys.find(|key| key.id == id).ok_or_else(PageError::no_such_page)?;
+        let call = session.call(op::DeleteKey, WholeCluster)?;
+        let of_broker = session.admin().preview_key_deletion(&call, id).pop();
         Ok(Self {
             effects: html! {
                 "Programs that use the key " code { (id) } " (" (role_name(key.role)) ", created " (format::ago(session.now(), key.created_at))
                 ") are refused."
-                @if key.role == Role::Client { " A broker then can no longer check any login or topic of its clients." }
-                @if let Some(day) = key.last_used_at { " It was last used on " (format::day(day)) "." }
+                @if let Some(consequence) = of_broker { " " (consequence.to_string()) }
+                @else if let Some(day) = key.last_used_at { " It was last used on " (format::day(day)) "." }
             },
             keys: Vec::new(),
             url: urls::api_key(id, "/delete"),
@@ -100,11 +102,11 @@ impl Deletion {
     }
 
     /// Deletes if the password is right, and then shows the message.
-    async fn run(
+    async fn run<T>(
         &self,
         session: &Session,
         input: &FormData,
-        delete: impl Future<Output = Result<u64, AdminError>>,
+        delete: impl Future<Output = Result<T, AdminError>>,
         message: Flash,
     ) -> Response {
         if let Err(errors) = session.confirm(input.text("password")).await {

@@ -4,8 +4,7 @@ use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_model::auth::{RuleSet, RuleSetKind};
-use portcullis_server::admin::{AdminError, op};
-use portcullis_server::words::loses_rules;
+use portcullis_server::admin::{AdminError, Consequence, op};
 use portcullis_store::command::NewRuleSet;
 
 use super::members::{DatabaseChoice, MemberPage};
@@ -20,7 +19,7 @@ use crate::ui::page::DashboardPage;
 use crate::ui::{Button, Field, FormErrors, Tone, banner, format, hidden, link, menu, radio_buttons, text};
 use crate::urls;
 use crate::users::query::UserListQuery;
-use crate::web::flash::Flash;
+use crate::web::flash::{Flash, plain_warning};
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
 
@@ -66,23 +65,27 @@ pub(crate) async fn save(
     if errors.is_empty() && deletes && revision == 0 {
         errors = FormErrors::general("Enter at least one rule.");
     }
-    if errors.is_empty() && deletes && input.has("ask") {
-        return Ok(confirm_deletion(&session, &target, revision));
-    }
-
     if errors.is_empty() {
         let sets = vec![NewRuleSet {
             kind: target.kind(),
             name: target.name.clone(),
             acl,
         }];
+        if deletes && input.has("ask") {
+            let consequences = session.admin().preview_rule_sets(&call, &query.namespace, sets)?;
+            return Ok(confirm_deletion(&session, &target, revision, &consequences));
+        }
         errors = match session
             .admin()
             .set_rule_sets(&call, &query.namespace, sets, false)
             .await
         {
             Ok(_) if deletes => return Ok(Flash::new("Rules deleted.").redirect(&target.permissions_url())),
-            Ok(_) => return Ok(Flash::new("Rules saved.").redirect(&target.page_url())),
+            Ok(saved) => {
+                return Ok(Flash::new("Rules saved.")
+                    .with_warnings(&saved.warnings)
+                    .redirect(&target.page_url()));
+            }
             Err(AdminError::RevisionMismatch { actual, .. }) => {
                 revision = actual;
                 FormErrors::general("This name has other rules by now. Save again to replace them.")
@@ -104,13 +107,9 @@ fn subject(query: &RuleSetQuery) -> &str {
     }
 }
 
-fn confirm_deletion(session: &Session, query: &RuleSetQuery, revision: u64) -> Response {
-    let mut members = 0;
-    if query.kind() == RuleSetKind::Group {
-        members = super::members::count(session, query.chain().name(), &query.namespace, &query.name);
-    }
+fn confirm_deletion(session: &Session, query: &RuleSetQuery, revision: u64, consequences: &[Consequence]) -> Response {
     let effect = html! {
-        @if let Some(loss) = loses_rules(members) { strong { (loss) } " " }
+        @for loss in consequences { strong { (plain_warning(&loss.to_string())) } " " }
         "The later rules then decide for its clients, also about the topics that these rules deny."
     };
     let body = html! {

@@ -4,7 +4,7 @@ use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_model::auth::AclRule;
-use portcullis_server::admin::{AdminError, ChainName, ChainRulesPatch, op};
+use portcullis_server::admin::{AdminError, ChainName, ChainRulesPatch, Consequence, op};
 
 use crate::chains::steps::chain_picker;
 use crate::form::FormData;
@@ -141,7 +141,10 @@ pub(crate) async fn save(
         let call = call.if_revision(Some(revision));
         let updated = session.admin().update_chain_rules(&call, patch);
         errors = match updated.await {
-            Ok(_) => return Ok(Flash::new("Permissions saved.").redirect(&urls::permissions(chain))),
+            Ok(rules) => {
+                let flash = Flash::new("Permissions saved.").with_warnings(&Consequence::of_rules(chain, &rules));
+                return Ok(flash.redirect(&urls::permissions(chain)));
+            }
             Err(AdminError::RevisionMismatch { actual, .. }) => {
                 revision = actual;
                 FormErrors::general("Another editor has changed the rules. Save again to replace the changes.")

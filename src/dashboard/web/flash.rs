@@ -121,13 +121,13 @@ impl Flash {
     }
 }
 
-/// Gives a sentence of the server the titles of the built-in databases, and quotation marks in place of backticks.
+/// Gives a sentence of the server the titles of authenticators, and quotation marks in place of backticks.
 pub(crate) fn plain_warning(sentence: &str) -> String {
     let mut text = String::new();
     for (at, part) in words::capitalized(sentence).split('`').enumerate() {
         if at % 2 == 0 {
             text += part;
-        } else if part.ends_with(":built_in_database") {
+        } else if part.contains(':') && words::authenticator(part) != part {
             text += words::authenticator(part);
         } else {
             text += &format!("“{part}”");

@@ -213,7 +213,7 @@ fn kind_name(ban: &pb::Ban) -> &'static str {
 /// EMQX has no field `warnings`, so a usual ban does not get it.
 fn shown_with_warnings(added: &pb::AddBansResponse) -> Value {
     let mut ban = added.bans.first().map(shown).unwrap_or_default();
-    if !added.warnings.is_empty()
+    if added.is_doubtful
         && let Some(fields) = ban.as_object_mut()
     {
         fields.insert("warnings".to_owned(), json!(added.warnings));

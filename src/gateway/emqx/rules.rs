@@ -216,9 +216,10 @@ async fn write_all(call: &EmqxCall, acl: Vec<pb::AclRule>) -> EmqxResult {
         }),
         ..Default::default()
     };
-    AuthenticatorsClient::new(call.channel.clone())
+    let updated = AuthenticatorsClient::new(call.channel.clone())
         .update_rules(request)
         .await?;
+    call.warnings.add(&updated.get_ref().warnings);
     no_content()
 }
 
@@ -240,7 +241,8 @@ async fn write(call: &EmqxCall, new: Vec<pb::RuleSet>, existing: ExistingRules) 
             only_new: existing == ExistingRules::Refuse,
             ..Default::default()
         };
-        sets(call).set(request).await?;
+        let changed = sets(call).set(request).await?;
+        call.warnings.add(&changed.get_ref().warnings);
     }
     no_content()
 }

@@ -60,7 +60,8 @@ pub(super) async fn put(mut call: EmqxCall) -> EmqxResult {
         }),
         ..Default::default()
     };
-    client(&call).update_rules(request).await?;
+    let updated = client(&call).update_rules(request).await?;
+    call.warnings.add(&updated.get_ref().warnings);
 
     let mut warnings = Vec::new();
     if let Some(ignores_denials) = ignores_denials {

@@ -6,7 +6,7 @@ pub use portcullis_client::pb::v1::ban::Kind as BanKind;
 use portcullis_client::pb::v1::{self as pb, Claim, RemoveBansResponse};
 
 use portcullis_model::auth::{
-    AuthenticatorFeed as _, Ban, BanDoubt, ClientSelector, Feature, Timestamp, UserDirectory as _, parse_network,
+    AuthenticatorFeed as _, Ban, ClientSelector, Feature, Timestamp, UserDirectory as _, parse_network,
 };
 use portcullis_model::fields::Violation;
 use portcullis_model::text::non_empty;
@@ -18,6 +18,7 @@ use super::access::{Call, op};
 use super::error::AdminError;
 use super::handle::{Admin, WriteOptions, already_applied};
 use super::paging::{ListPage, name_before, page_size, token_after};
+use super::safeguards::Consequence;
 
 /// One request adds or removes at most this many bans.
 const MAX_CHANGED: usize = 1000;
@@ -32,6 +33,9 @@ pub struct AddedBans {
     /// The bans as they are stored.
     pub bans: Vec<Ban>,
     pub revision: u64,
+    pub warnings: Vec<String>,
+    /// A ban looks like a mistake.
+    pub is_doubtful: bool,
 }
 
 impl AddedBans {
@@ -127,19 +131,6 @@ impl Admin {
             .map_err(|error| AdminError::Internal(format!("cannot read the bans: {error}")))
     }
 
-    /// Doubts a ban in a namespace that does not exist. Call it before the ban is added, because a ban creates its namespace.
-    pub fn doubt_namespace(
-        &self,
-        call: &Call<op::ChangeBans>,
-        namespace: &str,
-    ) -> Result<Option<BanDoubt>, AdminError> {
-        let namespace = call.namespace(namespace)?;
-        if namespace.is_empty() || call.scope.namespace.is_some() || self.store.namespaces().contains_key(&namespace) {
-            return Ok(None);
-        }
-        Ok(Some(BanDoubt::UnknownNamespace))
-    }
-
     /// Whether a ban names a built-in user without a namespace, in a cluster with tenants. Their namesakes are other devices.
     pub fn names_own_user(&self, call: &Call<op::ChangeBans>, namespace: &str, subject: &ClientSelector) -> bool {
         let ClientSelector::Username(name) = subject else {
@@ -201,6 +192,8 @@ impl Admin {
             )));
         }
 
+        let subjects: Vec<_> = bans.iter().map(|ban| ban.subject.clone()).collect();
+        let consequences = self.preview_bans(call, &namespace, &subjects)?;
         let command = command::AddBans {
             namespace: namespace.clone(),
             bans: bans.clone(),
@@ -229,7 +222,17 @@ impl Admin {
             },
         };
         let bans = bans.into_iter().map(as_stored).collect();
-        Ok(AddedBans { bans, revision })
+        let mut warnings = Consequence::sentences(&consequences);
+        warnings.extend(self.warn_of_unknown_names(call, &namespace, &subjects));
+        let is_doubtful = consequences
+            .iter()
+            .any(|one| matches!(one, Consequence::DoubtfulBan(..)));
+        Ok(AddedBans {
+            bans,
+            revision,
+            warnings,
+            is_doubtful,
+        })
     }
 
     pub async fn remove_bans(
@@ -310,7 +313,7 @@ fn check_ban(ban: &NewBan, now: Timestamp) -> Result<(), Violation> {
     Ok(())
 }
 
-fn check_count(count: usize) -> Result<(), AdminError> {
+pub(super) fn check_count(count: usize) -> Result<(), AdminError> {
     if (1..=MAX_CHANGED).contains(&count) {
         Ok(())
     } else {

@@ -10,7 +10,15 @@ use super::error::AdminError;
 use super::handle::{Admin, WriteOptions};
 use super::operators::sign_in_settings::provider_change;
 use super::reads::chain_part;
+use super::safeguards::Consequence;
 use crate::cluster_settings::restoring_change;
+
+/// The write that brings an old version back.
+pub(super) struct PlannedRestore {
+    pub(super) command: Command,
+    options: WriteOptions,
+    warnings: Vec<String>,
+}
 
 impl Admin {
     /// Writes an old version of a part of a chain as a new one.
@@ -73,6 +81,23 @@ impl Admin {
         revision: u64,
     ) -> Result<RestoreResponse, AdminError> {
         self.ensure_linearizable().await?;
+        let PlannedRestore {
+            command,
+            options,
+            mut warnings,
+        } = self.plan_restore(options, object, revision)?;
+        warnings.extend(self.warnings_of(command.clone()));
+        let revision = self.write(&options, command).await?.revision;
+        warnings.extend(self.open_chain_warnings());
+        Ok(RestoreResponse { revision, warnings })
+    }
+
+    pub(super) fn plan_restore(
+        &self,
+        options: &WriteOptions,
+        object: VersionedObject,
+        revision: u64,
+    ) -> Result<PlannedRestore, AdminError> {
         let mut options = options.clone();
         let mut warnings = Vec::new();
         let content = if revision == 0 {
@@ -98,9 +123,11 @@ impl Admin {
                 ));
             }
         };
-        let revision = self.write(&options, command).await?.revision;
-        warnings.extend(self.open_chain_warnings());
-        Ok(RestoreResponse { revision, warnings })
+        Ok(PlannedRestore {
+            command,
+            options,
+            warnings,
+        })
     }
 
     fn restore_order(&self, chain: String, old: &[String]) -> Command {
@@ -120,6 +147,7 @@ impl Admin {
 
     fn restore_rules(&self, chain: String, old: ChainRules, warnings: &mut Vec<String>) -> Command {
         let present = self.store.chain_rules(&chain);
+        warnings.extend(Consequence::of_rules(&chain, &old));
         if old.shares_tenant_topics != present.shares_tenant_topics {
             let mode = if present.shares_tenant_topics {
                 "shared"

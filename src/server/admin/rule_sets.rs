@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use portcullis_client::pb::v1::SetRuleSetsResponse;
 use portcullis_model::auth::{KeyScope, RuleSet, RuleSetKey, RuleSetKind, UserDirectory as _, UserName, group_error};
 use portcullis_model::fields::Violation;
 use portcullis_model::rule_limits::check_rules;
@@ -114,12 +115,21 @@ impl Admin {
         namespace: &str,
         sets: Vec<NewRuleSet>,
         only_new: bool,
-    ) -> Result<u64, AdminError> {
+    ) -> Result<SetRuleSetsResponse, AdminError> {
         let namespace = call.namespace(namespace)?;
         AdminError::unless_empty(check_sets(call, &namespace, &sets))?;
         self.require_finalised("rules of groups, names and namespaces need")
             .await?;
         let chain = call.target.name();
+        let only_group = match sets.as_slice() {
+            [set] if set.kind == RuleSetKind::Group && !set.acl.is_empty() => Some(RuleSetKey {
+                chain: chain.to_owned(),
+                namespace: namespace.clone(),
+                kind: set.kind,
+                name: set.name.clone(),
+            }),
+            _ => None,
+        };
         let mut by_namespace = BTreeMap::<String, Vec<NewRuleSet>>::new();
         for set in sets {
             self.require_placeholders(&set.acl).await?;
@@ -137,6 +147,7 @@ impl Admin {
         }
 
         let mut revision = 0;
+        let mut warnings = Vec::new();
         for (part, (namespace, sets)) in by_namespace.into_iter().enumerate() {
             let command = command::SetRuleSets {
                 chain: chain.to_owned(),
@@ -144,12 +155,19 @@ impl Admin {
                 sets,
                 only_new,
             };
+            warnings.extend(self.warnings_of(command.clone()));
             revision = self
                 .write(&options_of_part(&call.options, part), command)
                 .await?
                 .revision;
         }
-        Ok(revision)
+        if let Some(group) = only_group {
+            warnings.extend(
+                self.empty_group_hint(&group)
+                    .or_else(|| self.quarantine_warning(&group)),
+            );
+        }
+        Ok(SetRuleSetsResponse { revision, warnings })
     }
 
     /// Where a set is written. A removal reaches each place at which any release can have stored the name.

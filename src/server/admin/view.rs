@@ -177,48 +177,6 @@ impl ClusterView {
         Ok(UserDenials { logins, topics })
     }
 
-    /// Whether a built-in user or a recently denied client has this name. Without a namespace, all count that the caller may see.
-    pub fn knows_name(&self, kind: NameKind, name: &str, namespace: &str) -> bool {
-        let tenant = self.caller.scope.namespace.as_deref();
-        let namespace = tenant.unwrap_or(namespace);
-        let is_named = |own_namespace: &str, username: &str, client_id: &str| {
-            let own_name = if kind == NameKind::Username {
-                username
-            } else {
-                client_id
-            };
-            own_name == name && (namespace.is_empty() || namespace == own_namespace)
-        };
-        let is_in_login = |login: &DeniedLogin| is_named(&login.namespace, &login.username, &login.client_id);
-        let is_in_topic =
-            |row: &ClusterTopicDenial| is_named(&row.denied.namespace, &row.denied.username, &row.denied.client_id);
-        let logins = self.admin.recent_denials.lock().find(tenant, is_in_login);
-        let topics = self.admin.recent_topics.lock().find(tenant, is_in_topic);
-        !logins.is_empty() || !topics.is_empty() || self.has_user_named(kind, name, namespace)
-    }
-
-    fn has_user_named(&self, kind: NameKind, name: &str, namespace: &str) -> bool {
-        let store = &self.admin.store;
-        let mut namespaces = vec![namespace.to_owned()];
-        if namespace.is_empty() {
-            namespaces.extend(store.namespaces().into_keys());
-        }
-        let views = self.admin.authenticators(Role::Viewer, "");
-        // A ban of a user name also stops a user that is looked up by its client ID.
-        let has_such_names = |view: &&AuthenticatorView| {
-            let source = store
-                .authenticator(&view.record.key)
-                .and_then(|record| user_source(&record));
-            source.is_some_and(|source| kind == NameKind::Username || source.id_type == kind)
-        };
-        views.iter().filter(has_such_names).any(|view| {
-            let key = &view.record.key;
-            let mut owners = namespaces.iter().map(|namespace| UserOwner::new(key, namespace));
-            self.user_of_login(&UserOwner::new(key, namespace), name).is_ok()
-                || owners.any(|owner| store.has_user(owner.chain(), owner.stored_id(), name))
-        })
-    }
-
     /// The view of the lowest role that has one, for parts of pages that are rendered once for all sessions.
     pub fn shared(admin: Admin) -> Self {
         let caller = Caller::account(String::new(), Role::Viewer);
@@ -230,7 +188,6 @@ impl ClusterView {
         check_new_chain(name: &str) -> Result<(), AdminError>;
         effective_chain(chain: &str) -> EffectiveChain;
         effective_chain_if_disabled(key: &AuthenticatorKey) -> EffectiveChain;
-        effective_chain_if_deleted(key: &AuthenticatorKey) -> EffectiveChain;
         chain_rules(chain: &str) -> Result<Arc<ChainRules>, AdminError>;
         chain_status(chain: &str) -> Vec<(AuthenticatorView, AuthenticatorStatus)>;
         authenticator_status(key: &AuthenticatorKey) -> Result<AuthenticatorStatus, AdminError>;

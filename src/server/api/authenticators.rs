@@ -18,8 +18,8 @@ use super::convert::{
 };
 use super::mask::UpdateMask;
 use crate::admin::{
-    Admin, AdminError, AuthenticatorDraft, AuthenticatorPatch, AuthenticatorView, ChainName, ChainRulesPatch, ListPage,
-    NodeResult, authenticator_key, chain_or_global, op,
+    Admin, AdminError, AuthenticatorDraft, AuthenticatorPatch, AuthenticatorView, ChainName, ChainRulesPatch,
+    Consequence, ListPage, NodeResult, authenticator_key, chain_or_global, op,
 };
 
 const UPDATABLE: [&str; 5] = ["settings", "precondition", "on_failure", "timeout", "enabled"];
@@ -271,7 +271,7 @@ pub(super) fn draft(sent: pb::Authenticator) -> AuthenticatorDraft {
     }
 }
 
-fn patch(sent: pb::Authenticator, paths: &[String]) -> AuthenticatorPatch {
+pub(super) fn patch(sent: pb::Authenticator, paths: &[String]) -> AuthenticatorPatch {
     let mut mask = UpdateMask::new(paths, &UPDATABLE);
     let timeout = sent.timeout.map(|timeout| duration_from(timeout, "timeout"));
     // A mask can select the value `UNSPECIFIED`, which means the default.
@@ -288,7 +288,7 @@ fn patch(sent: pb::Authenticator, paths: &[String]) -> AuthenticatorPatch {
     }
 }
 
-fn rules_patch(sent: pb::ChainRules, paths: &[String]) -> Result<ChainRulesPatch, AdminError> {
+pub(super) fn rules_patch(sent: pb::ChainRules, paths: &[String]) -> Result<ChainRulesPatch, AdminError> {
     let mut mask = UpdateMask::new(
         paths,
         &[
@@ -365,6 +365,7 @@ fn every_node(nodes: Vec<NodeResult<()>>) -> pb::EveryNodeResponse {
 fn rules_with_author(admin: &Admin, rules: &ChainRules, chain: String) -> pb::ChainRules {
     pb::ChainRules {
         updated_by_name: key_name(admin, &rules.updated_by),
+        warnings: Consequence::of_rules(&chain, rules),
         ..chain_rules(rules, chain)
     }
 }
@@ -383,6 +384,7 @@ pub(super) fn chain_rules(rules: &ChainRules, chain: String) -> pb::ChainRules {
         updated_at: known_timestamp(rules.updated_at),
         updated_by: rules.updated_by.clone(),
         updated_by_name: String::new(),
+        warnings: Vec::new(),
         deny_forgotten: rules.denies_forgotten.then_some(true),
         client_id_prefix: non_empty(rules.client_id_prefix.clone()),
         share_tenant_topics: rules.shares_tenant_topics.then_some(true),

@@ -47,13 +47,17 @@ impl Bans for Admin {
                 reason: ban.reason,
             })
         })?;
-        let namespace_doubt = self.doubt_namespace(&call, &request.namespace)?;
-        let AddedBans { bans, revision } = self
+        let AddedBans {
+            bans,
+            revision,
+            warnings,
+            is_doubtful,
+        } = self
             .add_bans_of_file(&call, &request.namespace, bans, request.only_new, request.file_of)
             .await?;
-        let warning = |ban: &Ban| Some(ban.subject.doubt().or(namespace_doubt)?.warning(&ban.subject));
         let response = pb::AddBansResponse {
-            warnings: bans.iter().filter_map(warning).collect(),
+            warnings,
+            is_doubtful,
             bans: bans.into_iter().map(|ban| message(self, ban)).collect(),
             revision,
         };
@@ -72,7 +76,10 @@ impl Bans for Admin {
 }
 
 /// Stops at the first violation, and names the position of its ban.
-fn read_each<T>(bans: Vec<pb::Ban>, read: impl Fn(pb::Ban) -> Result<T, Violation>) -> Result<Vec<T>, AdminError> {
+pub(super) fn read_each<T>(
+    bans: Vec<pb::Ban>,
+    read: impl Fn(pb::Ban) -> Result<T, Violation>,
+) -> Result<Vec<T>, AdminError> {
     let read = |(at, ban)| read(ban).map_err(|violation| violation.within(&format!("bans[{at}]")).into());
     bans.into_iter().enumerate().map(read).collect()
 }

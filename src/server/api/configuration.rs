@@ -6,7 +6,7 @@ use portcullis_model::fields::Violation;
 use tonic::Request;
 
 use super::convert::{RpcResult, required, with_caller};
-use super::{authenticators, cluster_settings, sign_in};
+use super::{authenticators, cluster_settings, preview, sign_in};
 use crate::admin::{
     Admin, AdminError, ChainRulesPatch, DeclaredChain, DeclaredState, DumpedChain, WholeCluster, chain_or_global, op,
 };
@@ -26,6 +26,15 @@ impl Configuration for Admin {
             sites: state.sites,
         };
         Ok(response.into())
+    }
+
+    async fn preview(&self, request: Request<pb::PreviewRequest>) -> RpcResult<pb::PreviewResponse> {
+        let (caller, request) = with_caller(request)?;
+        self.call(op::Preview, caller.clone(), ())?;
+        let change = required(request.change, "change").map_err(AdminError::from)?;
+        self.ensure_linearizable().await?;
+        let warnings = preview::warnings(self, caller, change)?;
+        Ok(pb::PreviewResponse { warnings }.into())
     }
 
     async fn apply(&self, request: Request<pb::ApplyRequest>) -> RpcResult<pb::ApplyResponse> {

@@ -20,6 +20,7 @@ mod nodes;
 mod operators;
 mod own_writes;
 mod pipeline;
+mod preview;
 mod revocations;
 mod rule_sets;
 mod server;

@@ -75,8 +75,7 @@ impl Operators for Admin {
             .call(op::DeleteKey, caller, WholeCluster)?
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
-        let revision = self.delete_operator(&call, &request.id).await?;
-        Ok(pb::DeleteOperatorResponse { revision }.into())
+        Ok(self.delete_operator(&call, &request.id).await?.into())
     }
 
     async fn list_accounts(&self, request: Request<pb::ListAccountsRequest>) -> RpcResult<pb::ListAccountsResponse> {

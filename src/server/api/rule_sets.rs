@@ -90,13 +90,9 @@ impl RuleSets for Admin {
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
         let sets = request.sets.into_iter().map(new_set).collect::<Result<Vec<_>, _>>()?;
-        let hint = self.empty_group_hint(&call, &request.namespace, &sets);
-        let response = pb::SetRuleSetsResponse {
-            warnings: hint.into_iter().collect(),
-            revision: self
-                .set_rule_sets(&call, &request.namespace, sets, request.only_new)
-                .await?,
-        };
+        let response = self
+            .set_rule_sets(&call, &request.namespace, sets, request.only_new)
+            .await?;
         Ok(response.into())
     }
 }

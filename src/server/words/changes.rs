@@ -36,6 +36,7 @@ const CALLS: &[(&str, &str)] = &[
         "submitted the permissions of a group or name",
     ),
     ("Configuration/Dump", "dumped the configuration"),
+    ("Configuration/Preview", "previewed a change"),
     ("Configuration/Apply", "submitted a configuration"),
     ("Sites/List|Sites/Get|Sites/GetCopy", "viewed sites"),
     (

@@ -2,16 +2,12 @@
 
 pub mod bulk;
 pub mod changes;
-mod cut_off;
-mod grammar;
 mod logins;
 mod receipts;
 mod rules;
 mod settings;
 mod sites;
 
-pub use self::cut_off::{AuthenticatorClients, loses_rules};
-pub use self::grammar::{capitalized, count, count_of};
 pub use self::logins::{
     MECHANISMS, MechanismWords, USER_EXPIRED, WEAK_HASH, authenticator, cause, mechanism, reason, reason_at,
     reason_of_step, verdict,
@@ -20,3 +16,4 @@ pub use self::receipts::{confirmed_nodes, receipt_remarks, silent_sites, sites_o
 pub use self::rules::{NO_RULE_MATCHES, RuleList, action, decided_by, denied_by, rule_name, without_rules};
 pub use self::settings::{field, with_labels};
 pub use self::sites::{site_scope, site_state, site_state_meaning, sites_by_state};
+pub use crate::admin::{capitalized, count, count_of};

@@ -3,7 +3,7 @@
 use pbjson_types::Timestamp;
 use portcullis_client::pb::v1::{Claim, Receipt};
 
-use super::grammar::{count, count_of};
+use super::{count, count_of};
 use crate::admin::ban_subject;
 
 const MAX_NAMED_SITES: usize = 3;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use portcullis_client::pb::v1::Site;
 use portcullis_client::pb::v1::site::State;
 
-use super::grammar::count;
+use super::count;
 
 const STATES: [State; 7] = [
     State::Expired,

@@ -1,6 +1,7 @@
 //! Crosses each way to close access with each interface and each kind of user. Then it tries the old credentials and the old topic.
 //! The response must have named whatever still works, and must have no warning if nothing does.
 
+mod consequences;
 mod device;
 mod interfaces;
 mod receipts;

@@ -120,7 +120,8 @@ impl ListService for BanFile {
             spare_namesakes: false,
             file_of: self.chain.clone(),
         };
-        client.bans().add(request).await?;
+        let added = client.bans().add(request).await?.into_inner();
+        warn(added.warnings.iter().take(MAX_SHOWN));
         Ok(())
     }
 }

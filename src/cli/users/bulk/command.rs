@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use pbjson_types::Timestamp;
 use portcullis_client::Client;
 use portcullis_client::pb::v1::batch_update_users_request::{Attribute, Edit, Group};
+use portcullis_client::pb::v1::preview_request::Change;
 use portcullis_client::pb::v1::{BatchDeleteUsersRequest, BatchUpdateUsersRequest};
 use portcullis_model::text::printable;
 use portcullis_server::admin::BATCH_USERS;
@@ -16,13 +17,13 @@ use serde::Serialize;
 use super::batches::{BATCH_TIMEOUT, Batches, too_old};
 use super::rotation;
 use super::rotation::RotationOptions;
+use crate::cli::confirmation::preview;
 use crate::cli::input::{can_ask, confirm};
 use crate::cli::options::{DatabaseOptions, GlobalOptions};
 use crate::cli::output::{note, warn};
 use crate::cli::receipt::Wait;
 use crate::cli::users::edit::{attribute, time};
 use crate::cli::users::name_lists::ListedName;
-use crate::cli::users::namesakes::warn_if_user_is_optional;
 use crate::cli::users::selection::UserFilter;
 
 const SHOWN_NAMES: usize = 3;
@@ -267,21 +268,24 @@ async fn delete(client: &Client, common: &CommonOptions, global: &GlobalOptions)
     let database = &common.database;
     let chosen = common.choose(client).await?;
     let names = chosen.names;
-    if common.shows_plan() {
-        warn_if_user_is_optional(client, &database.chain, database.authenticator_id()).await;
+    let request = |names: &[String], request_id: String| BatchDeleteUsersRequest {
+        chain: database.chain.clone(),
+        authenticator: database.authenticator.clone(),
+        namespace: String::new(),
+        user_ids: names.to_vec(),
+        request_id,
+    };
+    if common.shows_plan()
+        && let Some(first_batch) = names.chunks(BATCH_USERS).next()
+    {
+        warn(&preview(client, Change::DeleteUsers(request(first_batch, String::new()))).await?);
     }
     if !common.confirm(&BulkWords::of_deletion(names.len() as u64), &names, global)? {
         return Ok(ExitCode::SUCCESS);
     }
 
     let send = async |names: &[String], request_id: String| {
-        let request = BatchDeleteUsersRequest {
-            chain: database.chain.clone(),
-            authenticator: database.authenticator.clone(),
-            namespace: String::new(),
-            user_ids: names.to_vec(),
-            request_id,
-        };
+        let request = request(names, request_id);
         Ok(client.users().batch_delete(request).await?.into_inner().into())
     };
     let batches = Batches {

@@ -7,7 +7,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_model::auth::{BanDoubt, ClientSelector, NameKind, parse_network};
 use portcullis_model::fields::{Violation, parse_duration};
-use portcullis_server::admin::{AdminError, BanKind, Call, WholeCluster, ban_subject, op};
+use portcullis_server::admin::{AdminError, BanKind, Call, Consequence, WholeCluster, ban_subject, op};
 use portcullis_server::words;
 use portcullis_store::command::NewBan;
 
@@ -88,6 +88,7 @@ struct BanDraft {
     namespace: String,
     lifetime: Option<Duration>,
     doubt: Option<BanDoubt>,
+    has_unknown_name: bool,
     /// The name is that of a built-in user without a namespace, so the operator chooses whether tenants are banned too.
     names_own_user: bool,
     spares_tenants: bool,
@@ -102,11 +103,23 @@ impl BanDraft {
         let subject = BanInput::read(form).subject()?;
         let lifetime = form.filled("lifetime").map(parse_duration).transpose();
         let names_own_user = session.admin().names_own_user(call, &namespace, &subject);
+        let consequences = session
+            .admin()
+            .preview_bans(call, &namespace, std::slice::from_ref(&subject))?;
+        let knows = |kind, name| session.admin().knows_name(call, kind, name, &namespace);
         Ok(Self {
+            has_unknown_name: match &subject {
+                ClientSelector::Username(name) => !knows(NameKind::Username, name),
+                ClientSelector::ClientId(name) => !knows(NameKind::ClientId, name),
+                ClientSelector::Network(_) => false,
+            },
             names_own_user,
             spares_tenants: names_own_user && !form.has("all_namespaces"),
             lifetime: lifetime.map_err(|_| Violation::new("lifetime", "must be a duration such as `1h`"))?,
-            doubt: subject.doubt().or(session.admin().doubt_namespace(call, &namespace)?),
+            doubt: match consequences.first() {
+                Some(Consequence::DoubtfulBan(_, doubt)) => Some(*doubt),
+                _ => None,
+            },
             description: described(&subject, shown_namespace),
             subject,
             namespace,
@@ -119,15 +132,6 @@ impl BanDraft {
         }
         // A program that posts a ban has seen no sentence, and sends no such field.
         !form.has("shown") || form.text("shown") == self.description
-    }
-
-    fn has_unknown_name(&self, session: &Session) -> bool {
-        let knows = |kind, name| session.admin().knows_name(kind, name, &self.namespace);
-        match &self.subject {
-            ClientSelector::Username(name) => !knows(NameKind::Username, name),
-            ClientSelector::ClientId(name) => !knows(NameKind::ClientId, name),
-            ClientSelector::Network(_) => false,
-        }
     }
 }
 
@@ -301,7 +305,7 @@ fn decision(session: &Session, form: &FormData, draft: Option<&BanDraft>) -> Mar
             @if draft.names_own_user {
                 (checkbox(Field::new("all_namespaces", "Also ban this name for tenants"), !draft.spares_tenants))
             }
-            @if draft.has_unknown_name(session) {
+            @if draft.has_unknown_name {
                 (banner(Tone::Warn, &html! { (unknown) " Check its spelling." }, None))
             }
         }

@@ -108,6 +108,8 @@ operations! {
     DumpConfiguration ["Configuration/Dump"] on WholeCluster: AtLeast(Viewer), Read;
     // Cluster settings also need `UpdateSettings`, sign-in settings `UpdateSignIn`, and sites `ManageSites`.
     ApplyConfiguration ["Configuration/Apply"] on WholeCluster: AtLeast(Editor), Change;
+    // A preview also needs the operation of its change.
+    Preview ["Configuration/Preview"] on (): AtLeast(Editor), Read, in_namespaces;
 
     ListKeys ["Operators/List"] on WholeCluster: AtLeast(Admin), Sensitive;
     CreateKey ["Operators/Create"] on WholeCluster: AtLeast(Admin), Change;

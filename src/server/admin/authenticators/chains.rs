@@ -42,13 +42,6 @@ impl Admin {
         self.effective_chain_of(&all, &key.chain)
     }
 
-    /// Which authenticators would decide if this one was deleted. A chain ceases to exist with its last authenticator.
-    pub(crate) fn effective_chain_if_deleted(&self, key: &AuthenticatorKey) -> EffectiveChain {
-        let mut all = self.store.authenticators();
-        all.retain(|record| record.key != *key);
-        self.effective_chain_of(&all, &key.chain)
-    }
-
     fn effective_chain_of(&self, all: &[AuthenticatorRecord], chain: &str) -> EffectiveChain {
         effective_chain(all, chain, self.store.settings().no_authenticator)
     }

@@ -8,7 +8,7 @@ use portcullis_backends::{IN_NETWORK, ParsedSettings};
 use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, Feature, OnFailure, RULES_MECHANISM, default_id};
 use portcullis_model::fields::Violation;
 use portcullis_model::text::non_empty;
-use portcullis_store::{Role, command};
+use portcullis_store::{AuthenticatorChange, Role, command};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -121,9 +121,12 @@ impl Admin {
         self.check_precondition_version(&record.precondition)?;
         let chain = record.key.chain.clone();
         let command = command::CreateAuthenticator(Box::new(record));
+        let warnings = self.warnings_of(command.clone());
         let outcome = self.write(options, command).await?;
         self.warn_if_open(options, &chain);
-        self.authenticator_from_outcome(options, outcome, &settings)
+        let mut view = self.authenticator_from_outcome(options, outcome, &settings)?;
+        view.warnings.extend(warnings);
+        Ok(view)
     }
 
     /// Refuses a setting that a node of the previous release would not obey.
@@ -168,6 +171,14 @@ impl Admin {
         };
         let mut warnings = self.settings_warnings(&draft.settings, &draft.record);
         warnings.extend(draft.before.and_then(|before| draft.settings.weaker_passwords(&before)));
+        let change = AuthenticatorChange {
+            settings: Some(draft.record.settings),
+            ..AuthenticatorChange::default()
+        };
+        warnings.extend(self.warnings_of(command::UpdateAuthenticator {
+            key: draft.record.key,
+            change,
+        }));
         warnings
     }
 

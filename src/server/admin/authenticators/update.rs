@@ -35,6 +35,12 @@ pub struct AuthenticatorPatch {
     pub faults: Vec<Violation>,
 }
 
+impl AuthenticatorPatch {
+    pub(in crate::admin) fn change_of(self, before: &AuthenticatorRecord) -> Result<AuthenticatorChange, AdminError> {
+        Ok(check_patch(before, &ParsedSettings::stored(before), self)?.change)
+    }
+}
+
 /// A patch that can be stored.
 struct CheckedPatch {
     change: AuthenticatorChange,
@@ -85,19 +91,19 @@ impl Admin {
             key: before.key,
             change,
         };
+        let warnings = self.warnings_of(command.clone());
         let outcome = self.write(options, command).await?;
         self.warn_if_open(options, &key.chain);
         let mut view = self.authenticator_from_outcome(options, outcome, settings.as_ref().unwrap_or(&stored))?;
         view.warnings.extend(weaker_passwords);
+        view.warnings.extend(warnings);
         Ok(view)
     }
 
     /// Whether a patch is valid and leaves the authenticator as it is.
     pub fn is_unchanged_by(&self, call: &Call<op::UpdateAuthenticator>, patch: AuthenticatorPatch) -> bool {
-        self.authenticator_record(call.target()).is_ok_and(|before| {
-            let checked = check_patch(&before, &ParsedSettings::stored(&before), patch);
-            checked.is_ok_and(|checked| !changes(&before, &checked.change))
-        })
+        self.authenticator_record(call.target())
+            .is_ok_and(|before| patch.change_of(&before).is_ok_and(|change| !changes(&before, &change)))
     }
 
     /// Whether a change was made with this request id. The store must then compare the two requests.
@@ -159,7 +165,7 @@ impl Admin {
         Ok(views.collect())
     }
 
-    /// Deletes an authenticator and its users. It is no error if it does not exist. Warns if the chain now lets every client in.
+    /// Deletes an authenticator and its users. It is no error if it does not exist.
     pub async fn delete_authenticator(
         &self,
         call: &Call<op::DeleteAuthenticator>,
@@ -167,14 +173,17 @@ impl Admin {
         let options = &call.options;
         let key = call.target.clone();
         let chain = key.chain.clone();
-        let outcome = self.write(options, command::DeleteAuthenticator { key }).await?;
+        let command = command::DeleteAuthenticator { key };
+        let mut warnings = self.warnings_of(command.clone());
+        let outcome = self.write(options, command).await?;
+        warnings.extend(self.warn_if_open(options, &chain));
         let existed = outcome.reply.is_none_or(|deletion| deletion.existed);
         let users_deleted = outcome.reply.map_or(0, |deletion| deletion.users);
         Ok(DeleteAuthenticatorResponse {
             existed,
             users_deleted,
             revision: outcome.revision,
-            warnings: self.warn_if_open(options, &chain).into_iter().collect(),
+            warnings,
         })
     }
 }

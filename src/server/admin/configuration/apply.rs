@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use portcullis_client::pb::v1::planned_change::Action;
 use portcullis_client::pb::v1::{ApplyRequest, ApplyResponse, DeclaredRules, Site};
-use portcullis_model::auth::{AuthenticatorFeed as _, ClusterSettings, GLOBAL_CHAIN, NoAuthenticator};
+use portcullis_model::auth::{AuthenticatorFeed as _, ClusterSettings, GLOBAL_CHAIN};
 use portcullis_model::fields::{Violation, closest};
 use portcullis_store::command::{ConfigurationStep, DeclaredObject, MatchedObject};
 use portcullis_store::{Role, SettingsChange, VersionContent, VersionedObject, command};
@@ -14,9 +14,7 @@ use sha2::{Digest as _, Sha256};
 use super::plan::{ChangeStamp, ObjectChange, Plan, object_name};
 use crate::admin::differences::field_differences;
 use crate::admin::nodes::settings;
-use crate::admin::{
-    Admin, AdminError, AuthenticatorDraft, Call, ChainRulesPatch, EffectiveChain, SignInPatch, effective_chain, op,
-};
+use crate::admin::{Admin, AdminError, AuthenticatorDraft, Call, ChainRulesPatch, Consequence, SignInPatch, op};
 use crate::audit;
 
 /// Each authenticator has its settings checked, and that can take milliseconds.
@@ -157,7 +155,6 @@ impl Admin {
             ));
         }
 
-        let before = self.store.authenticators();
         let old_settings = self.store.settings();
         let mut warnings = Vec::new();
         let mut dumped_at = Some(state.revision).filter(|revision| *revision > 0);
@@ -179,10 +176,8 @@ impl Admin {
             matches: Vec::new(),
             violations: state.faults,
             warnings,
-            losses: Vec::new(),
-            after: before.clone(),
+            after: self.store.authenticators(),
         };
-        let when_empty = state.settings.no_authenticator.unwrap_or(old_settings.no_authenticator);
         plan.settings(&old_settings, state.settings.for_version(self.store.cluster_version()))?;
         let sign_in = plan.sign_in(state.sign_in);
         plan.checked("sign_in", sign_in)?;
@@ -201,20 +196,24 @@ impl Admin {
         plan.sites(&state.sites)?;
         AdminError::unless_empty(plan.violations)?;
 
-        names.extend(self.chains());
-        let open = EffectiveChain::Empty(NoAuthenticator::Allow);
-        let opens = |chain: &String| {
-            effective_chain(&before, chain, old_settings.no_authenticator) != open
-                && effective_chain(&plan.after, chain, when_empty) == open
-        };
+        let commands: Vec<_> = plan.steps.iter().map(|step| &step.command).collect();
+        let mut open_chains = Vec::new();
+        let mut losses = Vec::new();
+        for consequence in self.consequences_of(&commands) {
+            match consequence {
+                Consequence::OpensChain(chain) => open_chains.push(chain),
+                shown if shown.shows_in_state() => {}
+                loss => losses.push(loss.to_string()),
+            }
+        }
         let mut response = ApplyResponse {
-            open_chains: names.into_iter().filter(opens).collect(),
+            open_chains,
             changes: plan.changes,
             ..ApplyResponse::default()
         };
         response.plan = hex::encode(Sha256::digest(response.encode_to_vec()));
         response.warnings = plan.warnings;
-        response.losses = plan.losses;
+        response.losses = losses;
         Ok(FinishedPlan {
             response,
             steps: plan.steps,

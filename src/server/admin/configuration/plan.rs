@@ -53,7 +53,6 @@ pub(super) struct Plan<'a> {
     pub(super) matches: Vec<MatchedObject>,
     pub(super) violations: Vec<Violation>,
     pub(super) warnings: Vec<String>,
-    pub(super) losses: Vec<String>,
     /// The authenticators after the changes, in no order.
     pub(super) after: Vec<AuthenticatorRecord>,
 }

@@ -11,6 +11,7 @@ use portcullis_store::command::{DeclaredObject, NewRuleSet};
 use portcullis_store::{VersionedObject, command};
 
 use super::plan::{ChangeStamp, LastChange, ObjectChange, Plan, object_name, of_chain};
+use crate::admin::Consequence;
 use crate::admin::differences::{difference, rule_difference};
 use crate::admin::rule_sets::name_error;
 use crate::admin::rules::ChainRulesPatch;
@@ -48,8 +49,8 @@ impl Plan<'_> {
         }
         self.refuse(&path, violations);
         if allows_no_match {
-            let warning = format!("the clients of chain `{chain}` may use every topic that no rule denies");
-            self.warnings.push(warning);
+            self.warnings
+                .push(Consequence::OpensTopics(chain.to_owned()).to_string());
         }
         let planned = ObjectChange {
             action: Action::Update,
@@ -130,14 +131,6 @@ impl Plan<'_> {
             (group, namespace) => format!("group `{group}` in namespace `{namespace}`"),
         };
         let name = format!("rules of {owner}{}", of_chain(&key.chain));
-        if action == Action::Delete && key.kind == RuleSetKind::Group {
-            let members = self.admin.members_in_chain(&key.chain, &key.namespace, &key.name);
-            if members > 0 {
-                let noun = if members == 1 { "member" } else { "members" };
-                self.losses
-                    .push(format!("the {name} will stop applying to {members} {noun}"));
-            }
-        }
         let command = command::SetRuleSets {
             chain: key.chain,
             namespace: key.namespace,

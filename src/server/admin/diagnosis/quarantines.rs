@@ -29,6 +29,22 @@ impl Admin {
     }
 
     fn quarantine_finding(&self, group: &RuleSetKey) -> Option<Finding> {
+        let advice = self.quarantine_warning(group)?;
+        let mut found = format!("the group `{}` only denies, but not for all its members", group.name);
+        if !group.namespace.is_empty() {
+            found += &format!(" in the namespace `{}`", group.namespace);
+        }
+        Some(Finding::new(Severity::Warning, "rules", &group.chain, found, advice))
+    }
+
+    /// The first warning about the members of a group, if that group only denies.
+    pub(in crate::admin) fn quarantine_warning(&self, group: &RuleSetKey) -> Option<String> {
+        let set = self
+            .store
+            .rule_set(&group.chain, &group.namespace, group.kind, &group.name)?;
+        if set.acl.iter().any(AclRule::allows) {
+            return None;
+        }
         for record in self.store.authenticators() {
             let owner = UserOwner::new(&record.key, &group.namespace);
             if owner.chain() != group.chain || self.store.count_members(&owner, UserSet::Group(&group.name)) == 0 {
@@ -43,17 +59,7 @@ impl Admin {
             let members = self.store.users(&query).ok()?.users;
             let names = members.into_iter().map(|(key, _)| key.user_id).collect();
             if let Some(warning) = self.member_warnings(&Call::system(owner), names, &group.name).first() {
-                let mut found = format!("the group `{}` only denies, but not for all its members", group.name);
-                if !group.namespace.is_empty() {
-                    found += &format!(" in the namespace `{}`", group.namespace);
-                }
-                return Some(Finding::new(
-                    Severity::Warning,
-                    "rules",
-                    &group.chain,
-                    found,
-                    warning.as_str(),
-                ));
+                return Some(warning.clone());
             }
         }
         None

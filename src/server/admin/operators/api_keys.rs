@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use http::Extensions;
+use portcullis_client::pb::v1::DeleteOperatorResponse;
 use portcullis_cluster::net::{client_address, secret_digest};
 use portcullis_model::auth::{KeyScope, Timestamp, namespace_error};
 use portcullis_model::fields::Violation;
@@ -300,12 +301,18 @@ impl Admin {
     }
 
     /// Deletes an operator. Its API key stops working. Returns the revision.
-    pub async fn delete_operator(&self, call: &Call<op::DeleteKey>, id: &str) -> Result<u64, AdminError> {
+    pub async fn delete_operator(
+        &self,
+        call: &Call<op::DeleteKey>,
+        id: &str,
+    ) -> Result<DeleteOperatorResponse, AdminError> {
         if id.is_empty() {
             return Err(AdminError::invalid("id", "must not be empty"));
         }
         let command = command::DeleteOperator { id: id.into() };
-        Ok(self.write(&call.options, command).await?.revision)
+        let warnings = self.warnings_of(command.clone());
+        let revision = self.write(&call.options, command).await?.revision;
+        Ok(DeleteOperatorResponse { revision, warnings })
     }
 }
 

@@ -1,17 +1,24 @@
-//! Finds out where a change of users has less effect than it seems. Every interface passes these warnings on, and computes none.
+//! Finds out where a change has less effect than it seems, or more. Every interface passes these warnings on, and computes none.
 //!
 //! A change that closes access has a *claim*, such as "these users are refused". The write checks its claim, and returns each
 //! exception as a warning. A receipt checks the same claim again, with the same code.
 //!
 //! A *twin* is a user of the same name in another built-in database of the chain, such as the second user of `user create --scram`.
+//!
+//! All other changes have *consequences*, which follow from their commands. A preview returns them for a confirmation.
 
+mod bans;
 mod check;
 mod claims;
+mod configuration;
+mod consequence;
 mod gap;
 mod groups;
 mod passwords;
+mod previews;
 mod writes;
 
 pub(super) use self::check::UserCheck;
 pub(super) use self::claims::claim_for;
+pub use self::consequence::Consequence;
 pub(super) use self::writes::{UserWrite, fields_of};

@@ -271,6 +271,7 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- --- y1- yyy -yy" Change SetRuleSets => admin.set_rule_sets(call, "", Vec::new(), false).await;
         "--- y-- y-- yyy yyy" Read DumpConfiguration => admin.dump(call).await;
         "--- --- y-- yyy -yy" Change ApplyConfiguration => admin.apply_configuration(call, Default::default(), &Default::default()).await;
+        "--- --- yyy yyy -yy" Read Preview => done(call);
         "--- y-- y-- yyy yyy" Read ListBans => admin.list_bans(call, Default::default(), 0, "").await;
         "--- --- y-- yyy -yy" Change ChangeBans => admin.add_bans(call, "", Vec::new(), false).await;
         "yy- --- yy- yyy -yy" Unrecorded WatchRevocations => done(call);

@@ -1,8 +1,7 @@
 //! Counts the members of groups. A group with rules but without members often has a misspelt name.
 
-use portcullis_model::auth::{ANONYMOUS, AuthenticatorFeed as _, RuleSetKind, UserOwner};
+use portcullis_model::auth::{ANONYMOUS, AuthenticatorFeed as _, RuleSetKey, UserOwner};
 use portcullis_store::UserSet;
-use portcullis_store::command::NewRuleSet;
 
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
@@ -27,22 +26,10 @@ impl Admin {
             .sum()
     }
 
-    /// Returns a hint if `sets` gives rules to a single group that no built-in user is in, as far as this node knows.
-    pub fn empty_group_hint(
-        &self,
-        call: &Call<op::SetRuleSets>,
-        namespace: &str,
-        sets: &[NewRuleSet],
-    ) -> Option<String> {
-        let [set] = sets else {
-            return None;
-        };
-        if set.kind != RuleSetKind::Group || set.acl.is_empty() || set.name == ANONYMOUS {
-            return None;
-        }
-        let namespace = call.namespace(namespace).ok()?;
-        let group = &set.name;
-        if self.members_in_chain(call.target.name(), &namespace, group) > 0 {
+    /// Returns a hint if no built-in user is in the group, as far as this node knows.
+    pub(in crate::admin) fn empty_group_hint(&self, key: &RuleSetKey) -> Option<String> {
+        let group = &key.name;
+        if group == ANONYMOUS || self.members_in_chain(&key.chain, &key.namespace, group) > 0 {
             return None;
         }
         Some(format!(

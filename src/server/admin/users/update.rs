@@ -304,7 +304,7 @@ impl Admin {
     }
 }
 
-fn check_names(user_ids: &[String]) -> Result<(), AdminError> {
+pub(in crate::admin) fn check_names(user_ids: &[String]) -> Result<(), AdminError> {
     if user_ids.is_empty() || user_ids.len() > MAX_DELETED {
         let why = format!("must have 1 to {MAX_DELETED} names, not {}", user_ids.len());
         return Err(AdminError::invalid("user_ids", why));

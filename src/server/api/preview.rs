@@ -1,0 +1,73 @@
+//! `Configuration.Preview`: reads the request of a change, and returns its consequences.
+
+use portcullis_client::pb::v1::preview_request::Change;
+
+use super::authenticators::{draft, patch, rules_patch};
+use super::bans::read_each;
+use super::cluster_settings;
+use super::convert::{call_by_id, key_of, named_authenticator, named_database, required};
+use super::rule_sets::new_set;
+use crate::admin::{Admin, AdminError, Caller, ChainName, Consequence, WholeCluster, ban_subject, chain_or_global, op};
+
+pub(super) fn warnings(admin: &Admin, caller: Caller, change: Change) -> Result<Vec<String>, AdminError> {
+    let consequences = match change {
+        Change::CreateAuthenticator(request) => {
+            let call = admin.call(op::CreateAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
+            admin.preview_creation(&call, draft(required(request.authenticator, "authenticator")?))?
+        }
+        Change::UpdateAuthenticator(request) => {
+            let call = admin.call(op::UpdateAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
+            let sent = required(request.authenticator, "authenticator")?;
+            admin.preview_update(&call, patch(sent, &request.update_mask.unwrap_or_default().paths))?
+        }
+        Change::DeleteAuthenticator(request) => {
+            let call = call_by_id(admin, op::DeleteAuthenticator, caller, &request.chain, &request.id)?;
+            admin.preview_deletion(&call)
+        }
+        Change::PurgeCache(request) => {
+            let call = call_by_id(admin, op::PurgeCache, caller, &request.chain, &request.id)?;
+            admin.preview_purge(&call)
+        }
+        Change::Restore(request) => {
+            let key = named_authenticator(&request.chain, &request.id);
+            let call = admin.call(op::RestoreVersion, caller, key)?;
+            admin.preview_restore(&call, request.part(), request.revision)?
+        }
+        Change::UpdateRules(request) => {
+            let sent = required(request.rules, "rules")?;
+            let call = admin.call(op::UpdateRules, caller, ChainName(chain_or_global(&sent.chain)))?;
+            let paths = request.update_mask.unwrap_or_default().paths;
+            admin.preview_rules(&call, rules_patch(sent, &paths)?)
+        }
+        Change::SetRuleSets(request) => {
+            let call = admin.call(op::SetRuleSets, caller, ChainName(chain_or_global(&request.chain)))?;
+            let sets = request.sets.into_iter().map(new_set).collect::<Result<_, _>>()?;
+            admin.preview_rule_sets(&call, &request.namespace, sets)?
+        }
+        Change::UpdateSettings(request) => {
+            let call = admin.call(op::UpdateSettings, caller, WholeCluster)?;
+            let sent = required(request.settings, "settings")?;
+            let (change, violations) = cluster_settings::change(&sent, &request.update_mask);
+            AdminError::unless_empty(violations)?;
+            admin.preview_settings(&call, change)
+        }
+        Change::RestoreSettings(request) => {
+            let call = admin.call(op::UpdateSettings, caller, WholeCluster)?;
+            admin.preview_old_settings(&call, request.revision)?
+        }
+        Change::AddBans(request) => {
+            let call = admin.call(op::ChangeBans, caller, WholeCluster)?;
+            let subjects = read_each(request.bans, |ban| ban_subject(ban.kind(), &ban.value))?;
+            admin.preview_bans(&call, &request.namespace, &subjects)?
+        }
+        Change::DeleteOperator(request) => {
+            let call = admin.call(op::DeleteKey, caller, WholeCluster)?;
+            admin.preview_key_deletion(&call, &request.id)
+        }
+        Change::DeleteUsers(request) => {
+            let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
+            return admin.preview_user_deletion(&admin.call(op::DeleteUsers, caller, owner)?, &request.user_ids);
+        }
+    };
+    Ok(Consequence::sentences(&consequences))
+}
