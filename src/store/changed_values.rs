@@ -1,6 +1,6 @@
 //! The old and new values in the record of a change, for users and rule sets, which have no versions.
 
-use portcullis_model::auth::{Feature, GLOBAL_CHAIN, RuleSet, RuleSetKind, Timestamp, UserRecord};
+use portcullis_model::auth::{Feature, GLOBAL_CHAIN, RuleSet, RuleSetKind, Timestamp, UserChange, UserRecord};
 use serde::{Deserialize, Serialize};
 
 use super::command::{Command, SetRuleSets, UpdateUser};
@@ -143,30 +143,47 @@ impl ValueList {
         let Some(old) = tx.get_before::<UserRecord>(&key)? else {
             return Ok(());
         };
-        if let Some(disabled) = change.disabled {
+        // The pattern names every field, so that the compiler asks about a new one.
+        let UserChange {
+            disabled,
+            is_superuser,
+            password,
+            old_password,
+            groups,
+            client_id,
+            expires_at,
+            attributes,
+            acl,
+            last_login: _,
+            valid_from: _,
+            weaker_hash: _,
+            #[cfg(feature = "next-version")]
+                probe: _,
+        } = change;
+        if let Some(disabled) = disabled {
             self.compare("disabled", &old.disabled.to_string(), &disabled.to_string());
         }
-        if let Some(is_superuser) = change.is_superuser {
+        if let Some(is_superuser) = is_superuser {
             self.compare("is_superuser", &old.is_superuser.to_string(), &is_superuser.to_string());
         }
-        if change.password.is_some() {
+        if password.is_some() {
             self.add("password", "", "");
-        } else if change.old_password.is_some() && old.old_password_at(tx.at).is_some() {
+        } else if old_password.is_some() && old.old_password_at(tx.at).is_some() {
             self.add("overlap", "", "0s");
         }
-        if let Some(groups) = &change.groups {
+        if let Some(groups) = groups {
             self.compare("groups", &old.groups.join(", "), &groups.join(", "));
         }
-        if let Some(client_id) = &change.client_id {
+        if let Some(client_id) = client_id {
             self.compare("client_id", &old.client_id, client_id);
         }
-        if let Some(expires_at) = change.expires_at {
+        if let Some(expires_at) = *expires_at {
             self.compare(ChangedValue::EXPIRY, &millis(old.expires_at), &millis(expires_at));
         }
-        if change.attributes.as_ref().is_some_and(|new| *new != old.attributes) {
+        if attributes.as_ref().is_some_and(|new| *new != old.attributes) {
             self.add("attributes", "", "");
         }
-        if let Some(acl) = &change.acl {
+        if let Some(acl) = acl {
             for rule in ChangedValue::of_rules(&old.acl, acl) {
                 self.add(&rule.field, &rule.before, &rule.after);
             }

@@ -17,14 +17,33 @@ pub struct LiftedRestrictions {
 
 impl LiftedRestrictions {
     pub fn between(old: &UserRecord, new: &NewUser) -> Self {
+        // The pattern names every field, so that the compiler asks about a new one.
+        let UserRecord {
+            disabled,
+            expires_at,
+            client_id,
+            groups,
+            acl,
+            is_superuser,
+            password: _,
+            old_password: _,
+            attributes: _,
+            last_login: _,
+            valid_from: _,
+            weaker_hash: _,
+            revision: _,
+            updated_at: _,
+            #[cfg(feature = "next-version")]
+                probe: _,
+        } = old;
         let outlasts = |old_end| new.expires_at.is_none_or(|new_end| new_end > old_end);
         Self {
-            enabled: old.disabled && !new.disabled,
-            expiry_extended: old.expires_at.is_some_and(outlasts),
-            client_id_changed: !old.client_id.is_empty() && new.client_id != old.client_id,
-            group_removed: old.groups.iter().any(|group| !new.groups.contains(group)),
-            deny_rule_removed: loses_deny_rule(&old.acl, &new.acl),
-            made_superuser: new.is_superuser && !old.is_superuser,
+            enabled: *disabled && !new.disabled,
+            expiry_extended: expires_at.is_some_and(outlasts),
+            client_id_changed: !client_id.is_empty() && new.client_id != *client_id,
+            group_removed: groups.iter().any(|group| !new.groups.contains(group)),
+            deny_rule_removed: loses_deny_rule(acl, &new.acl),
+            made_superuser: new.is_superuser && !is_superuser,
         }
     }
 

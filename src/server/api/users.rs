@@ -190,7 +190,7 @@ impl Users for Admin {
         let (caller, request) = with_caller(request)?;
         let call = self.call(op::UnlockUser, caller, WholeCluster)?;
         let unlocked = self.unlock_user(&call, &request.namespace, &request.user_id).await?;
-        let lifted = lock(unlocked.lock);
+        let lifted = lock_message(unlocked.lock);
         let warnings = unlocked.warnings;
         Ok(pb::UnlockUserResponse { lifted, warnings }.into())
     }
@@ -247,39 +247,64 @@ fn database_of(user: Option<&pb::User>) -> UserOwner {
 }
 
 fn message(user: User) -> pb::User {
-    let owner = user.key.owner();
+    // The pattern names every field, so that the compiler asks about a new one.
+    let User {
+        key,
+        is_superuser,
+        disabled,
+        expires_at,
+        attributes,
+        acl,
+        client_id,
+        hash,
+        revision,
+        updated_at,
+        status,
+        ban,
+        lock,
+        groups,
+        old_password_until,
+        uses_old_password,
+        last_login,
+        certificate_sha256,
+        generated,
+        warnings,
+        claim,
+        has_weak_hash: _,
+    } = user;
+    let owner = key.owner();
     pb::User {
-        chain: user.key.chain,
+        chain: key.chain,
         authenticator: owner.authenticator_id().to_owned(),
         namespace: owner.namespace().to_owned(),
-        groups: user.groups,
-        old_password_until: user.old_password_until.map(timestamp),
-        last_login: user.last_login.map(timestamp),
-        uses_old_password: user.uses_old_password,
-        certificate_sha256: user.certificate_sha256.unwrap_or_default(),
-        generated: user.generated.map(|password| pb::GeneratedPassword {
+        groups,
+        old_password_until: old_password_until.map(timestamp),
+        last_login: last_login.map(timestamp),
+        uses_old_password,
+        certificate_sha256: certificate_sha256.unwrap_or_default(),
+        generated: generated.map(|password| pb::GeneratedPassword {
             password: String::from_utf8_lossy(password.expose()).into_owned(),
         }),
-        user_id: user.key.user_id,
-        is_superuser: user.is_superuser,
-        disabled: user.disabled,
-        expires_at: user.expires_at.map(timestamp),
-        attributes: user.attributes,
-        acl: user.acl.into_iter().map(Into::into).collect(),
+        user_id: key.user_id,
+        is_superuser,
+        disabled,
+        expires_at: expires_at.map(timestamp),
+        attributes,
+        acl: acl.into_iter().map(Into::into).collect(),
         applied_rules: None,
-        warnings: user.warnings,
-        claim: user.claim,
-        hash: user.hash,
-        revision: user.revision,
-        updated_at: known_timestamp(user.updated_at),
-        lock: lock(user.lock),
-        status: user.status.into(),
-        ban: user.ban.map(super::bans::without_author),
-        client_id: user.client_id,
+        warnings,
+        claim,
+        hash,
+        revision,
+        updated_at: known_timestamp(updated_at),
+        lock: lock_message(lock),
+        status: status.into(),
+        ban: ban.map(super::bans::without_author),
+        client_id,
     }
 }
 
-fn lock(lock: NameLock) -> Option<pb::UserLock> {
+fn lock_message(lock: NameLock) -> Option<pb::UserLock> {
     if lock.wrong_passwords == 0 {
         return None;
     }

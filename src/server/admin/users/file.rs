@@ -64,19 +64,6 @@ struct ExportColumns<'a> {
     last_login: Option<String>,
 }
 
-impl<'a> ExportColumns<'a> {
-    fn new(namespace: &'a str, record: &'a UserRecord) -> Self {
-        let old_hash = record.old_password.hash.as_ref().map(PasswordRecord::expose);
-        Self {
-            namespace: non_empty(namespace),
-            groups: &record.groups,
-            old_hash,
-            overlap_end: old_hash.map(|_| time(record.old_password.until)),
-            last_login: record.last_login.time().map(time),
-        }
-    }
-}
-
 /// A file that is written piece by piece: the head, the users, the foot.
 pub(crate) struct UserFile {
     format: ImportFormat,
@@ -118,14 +105,33 @@ impl UserFile {
         record: &UserRecord,
     ) -> Result<(), AdminError> {
         let UserName { namespace, user_id } = user_name;
-        let password = record.password.expose();
+        // The pattern names every field, so that the compiler asks about a new one.
+        let UserRecord {
+            password,
+            is_superuser,
+            disabled,
+            expires_at,
+            attributes,
+            acl,
+            client_id,
+            groups,
+            old_password,
+            last_login,
+            valid_from: _,
+            weaker_hash: _,
+            revision: _,
+            updated_at: _,
+            #[cfg(feature = "next-version")]
+                probe: _,
+        } = record;
+        let password = password.expose();
         let is_csv = self.format == ImportFormat::Csv;
         let name = if is_csv {
             as_spreadsheet_text(user_id)
         } else {
             user_id.into()
         };
-        let client_id = match record.client_id.as_str() {
+        let client_id = match client_id.as_str() {
             "" => None,
             id if is_csv => Some(escaped_client_id(id)),
             id => Some(id.into()),
@@ -135,13 +141,13 @@ impl UserFile {
             password_hash: None,
             salt: None,
             password: None,
-            is_superuser: record.is_superuser,
-            disabled: record.disabled,
-            expires_at: record.expires_at.map(time),
-            attributes: &record.attributes,
-            acl: rules_to_json(&record.acl),
+            is_superuser: *is_superuser,
+            disabled: *disabled,
+            expires_at: expires_at.map(time),
+            attributes,
+            acl: rules_to_json(acl),
             client_id,
-            groups: self.is_template.then_some(&record.groups),
+            groups: self.is_template.then_some(groups),
             export_only: None,
         };
         match self.password_type {
@@ -150,7 +156,14 @@ impl UserFile {
                 user.password_hash = Some(password);
                 user.salt = Some(if name == user_id { "" } else { ESCAPED_NAME });
                 if !self.is_template {
-                    user.export_only = Some(ExportColumns::new(namespace, record));
+                    let old_hash = old_password.hash.as_ref().map(PasswordRecord::expose);
+                    user.export_only = Some(ExportColumns {
+                        namespace: non_empty(namespace),
+                        groups,
+                        old_hash,
+                        overlap_end: old_hash.map(|_| time(old_password.until)),
+                        last_login: last_login.time().map(time),
+                    });
                 }
             }
         }

@@ -61,28 +61,46 @@ pub struct User {
 impl User {
     /// [`StatusReader`] adds the status, the ban and the lock.
     pub(super) fn new(key: UserKey, record: &UserRecord, now: Timestamp) -> Self {
-        let algorithm = portcullis_hash::algorithm_name(record.password.expose());
+        // The pattern names every field, so that the compiler asks about a new one.
+        let UserRecord {
+            password,
+            is_superuser,
+            disabled,
+            expires_at,
+            attributes,
+            acl,
+            client_id,
+            groups,
+            old_password,
+            last_login,
+            revision,
+            updated_at,
+            valid_from: _,
+            weaker_hash: _,
+            #[cfg(feature = "next-version")]
+                probe: _,
+        } = record;
+        let algorithm = portcullis_hash::algorithm_name(password.expose());
         Self {
             key,
-            is_superuser: record.is_superuser,
-            disabled: record.disabled,
-            expires_at: record.expires_at,
-            attributes: record.attributes.clone(),
-            acl: record.acl.clone(),
-            client_id: record.client_id.clone(),
+            is_superuser: *is_superuser,
+            disabled: *disabled,
+            expires_at: *expires_at,
+            attributes: attributes.clone(),
+            acl: acl.clone(),
+            client_id: client_id.clone(),
             hash: algorithm.to_owned(),
-            has_weak_hash: FAST_HASHES.contains(&algorithm)
-                || portcullis_hash::weakness(record.password.expose()).is_some(),
-            revision: record.revision,
-            updated_at: record.updated_at,
+            has_weak_hash: FAST_HASHES.contains(&algorithm) || portcullis_hash::weakness(password.expose()).is_some(),
+            revision: *revision,
+            updated_at: *updated_at,
             status: UserStatus::Unspecified,
             ban: None,
             lock: NameLock::default(),
-            groups: record.groups.clone(),
-            old_password_until: record.old_password_at(now).map(|_| record.old_password.until),
+            groups: groups.clone(),
+            old_password_until: record.old_password_at(now).map(|_| old_password.until),
             uses_old_password: record.uses_old_password(now),
-            last_login: record.last_login.time(),
-            certificate_sha256: portcullis_hash::pinned_certificate(record.password.expose()).map(str::to_owned),
+            last_login: last_login.time(),
+            certificate_sha256: portcullis_hash::pinned_certificate(password.expose()).map(str::to_owned),
             generated: None,
             warnings: Vec::new(),
             claim: None,
