@@ -279,7 +279,8 @@ async fn a_retried_change_is_applied_once(cluster: &Cluster) -> Result<()> {
         .delete(deletion)
         .await?
         .into_inner();
-    assert_eq!(second, first);
+    assert_eq!((second.existed, second.users_deleted), (true, 1));
+    assert_eq!(second.revision, first.revision);
     wait_for_chain(cluster, "first b").await?;
     Ok(())
 }

@@ -221,9 +221,10 @@ impl Admin {
                 files_of: Vec::new(),
             },
         };
-        let bans = bans.into_iter().map(as_stored).collect();
+        let bans: Vec<_> = bans.into_iter().map(as_stored).collect();
         let mut warnings = Consequence::sentences(&consequences);
         warnings.extend(self.warn_of_unknown_names(call, &namespace, &subjects));
+        warnings.extend(bans.iter().filter_map(|ban| Some(self.spared_user(ban)?.to_string())));
         let is_doubtful = consequences
             .iter()
             .any(|one| matches!(one, Consequence::DoubtfulBan(..)));

@@ -37,7 +37,14 @@ pub(super) async fn user_pages_escape_names(test: &mut BrowserTest) -> Result<()
         wait_for_exact_text(browser, "h1", name).await?;
         browser.click_by_prefix("DisclosureTriangle", "More about").await?;
         browser.click_button("Delete").await?;
-        wait_for_message(browser, &format!("{name} is deleted. 1 of 1 node refuses")).await?;
+        wait_for_message(
+            browser,
+            &format!(
+                "{name} is deleted. 1 of 1 node refuses {} in Built-in database.",
+                name.replace("`b`", "“b”")
+            ),
+        )
+        .await?;
         ensure!(get_user(&client, name).await.is_err(), "{name:?} was not deleted");
         browser.click_button("Undo").await?;
         wait_for_message(browser, &format!("{name} is restored.")).await?;

@@ -44,6 +44,17 @@ user update m --add-group quarantine --first --wait => 4 rules of its user name
 user bulk disable --group meters --yes --wait --names - <<< m|M2||pair,| => 4 in line 2, 4
 user bulk disable --yes -o json --names - <<< m|M2 => 0 unknownLines
 user bulk disable --yes --names - <<< "Serial"|"m" => 1 without quotes
+user create r --password-stdin <<< first
+user rotate r --overlap 1h --password-stdin <<< first => 0 does not differ
+user rotate r --overlap 1h --generate --keep old
+user update r --wait --password-stdin <<< first => 4 does not differ
+rules set --client-id other 'allow all acme/1'
+user update r --group quarantine --wait => 4 can choose a client ID
+user update r --group quarantine --client-id own --wait
+ban add --username acme:m --no-tenants --wait => 4 leaves out tenants
+ban remove --username acme:m
+user create acme:m --authenticator certificate
+user disable acme:m --wait => 4 in `certificate`
 user delete pair nobody --yes => 0 scram:built_in_database"#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,11 +2,11 @@
 
 use portcullis_backends::user_source;
 use portcullis_client::pb::v1::UserWarning;
-use portcullis_model::auth::{AuthenticatorFeed as _, BanDoubt, ClientSelector, DeniedLogin, NameKind, UserOwner};
+use portcullis_model::auth::{AuthenticatorFeed as _, Ban, BanDoubt, ClientSelector, DeniedLogin, NameKind, UserOwner};
 
 use super::Consequence;
 use crate::admin::bans::check_count;
-use crate::admin::{Admin, AdminError, Call, ClusterTopicDenial, op};
+use crate::admin::{Admin, AdminError, Call, ClusterTopicDenial, UserStatus, op};
 
 /// A name is looked up in every namespace, so a request has only its first ones checked.
 const MAX_CHECKED_NAMES: usize = 20;
@@ -47,6 +47,23 @@ impl Admin {
             }
         }
         Ok(found)
+    }
+
+    /// A warning if a ban spares tenants, although a login reads its name as that of a tenant's user.
+    pub(in crate::admin) fn spared_user(&self, ban: &Ban) -> Option<UserWarning> {
+        let ClientSelector::Username(name) = &ban.subject else {
+            return None;
+        };
+        if !ban.spares_tenants {
+            return None;
+        }
+        let key = self.claimed_user_in(None, "", name)?;
+        let user = self.local_user(&key.owner(), &key.user_id).ok()?;
+        matches!(user.status, UserStatus::Active | UserStatus::Locked).then(|| UserWarning {
+            text: "the ban leaves out tenants, so the tenant's user of this name can still log in.".to_owned(),
+            users: 1,
+            examples: vec![ban.subject.visible()],
+        })
     }
 
     /// A backend or a token can know any name, so this warning needs no confirmation.

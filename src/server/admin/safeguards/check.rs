@@ -8,7 +8,7 @@ use portcullis_client::pb::v1::UserWarning;
 use portcullis_hash::saslprep;
 use portcullis_model::auth::{
     AclRule, AuthenticatorFeed as _, KeyScope, NoAuthenticator, Timestamp, UserDirectory as _, UserKey, UserKind,
-    UserOwner, UserRecord, UserSource,
+    UserName, UserOwner, UserRecord, UserSource,
 };
 use portcullis_model::text::first_chars;
 
@@ -29,6 +29,8 @@ pub(in crate::admin) struct UserCheck<'a> {
     others: Vec<OtherDatabase<'a>>,
     /// The rules of groups, by namespace and name.
     pub(super) known_groups: HashMap<[String; 2], Arc<[AclRule]>>,
+    /// The rules of client IDs, by namespace.
+    pub(super) client_id_rules: HashMap<String, Vec<AclRule>>,
     pub(super) groups_without_rules: HashSet<String>,
     found: Vec<UserWarning>,
 }
@@ -74,6 +76,7 @@ impl<'a> UserCheck<'a> {
             reader: StatusReader::new(admin, owner),
             others,
             known_groups: HashMap::new(),
+            client_id_rules: HashMap::new(),
             groups_without_rules: HashSet::new(),
             found: Vec::new(),
         }
@@ -122,6 +125,15 @@ impl<'a> UserCheck<'a> {
         can_log_in(&self.reader, key, record)
     }
 
+    /// The name with which a client finds this user, unless its broker must name the namespace.
+    fn login_name(&self, user: &UserKey) -> Option<String> {
+        let user_id = &user.user_id;
+        match user.owner().namespace() {
+            "" => Some(user_id.clone()),
+            namespace => Some(UserName { namespace, user_id }.whole(self.source.separator?)),
+        }
+    }
+
     /// The twins that can log in now.
     pub(super) fn twins(&self, user: &UserKey) -> Vec<Twin> {
         let mut twins = Vec::new();
@@ -132,6 +144,16 @@ impl<'a> UserCheck<'a> {
                 && let Ok(prepared) = saslprep(&user.user_id)
             {
                 key.user_id = prepared.into_owned();
+            }
+            // Two databases can read a name such as `acme:bob` differently.
+            if source.separator != self.source.separator
+                && self.admin.user_record(&key).is_none()
+                && let Some(sent) = self.login_name(user)
+            {
+                key = self
+                    .admin
+                    .claimed_user(owner, &sent)
+                    .unwrap_or_else(|| owner.user(&sent));
             }
             if let Some(record) = self.admin.user_record(&key)
                 && can_log_in(reader, &key, &record)

@@ -57,6 +57,9 @@ impl Admin {
             self.require_also(call, op::ListBans)?;
             let subject = ban_subject(ban.kind(), &ban.value)?;
             let stored = self.store.ban(&call.namespace(&ban.namespace)?, &subject);
+            if let Some(exception) = stored.as_ref().and_then(|stored| self.spared_user(stored)) {
+                exception.add_to(&mut exceptions);
+            }
             if !stored.is_some_and(|stored| stored.is_active(self.clock.now())) {
                 let exception = UserWarning {
                     text: "the ban was lifted or has ended. Add it again with a new request ID.".to_owned(),

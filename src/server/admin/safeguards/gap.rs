@@ -52,6 +52,7 @@ pub(super) enum Override {
     OwnRules,
     RuleSource,
     NameRules,
+    AnyClientId,
     EarlierGroup(String),
 }
 
@@ -118,6 +119,10 @@ impl Override {
             Self::NameRules => write!(
                 f,
                 "the rules of its user name or client ID come first, and allow topics that `{group}` denies."
+            ),
+            Self::AnyClientId => write!(
+                f,
+                "the device can choose a client ID whose rules allow topics that `{group}` denies. Give the user a client ID."
             ),
             Self::EarlierGroup(earlier) => write!(
                 f,

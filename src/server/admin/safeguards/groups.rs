@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use portcullis_client::pb::v1::{Claim, UserWarning};
 use portcullis_model::auth::{
-    AclRule, NameKind, RuleSetKind, SourcePlace, UserKey, UserName, UserOwner, UserRecord, UserSource,
+    AclRule, NameKind, RuleSetKey, RuleSetKind, SourcePlace, UserKey, UserName, UserOwner, UserRecord, UserSource,
 };
 
 use super::check::UserCheck;
@@ -15,6 +15,8 @@ use crate::admin::{Admin, Call, ChainName, Target as _, op};
 const MAX_NAMED_GROUPS: usize = 5;
 /// An import can have a group for each row.
 const MAX_CACHED_GROUPS: usize = 1000;
+/// The rules of this many client IDs stand for those of all.
+const READ_CLIENT_IDS: usize = 100;
 
 impl Admin {
     /// Where a group has no effect on these stored members.
@@ -110,9 +112,30 @@ impl UserCheck<'_> {
         if !chains.skips_stored_rules(&key.chain) && overrides(&self.rules_of_names(key, user, source)) {
             return Some(Override::NameRules);
         }
+        let chooses_client_id =
+            user.client_id.is_empty() && source.id_type == NameKind::Username && !source.client_id_is_username;
+        if chooses_client_id && !chains.skips_stored_rules(&key.chain) && overrides(self.rules_of_client_ids(&owner)) {
+            return Some(Override::AnyClientId);
+        }
         let sources = chains.source_steps(&key.chain, "", "");
         let has_earlier_source = sources.iter().any(|step| step.link.place == SourcePlace::First);
         has_earlier_source.then_some(Override::RuleSource)
+    }
+
+    fn rules_of_client_ids(&mut self, owner: &UserOwner) -> &[AclRule] {
+        let read = || {
+            let first = RuleSetKey {
+                chain: owner.chain().to_owned(),
+                namespace: owner.namespace().to_owned(),
+                kind: RuleSetKind::ClientId,
+                name: String::new(),
+            };
+            let sets = self.admin.store.rule_sets(&first, READ_CLIENT_IDS).sets;
+            sets.into_iter().flat_map(|(_, set)| set.acl).collect()
+        };
+        self.client_id_rules
+            .entry(owner.namespace().to_owned())
+            .or_insert_with(read)
     }
 
     /// The rules for the names of a user. A device without a tied client ID most often uses its user name as one.

@@ -1,7 +1,7 @@
 //! What only a write can know about a password, because it has the plain text.
 
-use portcullis_hash::{ScramRecord, StoredHash};
-use portcullis_model::auth::{PasswordRecord, Secret, UserKey};
+use portcullis_hash::{ScramRecord, StoredHash, pinned_certificate};
+use portcullis_model::auth::{PasswordRecord, Secret, UserKey, UserRecord};
 use portcullis_model::text::is_unfilled;
 
 use super::check::UserCheck;
@@ -13,8 +13,29 @@ pub(super) fn is_placeholder(password: &Secret) -> bool {
 }
 
 impl Admin {
+    /// Whether the new credential admits a client with one that has worked before. `password` is the new one in plain text.
+    pub(super) async fn keeps_credential(
+        &self,
+        before: &UserRecord,
+        after: &UserRecord,
+        password: Option<&Secret>,
+    ) -> bool {
+        let mut replaced = vec![&before.password];
+        replaced.extend(before.old_password_at(self.clock.now()));
+        let Some(password) = password else {
+            let admits_any_certificate = pinned_certificate(after.password.expose()) == Some("");
+            return admits_any_certificate || replaced.contains(&&after.password);
+        };
+        for hash in replaced {
+            if self.is_hash_of(hash, password).await {
+                return true;
+            }
+        }
+        false
+    }
+
     /// A hash that this node cannot verify counts as that of another password.
-    pub(super) async fn is_hash_of(&self, hash: &PasswordRecord, password: &Secret) -> bool {
+    async fn is_hash_of(&self, hash: &PasswordRecord, password: &Secret) -> bool {
         if let Ok(keys) = ScramRecord::parse(hash.expose()) {
             let derived = self.hasher.hash_like(keys, password.expose()).await;
             return derived.is_ok_and(|derived| derived == hash.expose());

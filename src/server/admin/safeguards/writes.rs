@@ -2,7 +2,6 @@
 
 use portcullis_client::pb::timestamp;
 use portcullis_client::pb::v1::{Claim, UserWarning};
-use portcullis_hash::pinned_certificate;
 use portcullis_model::auth::{
     AclRule, KeyScope, NewUser, Secret, StatedFields, Timestamp, UserChange, UserField, UserKey, UserRecord,
 };
@@ -105,14 +104,15 @@ impl Admin {
         let mut claim = check.claim_of(write);
         // A retry finds its own password stored, and writes no new revision.
         let replaced = write.before.filter(|before| before.revision < user.revision);
-        if claim.new_password
+        if write.replaces_password()
             && let Some(replaced) = replaced
+            && self.keeps_credential(replaced, write.wanted, password).await
         {
-            let new = &write.wanted.password;
-            claim.has_same_password = match password {
-                Some(password) => self.is_hash_of(&replaced.password, password).await,
-                None => *new == replaced.password || pinned_certificate(new.expose()) == Some(""),
-            };
+            // A rotation with an overlap has no claim.
+            claim.has_same_password = claim.new_password;
+            if !claim.new_password {
+                check.add(key, &Gap::SamePassword);
+            }
         }
         if let Some(password) = password {
             claim.twins_have_password = claim.new_password && check.twins_have(key, password).await;
