@@ -236,7 +236,10 @@ async fn an_update_with_an_old_revision_is_refused(cluster: &Cluster) -> Result<
             (Code::Aborted, "REVISION_MISMATCH")
         );
     }
-    assert_eq!(get_authenticator(&two, BUILT_IN).await?, off);
+    // Only the response to the change says whom it has cut off.
+    let mut stored = get_authenticator(&two, BUILT_IN).await?;
+    stored.warnings.clone_from(&off.warnings);
+    assert_eq!(stored, off);
     Ok(())
 }
 
