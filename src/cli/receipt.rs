@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use portcullis_client::pb::v1::{Claim, GetReceiptRequest, Receipt, User, UserWarning};
+use portcullis_client::pb::v1::{Claim, GetReceiptRequest, PreviewRequest, Receipt, User, UserWarning};
 use portcullis_model::text::printable;
 use portcullis_server::words::{confirmed_nodes, receipt_remarks, silent_sites, sites_of_receipt};
 use serde::Serialize;
@@ -81,7 +81,7 @@ impl Wait {
         let exceptions = UserWarning::sentences(&receipt.exceptions);
         warn(change.warnings.iter().filter(|warning| !exceptions.contains(warning)));
         warn(&exceptions);
-        if !change.claims.is_empty() && !receipt.checked {
+        if !receipt.checked && (!change.claims.is_empty() || lacks_safeguards(global).await) {
             warn(&["this node is too old to check that the access is closed".to_owned()]);
         }
         let both = WithReceipt {
@@ -97,6 +97,15 @@ impl Wait {
             ExitCode::from(UNCONFIRMED)
         })
     }
+}
+
+/// A node before release 0.5.0 returns no claim, even if the change closes access. Such a node also lacks `Preview`.
+async fn lacks_safeguards(global: &GlobalOptions) -> bool {
+    let Ok(client) = global.connect().await else {
+        return false;
+    };
+    let response = client.configuration().preview(PreviewRequest::default()).await;
+    response.is_err_and(|error| error.code() == tonic::Code::Unimplemented)
 }
 
 /// Each claim is checked, and only the request with the last one waits for the other nodes.
