@@ -53,12 +53,12 @@ impl AcceptedWarnings {
     }
 }
 
-/// Whom a change would cut off or let in.
+/// Returns the warnings about the clients that a change would cut off or let in.
 pub(super) async fn preview(client: &Client, change: Change) -> anyhow::Result<Vec<String>> {
     let request = PreviewRequest { change: Some(change) };
     match client.configuration().preview(request).await {
         Err(error) if error.code() == Code::Unimplemented => Ok(vec![
-            "This node is too old to say whom the change cuts off or lets in.".to_owned(),
+            "This node is too old to say which clients the change cuts off or lets in.".to_owned(),
         ]),
         response => Ok(response?.into_inner().warnings),
     }

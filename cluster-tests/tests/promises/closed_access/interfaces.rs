@@ -1,4 +1,4 @@
-//! Makes each change through each interface, and returns what the operator is told.
+//! Makes each change through each interface, and returns its warnings and its receipt.
 
 use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
