@@ -1,10 +1,11 @@
 //! The methods of the API, as the proto files describe them.
 
 /// Methods with a stream as request, which cannot be repeated.
-pub const CLIENT_STREAMS: [&str; 3] = [
+pub const CLIENT_STREAMS: [&str; 4] = [
     "/portcullis.v1.Login/AuthenticateStream",
     "/portcullis.v1.Login/AuthorizeStream",
     "/portcullis.v1.Users/Import",
+    "/portcullis.v1.Users/ImportWithTwins",
 ];
 
 #[derive(Debug)]

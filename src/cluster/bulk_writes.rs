@@ -34,8 +34,8 @@ const NOT_COMMITTED_YET: u64 = u64::MAX;
 const FAILED: u64 = 0;
 
 /// Whether a write is one of a long series that no client waits for. `bytes` is the size of its entry.
-pub(super) const fn is_bulk(command: &Command, bytes: usize) -> bool {
-    let is_of_series = match command {
+pub(super) fn is_bulk(command: &Command, bytes: usize) -> bool {
+    let is_of_series = match command.without_twins() {
         Command::ImportUsers(_)
         | Command::BootstrapUsers(_)
         | Command::RewriteRecords(_)

@@ -1,7 +1,7 @@
 //! Applies a log entry. The result depends only on the state and the entry, so that all nodes get the same state: no clock, no
 //! randomness, no I/O, no order of a hash map.
 
-mod history;
+pub(super) mod history;
 
 use super::command::{check_options, drop_expired};
 use super::entry::{CommittedEntry, Envelope, Payload};
@@ -47,7 +47,7 @@ fn command(
     #[cfg(feature = "planted-faults")]
     let first = if is_applied_twice(envelope) { None } else { first };
     let mut outcome = match first {
-        Some(first) if is_other_change(&tx, &first, &envelope.command)? => Outcome {
+        Some(first) if is_other_change(&tx, &first, envelope.command.without_twins())? => Outcome {
             revision,
             reply: Reply::Refused(Refusal::reused_request_id(first.revision)),
         },
@@ -80,7 +80,7 @@ fn apply_or_refuse(tx: &mut Transaction<'_>, envelope: &Envelope) -> Result<Repl
             if !matches!(envelope.command, super::Command::RecordLogins(_)) {
                 tx.record_changed_rights();
             }
-            history::record(tx, &envelope.command, &reply)?;
+            history::record(tx, envelope.command.without_twins(), &reply)?;
             Ok(reply)
         }
         Err(ApplyError::Refused(refusal)) => {

@@ -26,6 +26,7 @@ mod sessions;
 mod sign_in;
 mod sites;
 mod switch;
+mod twins;
 mod users;
 
 use std::sync::Arc;
@@ -50,6 +51,7 @@ pub use self::provider_accounts::{AccountRights, SessionStep};
 pub use self::rotation::Rotation;
 pub use self::rule_sets::NewRuleSet;
 pub use self::sign_in::ProviderChange;
+pub use self::twins::WithTwins;
 pub use self::users::PasswordUpgrade;
 pub(super) use self::users::to_key as user_place;
 use super::actor::Actor;
@@ -148,8 +150,8 @@ macro_rules! commands {
                 match self { $($(#[$condition])* Self::$name(_) => $name::SINCE,)* }
             }
 
-            pub const fn is_allowed_on_low_disk(&self) -> bool {
-                match self { $($(#[$condition])* Self::$name(_) => $name::IS_ALLOWED_ON_LOW_DISK,)* }
+            pub fn is_allowed_on_low_disk(&self) -> bool {
+                match self.without_twins() { $($(#[$condition])* Self::$name(_) => $name::IS_ALLOWED_ON_LOW_DISK,)* }
             }
 
             pub const fn is_quick(&self) -> bool {
@@ -266,6 +268,7 @@ commands! {
     following::Follow -> (),
     following::Unfollow -> (),
     following::UpdateCopy -> (),
+    twins::ChangeWithTwins -> Reply,
     #[cfg(feature = "next-version")]
     cluster::NextVersionProbe -> (),
 }

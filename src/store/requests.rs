@@ -117,18 +117,21 @@ pub(super) fn is_other_change(tx: &Transaction<'_>, first: &Outcome, command: &C
     })
 }
 
-/// Finds the change of a revision by binary search. Only the newest changes are kept.
+/// Finds the last change of a revision by binary search. Earlier ones are its parts. Only the newest changes are kept.
 fn change_at(tx: &Transaction<'_>, revision: u64) -> Result<Option<ChangeRecord>, StoreError> {
     let mut numbers = 1..tx.last_number(key::CHANGES) + 1;
+    let mut last = None;
     while !numbers.is_empty() {
         let middle = numbers.start.midpoint(numbers.end);
         match tx.get::<ChangeRecord>(&key::numbered(key::CHANGES, &[middle]))? {
-            Some(change) if change.revision == revision => return Ok(Some(change)),
             Some(change) if change.revision > revision => numbers.end = middle,
-            _ => numbers.start = middle + 1,
+            change => {
+                last = change;
+                numbers.start = middle + 1;
+            }
         }
     }
-    Ok(None)
+    Ok(last.filter(|change| change.revision == revision))
 }
 
 impl Refusal {

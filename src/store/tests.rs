@@ -38,6 +38,7 @@ mod rules;
 mod sessions;
 mod sites;
 mod snapshots;
+mod twins;
 mod upgrades;
 
 const BUILT_IN: &str = "password_based:built_in_database";

@@ -80,6 +80,16 @@ impl TypedReply for () {
     }
 }
 
+impl TypedReply for Reply {
+    fn from_stored(reply: Reply) -> Option<Self> {
+        Some(reply)
+    }
+
+    fn into_stored(self) -> Reply {
+        self
+    }
+}
+
 impl TypedReply for WrittenUser {
     fn from_stored(reply: Reply) -> Option<Self> {
         match reply {

@@ -5,7 +5,7 @@ use portcullis_model::auth::Feature;
 use super::handle::Store;
 
 /// This program works in clusters of version 1 up to this one.
-pub const NEWEST_VERSION: u32 = if cfg!(feature = "next-version") { 5 } else { 4 };
+pub const NEWEST_VERSION: u32 = if cfg!(feature = "next-version") { 6 } else { 5 };
 
 impl Store {
     pub fn cluster_version(&self) -> u32 {

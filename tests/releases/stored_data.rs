@@ -183,7 +183,7 @@ async fn records_of_format_1_outlast_finalising_and_being_written_in_the_newest_
     assert_eq!(fs::read_to_string(&marker)?, "1\n");
     node.succeed(&["cluster", "finalise"], "").await?;
     wait_for("the new marker", async || {
-        Ok((fs::read_to_string(&marker)? == "4\n").then_some(()))
+        Ok((fs::read_to_string(&marker)? == "5\n").then_some(()))
     })
     .await?;
 

@@ -18,7 +18,7 @@ async fn a_folder_of_a_newer_or_unknown_format_is_refused_untouched() -> Result<
     let mut node = SampleNode::with_folder(FORMAT).await?;
     let (marker, elsewhere) = (node.folder().join("FORMAT"), SampleNode::new(FORMAT).await?);
     for (content, why) in [
-        ("5\n", "format 5, from a newer release"),
+        ("6\n", "format 6, from a newer release"),
         ("zwei", "unknown format"),
         ("", "Delete that damaged file"),
     ] {

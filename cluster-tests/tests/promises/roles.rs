@@ -118,7 +118,9 @@ async fn every_method_checks_role_and_scope(cluster: &Cluster) -> Result<()> {
         Authenticators/Update Authenticators/Delete Authenticators/SetEnabled Authenticators/Move Authenticators/Reorder \
         Authenticators/Test Authenticators/ResetMetrics Authenticators/PurgeCache Authenticators/UpdateRules \
         Authenticators/Restore Users/Restore Users/Unlock Users/Rotate RuleSets/Set Bans/Add Bans/Remove \
-        Configuration/Apply Configuration/Preview Denials/UnlockAddress Users/BatchUpdate Users/BatchRotate";
+        Configuration/Apply Configuration/Preview Denials/UnlockAddress Users/BatchUpdate Users/BatchRotate \
+        Users/UpdateWithTwins Users/RotateWithTwins Users/DeleteWithTwins Users/BatchDeleteWithTwins \
+        Users/BatchUpdateWithTwins Users/BatchRotateWithTwins Users/ImportWithTwins";
     create_built_in(&cluster.client(1).await?, json!({"chain": "shop"})).await?;
     for (options, expected) in [
         ("client", &[LOGINS][..]),

@@ -8,6 +8,7 @@ use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::import_users_header::{Format, OnConflict, PasswordType};
 use portcullis_client::pb::v1::import_users_request::Part;
 use portcullis_client::pb::v1::users_client::UsersClient;
+use portcullis_server::admin::Twins;
 use serde_json::{Value, json};
 
 use super::entry::{self, EMQX_HASH};
@@ -20,7 +21,7 @@ const CHUNK_BYTES: usize = 16 << 10;
 const LISTED_BAD_ROWS: usize = 5;
 
 /// One bad row refuses the whole file.
-pub(super) async fn import(mut call: EmqxCall) -> EmqxResult {
+pub(super) async fn import(mut call: EmqxCall, twins: Twins) -> EmqxResult {
     let password_type = match call.query.get("type").as_str() {
         "plain" => PasswordType::Plain,
         _ => PasswordType::Hash,
@@ -48,10 +49,12 @@ pub(super) async fn import(mut call: EmqxCall) -> EmqxResult {
         .chain(chunks)
         .map(|part| pb::ImportUsersRequest { part: Some(part) })
         .collect();
-    let mut messages = UsersClient::new(call.channel)
-        .import(tokio_stream::iter(parts))
-        .await?
-        .into_inner();
+    let mut users = UsersClient::new(call.channel);
+    let response = match twins {
+        Twins::Untouched => users.import(tokio_stream::iter(parts)).await,
+        Twins::Included => users.import_with_twins(tokio_stream::iter(parts)).await,
+    };
+    let mut messages = response?.into_inner();
 
     let mut last = pb::ImportUsersProgress::default();
     let mut bad_rows = Vec::new();

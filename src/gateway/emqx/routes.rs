@@ -5,6 +5,7 @@ use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{any, delete, get, post, put};
+use portcullis_server::admin::Twins;
 use portcullis_server::api::PUBLIC_REQUEST_BYTES;
 use serde::Deserialize;
 use serde_json::json;
@@ -56,9 +57,23 @@ pub(crate) fn routes(gateway: Gateway) -> Router {
         .route("/authentication/{id}/users", get(users::list).post(users::create))
         .route(
             "/authentication/{id}/users/{name}",
-            get(users::get).put(users::update).delete(users::delete),
+            get(users::get)
+                .put(|call| users::update(call, Twins::Untouched))
+                .delete(|call| users::delete(call, Twins::Untouched)),
         )
-        .route("/authentication/{id}/import_users", post(import::import))
+        // These are paths and no parameters, because an older node would ignore a parameter.
+        .route(
+            "/authentication/{id}/users/{name}/with_twins",
+            put(|call| users::update(call, Twins::Included)).delete(|call| users::delete(call, Twins::Included)),
+        )
+        .route(
+            "/authentication/{id}/import_users/with_twins",
+            post(|call| import::import(call, Twins::Included)),
+        )
+        .route(
+            "/authentication/{id}/import_users",
+            post(|call| import::import(call, Twins::Untouched)),
+        )
         .route("/authorization/sources", get(sources::list).post(sources::create))
         .route("/authorization/sources/order", put(sources::reorder))
         .route(

@@ -5,6 +5,7 @@ use pbjson_types::FieldMask;
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::users_client::UsersClient;
 use portcullis_model::text::non_empty;
+use portcullis_server::admin::Twins;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -108,7 +109,7 @@ pub(super) async fn create(mut call: EmqxCall) -> EmqxResult {
     ))
 }
 
-pub(super) async fn update(mut call: EmqxCall) -> EmqxResult {
+pub(super) async fn update(mut call: EmqxCall, twins: Twins) -> EmqxResult {
     let SentUserChange {
         password,
         is_superuser,
@@ -131,12 +132,16 @@ pub(super) async fn update(mut call: EmqxCall) -> EmqxResult {
         update_mask: Some(FieldMask { paths }),
         ..Default::default()
     };
-    let updated = client(&call).update(request).await?.into_inner();
+    let response = match twins {
+        Twins::Untouched => client(&call).update(request).await,
+        Twins::Included => client(&call).update_with_twins(request).await,
+    };
+    let updated = response?.into_inner();
     call.warnings.add(&updated.warnings);
     ok(&shown(&updated))
 }
 
-pub(super) async fn delete(mut call: EmqxCall) -> EmqxResult {
+pub(super) async fn delete(mut call: EmqxCall, twins: Twins) -> EmqxResult {
     let InNamespace { namespace } = call.json().await?;
     let request = pb::DeleteUserRequest {
         authenticator: call.path("id"),
@@ -144,8 +149,11 @@ pub(super) async fn delete(mut call: EmqxCall) -> EmqxResult {
         user_id: call.path("name"),
         ..Default::default()
     };
-    let deleted = client(&call).delete(request).await?;
-    call.warnings.add(&deleted.get_ref().warnings);
+    let deleted = match twins {
+        Twins::Untouched => client(&call).delete(request).await,
+        Twins::Included => client(&call).delete_with_twins(request).await,
+    };
+    call.warnings.add(&deleted?.get_ref().warnings);
     no_content()
 }
 

@@ -80,6 +80,9 @@ pub enum Feature {
     OutageAdmission,
     /// The cluster can have sites, or be one.
     Sites,
+
+    /// One write changes users together with their twins.
+    Twins,
 }
 
 impl Feature {
@@ -127,6 +130,7 @@ impl Feature {
             | Self::EmqxSources
             | Self::OutageAdmission
             | Self::Sites => 4,
+            Self::Twins => 5,
         }
     }
 

@@ -143,7 +143,7 @@ user_types! {
     last_login: LastLogin, "crate::auth::Since::<2>";
     valid_from: Moment, "crate::auth::Since::<3>";
     weaker_hash: u64, "crate::auth::Since::<3>";
-    probe: String, "crate::auth::Since::<5>";
+    probe: String, "crate::auth::Since::<6>";
 }
 
 #[cfg(test)]

@@ -104,5 +104,6 @@ pub use self::users::passwords::NewPassword;
 pub use self::users::rehash::{RehashQueue, RehashWorker, rehash_queue};
 pub use self::users::rotate::UserRotation;
 pub use self::users::status::UserStatus;
+pub use self::users::twins::{Twin, Twins};
 pub use self::users::update::UserPatch;
 pub use self::view::{ClusterView, UserDenials};

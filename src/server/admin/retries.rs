@@ -21,6 +21,11 @@ impl Admin {
         plain: &'a [Option<Secret>],
     ) -> BoxFuture<'a, Result<(), AdminError>> {
         Box::pin(async move {
+            let has_twins = |command: &Command| matches!(command, Command::ChangeWithTwins(_));
+            if has_twins(&command) && matches!(&first, FirstAttempt::Known(first) if !has_twins(first)) {
+                return Err(Refusal::reused_request_id(outcome.revision).into());
+            }
+            let command = command.without_twins().clone();
             // Each attempt has a new secret, and its caller refuses every repetition.
             let has_new_secret = matches!(
                 command,
@@ -32,7 +37,7 @@ impl Admin {
             }
 
             let first = match first {
-                FirstAttempt::Known(first) => Some(self.store.decrypted(*first)),
+                FirstAttempt::Known(first) => Some(self.store.decrypted(first.without_twins().clone())),
                 FirstAttempt::Purged => creation_from_reply(&command, outcome),
             };
             let Some(first) = first else {

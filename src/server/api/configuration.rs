@@ -33,8 +33,7 @@ impl Configuration for Admin {
         self.call(op::Preview, caller.clone(), ())?;
         let change = required(request.change, "change").map_err(AdminError::from)?;
         self.ensure_linearizable().await?;
-        let warnings = preview::warnings(self, caller, change)?;
-        Ok(pb::PreviewResponse { warnings }.into())
+        Ok(preview::response(self, caller, change)?.into())
     }
 
     async fn apply(&self, request: Request<pb::ApplyRequest>) -> RpcResult<pb::ApplyResponse> {

@@ -28,6 +28,7 @@ mod settings;
 mod sign_in;
 mod sites;
 mod user_batches;
+mod user_changes;
 mod user_files;
 mod users;
 

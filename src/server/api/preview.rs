@@ -1,5 +1,6 @@
 //! `Configuration.Preview`: reads the request of a change, and returns its consequences.
 
+use portcullis_client::pb::v1::PreviewResponse;
 use portcullis_client::pb::v1::preview_request::Change;
 
 use super::authenticators::{draft, patch, rules_patch};
@@ -9,7 +10,7 @@ use super::convert::{call_by_id, key_of, named_authenticator, named_database, re
 use super::rule_sets::new_set;
 use crate::admin::{Admin, AdminError, Caller, ChainName, Consequence, WholeCluster, ban_subject, chain_or_global, op};
 
-pub(super) fn warnings(admin: &Admin, caller: Caller, change: Change) -> Result<Vec<String>, AdminError> {
+pub(super) fn response(admin: &Admin, caller: Caller, change: Change) -> Result<PreviewResponse, AdminError> {
     let consequences = match change {
         Change::CreateAuthenticator(request) => {
             let call = admin.call(op::CreateAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
@@ -66,8 +67,20 @@ pub(super) fn warnings(admin: &Admin, caller: Caller, change: Change) -> Result<
         }
         Change::DeleteUsers(request) => {
             let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
-            return admin.preview_user_deletion(&admin.call(op::DeleteUsers, caller, owner)?, &request.user_ids);
+            let call = admin.call(op::DeleteUsers, caller, owner)?;
+            return admin.preview_user_deletion(&call, &request.user_ids).map(with_warnings);
+        }
+        Change::ChangeUsers(change) => {
+            let owner = named_database(&change.chain, &change.authenticator, &change.namespace);
+            return admin.preview_users(&admin.call(op::UpdateUser, caller, owner)?, &change);
         }
     };
-    Ok(Consequence::sentences(&consequences))
+    Ok(with_warnings(Consequence::sentences(&consequences)))
+}
+
+fn with_warnings(warnings: Vec<String>) -> PreviewResponse {
+    PreviewResponse {
+        warnings,
+        ..PreviewResponse::default()
+    }
 }

@@ -6,28 +6,32 @@ use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::batch_rotate_users_request::Keep;
 use portcullis_model::auth::Secret;
 use portcullis_store::command::KeptPassword;
+use tonic::Request;
 
-use super::convert::{duration_from, named_database, required};
-use crate::admin::{Admin, AdminError, BatchRotation, Caller, op};
+use super::convert::{RpcResult, duration_from, named_database, required, with_caller};
+use crate::admin::{Admin, AdminError, BatchRotation, Twins, op};
 
 pub(super) async fn update(
     admin: &Admin,
-    caller: Caller,
-    request: pb::BatchUpdateUsersRequest,
-) -> Result<pb::BatchUsersResponse, AdminError> {
+    request: Request<pb::BatchUpdateUsersRequest>,
+    twins: Twins,
+) -> RpcResult<pb::BatchUsersResponse> {
+    let (caller, request) = with_caller(request)?;
     let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
     let call = admin
         .call(op::UpdateUser, caller, owner)?
+        .twins(twins)?
         .request_id(request.request_id);
-    let edit = required(request.edit, "edit")?;
-    admin.edit_users(&call, request.user_ids, &edit).await
+    let edit = required(request.edit, "edit").map_err(AdminError::from)?;
+    Ok(admin.edit_users(&call, request.user_ids, &edit).await?.into())
 }
 
 pub(super) async fn rotate(
     admin: &Admin,
-    caller: Caller,
-    request: pb::BatchRotateUsersRequest,
-) -> Result<pb::BatchUsersResponse, AdminError> {
+    request: Request<pb::BatchRotateUsersRequest>,
+    twins: Twins,
+) -> RpcResult<pb::BatchUsersResponse> {
+    let (caller, request) = with_caller(request)?;
     let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
     let kept = match request.keep() {
         Keep::Unspecified => None,
@@ -37,18 +41,29 @@ pub(super) async fn rotate(
     };
     let call = admin
         .call(op::RotateUser, caller, owner)?
+        .twins(twins)?
         .request_id(request.request_id);
-    let overlap = duration_from(request.overlap.unwrap_or_default(), "overlap")?;
+    let overlap = duration_from(request.overlap.unwrap_or_default(), "overlap").map_err(AdminError::from)?;
     let mut passwords = BTreeMap::new();
     for (at, user) in request.users.into_iter().enumerate() {
         if passwords.insert(user.user_id, Secret::new(user.password)).is_some() {
-            return Err(AdminError::invalid(
-                format!("users[{at}]"),
-                "names a user a second time",
-            ));
+            return Err(AdminError::invalid(format!("users[{at}]"), "names a user a second time").into());
         }
     }
-    admin
-        .rotate_users(&call, passwords, BatchRotation { overlap, kept })
-        .await
+    let rotation = BatchRotation { overlap, kept };
+    Ok(admin.rotate_users(&call, passwords, rotation).await?.into())
+}
+
+pub(super) async fn delete(
+    admin: &Admin,
+    request: Request<pb::BatchDeleteUsersRequest>,
+    twins: Twins,
+) -> RpcResult<pb::BatchDeleteUsersResponse> {
+    let (caller, request) = with_caller(request)?;
+    let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
+    let call = admin
+        .call(op::DeleteUsers, caller, owner)?
+        .twins(twins)?
+        .request_id(request.request_id);
+    Ok(admin.delete_users(&call, request.user_ids).await?.into())
 }

@@ -16,7 +16,7 @@ use tonic::{Status, Streaming};
 
 use super::convert::{MessageStream, named_database};
 use super::guard::while_key_works;
-use crate::admin::{Admin, AdminError, Caller, ImportFormat, ImportOptions, PasswordType, op, user_database};
+use crate::admin::{Admin, AdminError, Caller, ImportFormat, ImportOptions, PasswordType, Twins, op, user_database};
 
 /// Chunks of an uploaded file that are received ahead of the import.
 const CHUNKS_AHEAD: usize = 4;
@@ -28,12 +28,13 @@ pub(super) async fn import(
     admin: &Admin,
     caller: &Caller,
     mut upload: Streaming<pb::ImportUsersRequest>,
+    twins: Twins,
 ) -> Result<MessageStream<pb::ImportUsersProgress>, Status> {
     let Some(Part::Header(header)) = upload.message().await?.and_then(|first| first.part) else {
         return Err(AdminError::invalid("header", "must be the first message").into());
     };
     let owner = named_database(&header.chain, &header.authenticator, &header.namespace);
-    let call = admin.call(op::ImportUsers, caller.clone(), owner)?;
+    let call = admin.call(op::ImportUsers, caller.clone(), owner)?.twins(twins)?;
     let has_seed = !header.password_seed.is_empty();
     let options = ImportOptions::from(header);
     if has_seed && options.password_seed.is_none() {

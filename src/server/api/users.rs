@@ -2,7 +2,6 @@
 
 use portcullis_backends::NameLock;
 use portcullis_client::pb::v1 as pb;
-use portcullis_client::pb::v1::rotate_user_request::Keep;
 use portcullis_client::pb::v1::users_server::Users;
 use portcullis_model::auth::{Secret, UserOwner};
 use portcullis_model::fields::Violation;
@@ -10,14 +9,14 @@ use portcullis_model::text::non_empty;
 use tonic::{Request, Status, Streaming};
 
 use super::convert::{
-    MessageStream, RpcResult, duration_from, known_timestamp, named_database, optional_duration, optional_timestamp,
-    or_collect, required, revision_from, timestamp, with_caller,
+    MessageStream, RpcResult, known_timestamp, named_database, optional_duration, optional_timestamp, or_collect,
+    required, timestamp, with_caller,
 };
 use super::mask::UpdateMask;
-use super::{applied_rules, user_batches, user_files};
+use super::{applied_rules, user_batches, user_changes, user_files};
 use crate::admin::{
-    Admin, AdminError, BATCH_USERS, CheckedClient, ListPage, NewPassword, User, UserDraft, UserListRequest, UserPatch,
-    UserRotation, WholeCluster, op,
+    Admin, AdminError, BATCH_USERS, CheckedClient, ListPage, NewPassword, Twins, User, UserDraft, UserListRequest,
+    UserPatch, WholeCluster, op,
 };
 
 const UPDATABLE: [&str; 9] = [
@@ -98,36 +97,19 @@ impl Users for Admin {
     }
 
     async fn update(&self, request: Request<pb::UpdateUserRequest>) -> RpcResult<pb::User> {
-        let (caller, request) = with_caller(request)?;
-        let call = self.call(op::UpdateUser, caller, database_of(request.user.as_ref()))?;
-        let call = call
-            .request_id(request.request_id)
-            .if_revision(revision_from(request.if_revision));
-        let user = required(request.user, "user").map_err(AdminError::from)?;
-        let user_id = user.user_id.clone();
-        let patch = patch(user, request.password, &request.update_mask.unwrap_or_default().paths)?;
-        Ok(message(self.update_user(&call, &user_id, patch).await?).into())
+        user_changes::update(self, request, Twins::Untouched).await
+    }
+
+    async fn update_with_twins(&self, request: Request<pb::UpdateUserRequest>) -> RpcResult<pb::User> {
+        user_changes::update(self, request, Twins::Included).await
     }
 
     async fn rotate(&self, request: Request<pb::RotateUserRequest>) -> RpcResult<pb::User> {
-        let (caller, request) = with_caller(request)?;
-        let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
-        let keep = request.keep();
-        let call = self
-            .call(op::RotateUser, caller, owner)?
-            .request_id(request.request_id)
-            .if_revision(revision_from(request.if_revision));
-        let rotation = UserRotation {
-            password: new_password(request.password.unwrap_or_default()),
-            overlap: duration_from(request.overlap.unwrap_or_default(), "overlap").map_err(AdminError::from)?,
-            also_in: request.also_in,
-            keeps_old: match keep {
-                Keep::Unspecified => None,
-                Keep::Current => Some(false),
-                Keep::Old => Some(true),
-            },
-        };
-        Ok(message(self.rotate_user(&call, &request.user_id, rotation).await?).into())
+        user_changes::rotate(self, request, Twins::Untouched).await
+    }
+
+    async fn rotate_with_twins(&self, request: Request<pb::RotateUserRequest>) -> RpcResult<pb::User> {
+        user_changes::rotate(self, request, Twins::Included).await
     }
 
     async fn list_namespaces(
@@ -168,13 +150,11 @@ impl Users for Admin {
     }
 
     async fn delete(&self, request: Request<pb::DeleteUserRequest>) -> RpcResult<pb::DeleteUserResponse> {
-        let (caller, request) = with_caller(request)?;
-        let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
-        let call = self
-            .call(op::DeleteUsers, caller, owner)?
-            .request_id(request.request_id)
-            .if_revision(revision_from(request.if_revision));
-        Ok(self.delete_user(&call, &request.user_id).await?.into())
+        user_changes::delete(self, request, Twins::Untouched).await
+    }
+
+    async fn delete_with_twins(&self, request: Request<pb::DeleteUserRequest>) -> RpcResult<pb::DeleteUserResponse> {
+        user_changes::delete(self, request, Twins::Included).await
     }
 
     async fn restore(&self, request: Request<pb::RestoreUserRequest>) -> RpcResult<pb::User> {
@@ -199,22 +179,36 @@ impl Users for Admin {
         &self,
         request: Request<pb::BatchDeleteUsersRequest>,
     ) -> RpcResult<pb::BatchDeleteUsersResponse> {
-        let (caller, request) = with_caller(request)?;
-        let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
-        let call = self
-            .call(op::DeleteUsers, caller, owner)?
-            .request_id(request.request_id);
-        Ok(self.delete_users(&call, request.user_ids).await?.into())
+        user_batches::delete(self, request, Twins::Untouched).await
+    }
+
+    async fn batch_delete_with_twins(
+        &self,
+        request: Request<pb::BatchDeleteUsersRequest>,
+    ) -> RpcResult<pb::BatchDeleteUsersResponse> {
+        user_batches::delete(self, request, Twins::Included).await
     }
 
     async fn batch_update(&self, request: Request<pb::BatchUpdateUsersRequest>) -> RpcResult<pb::BatchUsersResponse> {
-        let (caller, request) = with_caller(request)?;
-        Ok(user_batches::update(self, caller, request).await?.into())
+        user_batches::update(self, request, Twins::Untouched).await
+    }
+
+    async fn batch_update_with_twins(
+        &self,
+        request: Request<pb::BatchUpdateUsersRequest>,
+    ) -> RpcResult<pb::BatchUsersResponse> {
+        user_batches::update(self, request, Twins::Included).await
     }
 
     async fn batch_rotate(&self, request: Request<pb::BatchRotateUsersRequest>) -> RpcResult<pb::BatchUsersResponse> {
-        let (caller, request) = with_caller(request)?;
-        Ok(user_batches::rotate(self, caller, request).await?.into())
+        user_batches::rotate(self, request, Twins::Untouched).await
+    }
+
+    async fn batch_rotate_with_twins(
+        &self,
+        request: Request<pb::BatchRotateUsersRequest>,
+    ) -> RpcResult<pb::BatchUsersResponse> {
+        user_batches::rotate(self, request, Twins::Included).await
     }
 
     type ExportStream = MessageStream<pb::ExportUsersResponse>;
@@ -236,17 +230,29 @@ impl Users for Admin {
 
     async fn import(&self, request: Request<Streaming<pb::ImportUsersRequest>>) -> RpcResult<Self::ImportStream> {
         let (caller, stream) = with_caller(request)?;
-        Ok(user_files::import(self, &caller, stream).await?.into())
+        Ok(user_files::import(self, &caller, stream, Twins::Untouched)
+            .await?
+            .into())
+    }
+
+    type ImportWithTwinsStream = Self::ImportStream;
+
+    async fn import_with_twins(
+        &self,
+        request: Request<Streaming<pb::ImportUsersRequest>>,
+    ) -> RpcResult<Self::ImportStream> {
+        let (caller, stream) = with_caller(request)?;
+        Ok(user_files::import(self, &caller, stream, Twins::Included).await?.into())
     }
 }
 
 /// A request without a user names no chain, so it is outside every scope.
-fn database_of(user: Option<&pb::User>) -> UserOwner {
+pub(super) fn database_of(user: Option<&pb::User>) -> UserOwner {
     user.map(|user| named_database(&user.chain, &user.authenticator, &user.namespace))
         .unwrap_or_default()
 }
 
-fn message(user: User) -> pb::User {
+pub(super) fn message(user: User) -> pb::User {
     // The pattern names every field, so that the compiler asks about a new one.
     let User {
         key,
@@ -332,7 +338,7 @@ fn draft(request: pb::CreateUserRequest) -> Result<UserDraft, Violation> {
     })
 }
 
-fn patch(user: pb::User, password: Option<pb::NewPassword>, paths: &[String]) -> Result<UserPatch, Status> {
+pub(super) fn patch(user: pb::User, password: Option<pb::NewPassword>, paths: &[String]) -> Result<UserPatch, Status> {
     let mut mask = UpdateMask::new(paths, &UPDATABLE);
     let expires_at = or_collect(optional_timestamp(user.expires_at, "expires_at"), &mut mask.violations);
     let ends_overlap = paths.iter().any(|path| path == "old_password_until");
@@ -357,7 +363,7 @@ fn patch(user: pb::User, password: Option<pb::NewPassword>, paths: &[String]) ->
     Ok(patch)
 }
 
-fn new_password(sent: pb::NewPassword) -> NewPassword {
+pub(super) fn new_password(sent: pb::NewPassword) -> NewPassword {
     let given = |text: String| non_empty(text).map(Secret::new);
     NewPassword {
         password: sent.password.map(Secret::new),

@@ -18,7 +18,7 @@ const CALLS: &[(&str, &str)] = &[
     ("Denials/List|Denials/ListTopics", "listed the denials"),
     ("Login/WatchRevocations|Login/CheckClients", "asked for revocations"),
     (
-        "Users/Rotate|POST /authenticators/*/users/*/rotate",
+        "Users/Rotate|Users/RotateWithTwins|POST /authenticators/*/users/*/rotate",
         "asked to rotate a password",
     ),
     ("Users/ListNamespaces", "listed the namespaces"),
@@ -73,13 +73,16 @@ const CALLS: &[(&str, &str)] = &[
     ("POST /addresses/exempt", "asked to exempt an address"),
     ("Denials/ListLimitedAddresses", "listed the limited addresses"),
     (
-        "Users/Import|POST /authenticators/*/users/import|POST /authenticators/*/users/imports/*",
+        "Users/Import|Users/ImportWithTwins|POST /authenticators/*/users/import|POST /authenticators/*/users/imports/*",
         "uploaded users",
     ),
-    ("Users/Update|POST /authenticators/*/users/*", "submitted a user"),
+    (
+        "Users/Update|Users/UpdateWithTwins|POST /authenticators/*/users/*",
+        "submitted a user",
+    ),
     ("POST /authenticators/*/users", "selected users"),
     (
-        "Users/BatchUpdate|Users/BatchRotate",
+        "Users/BatchUpdate|Users/BatchUpdateWithTwins|Users/BatchRotate|Users/BatchRotateWithTwins",
         "submitted a change of many users",
     ),
     ("POST /authenticators/*/tenant", "submitted a new tenant"),
@@ -98,7 +101,7 @@ const CALLS: &[(&str, &str)] = &[
         "continued a change of many users",
     ),
     (
-        "Users/Delete|Users/BatchDelete|POST /authenticators/*/users/*/delete",
+        "Users/Delete|Users/DeleteWithTwins|Users/BatchDelete|Users/BatchDeleteWithTwins|POST /authenticators/*/users/*/delete",
         "asked to delete users",
     ),
     (

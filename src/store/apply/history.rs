@@ -22,7 +22,7 @@ const MAX_VERSION_BYTES: usize = 8 << 20;
 const KEPT_AFTER_DELETION: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// Records a command that was not refused.
-pub(super) fn record(tx: &mut Transaction<'_>, command: &Command, reply: &Reply) -> Result<(), StoreError> {
+pub(crate) fn record(tx: &mut Transaction<'_>, command: &Command, reply: &Reply) -> Result<(), StoreError> {
     // The version with which a cluster starts is no change.
     if matches!(command, Command::SetClusterVersion(_)) && tx.options.by == Actor::System {
         return Ok(());

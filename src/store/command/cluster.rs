@@ -184,7 +184,7 @@ pub struct NextVersionProbe;
 
 #[cfg(feature = "next-version")]
 impl Definition for NextVersionProbe {
-    const SINCE: u32 = 5;
+    const SINCE: u32 = 6;
     const ROLE: Option<Role> = Some(Role::Admin);
     const SECRETS: Secrets<Self> = None;
 

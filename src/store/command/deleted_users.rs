@@ -6,12 +6,13 @@ use portcullis_model::auth::{Moment, Timestamp, UserKey, UserRecord};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, users};
+use crate::apply::history;
 use crate::error::StoreError;
 use crate::history::ChangeSummary;
 use crate::key::DELETED_USERS;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
-use crate::transaction::Transaction;
+use crate::transaction::{ApplyError, Transaction};
 use crate::{key, value};
 
 const KEPT_FOR: Duration = Duration::from_secs(30 * 60);
@@ -49,11 +50,22 @@ pub(super) fn keep(tx: &mut Transaction<'_>, user_key: &UserKey, user: UserRecor
     if let Some((key, _)) = surplus {
         tx.remove(key.clone());
     }
-    tx.set(key::numbered(DELETED_USERS, &[tx.at.0, tx.index]), Some(bytes));
+    let earlier_twins = kept.iter().filter(|(key, _)| is_of_deletion(key, tx.index)).count();
+    let key = match earlier_twins {
+        0 => key::numbered(DELETED_USERS, &[tx.at.0, tx.index]),
+        _ => key::numbered(DELETED_USERS, &[tx.at.0, tx.index, earlier_twins as u64]),
+    };
+    tx.set(key, Some(bytes));
     Ok(())
 }
 
-/// Restores a user that the same operator deleted, at the revision `deletion`.
+/// A key has the table, the time and the revision of its deletion. That of a twin also has a number.
+fn is_of_deletion(key: &[u8], revision: u64) -> bool {
+    let after_time = key.get(1 + size_of::<u64>()..).unwrap_or_default();
+    after_time.starts_with(&revision.to_be_bytes())
+}
+
+/// Restores a user that the same operator deleted, at the revision `deletion`, and the twins that were deleted with it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreUser {
     pub key: UserKey,
@@ -70,24 +82,34 @@ impl Definition for RestoreUser {
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
-        let Self {
-            key: user_key,
-            deletion,
-        } = self;
-        let kept: Vec<(Vec<u8>, DeletedUser)> = tx.list(DELETED_USERS)?;
-        let found = kept.into_iter().find(|(key, deleted)| {
-            key.ends_with(&deletion.to_be_bytes()) && deleted.key == *user_key && deleted.deleted_by == tx.author()
-        });
-        let (key, deleted) = found.ok_or_else(|| Refusal::not_found("deleted user", &user_key.user_id))?;
-        let user = UserRecord {
-            revision: tx.index,
-            updated_at: tx.at,
-            // Another user can have had this name in the meantime.
-            valid_from: Moment::default(),
-            ..deleted.user
-        };
-        users::insert(tx, user_key, &user)?;
-        tx.remove(key);
+        let mut kept: Vec<(Vec<u8>, DeletedUser)> = tx.list(DELETED_USERS)?;
+        kept.retain(|(key, deleted)| is_of_deletion(key, self.deletion) && deleted.deleted_by == tx.author());
+        if !kept.iter().any(|(_, deleted)| deleted.key == self.key) {
+            return Err(Refusal::not_found("deleted user", &self.key.user_id).into());
+        }
+        for (key, deleted) in kept {
+            let user = UserRecord {
+                revision: tx.index,
+                updated_at: tx.at,
+                // Another user can have had this name in the meantime.
+                valid_from: Moment::default(),
+                ..deleted.user
+            };
+            let is_twin = deleted.key != self.key;
+            match users::insert(tx, &deleted.key, &user) {
+                // The twin's name is in use again, or its authenticator is gone.
+                Err(ApplyError::Refused(_)) if is_twin => continue,
+                inserted => inserted?,
+            }
+            tx.remove(key);
+            if is_twin {
+                let of_twin = Self {
+                    key: deleted.key,
+                    deletion: self.deletion,
+                };
+                history::record(tx, &of_twin.into(), &Reply::Done)?;
+            }
+        }
         Ok(Reply::Done)
     }
 

@@ -76,6 +76,27 @@ pub struct ImportUsers {
     pub stated_fields: Vec<StatedFields>,
 }
 
+impl ImportUsers {
+    pub(super) fn without_new_users(&self, tx: &Transaction<'_>) -> Self {
+        let owners = RowOwners::new(&self.owner, &self.namespaces);
+        let mut kept = Self {
+            owner: self.owner.clone(),
+            on_conflict: self.on_conflict,
+            rows: Vec::new(),
+            namespaces: Vec::new(),
+            stated_fields: Vec::new(),
+        };
+        for (row, (name, user)) in self.rows.iter().enumerate() {
+            if tx.exists(&owners.key(row, name)) {
+                kept.rows.push((name.clone(), user.clone()));
+                kept.namespaces.extend(self.namespaces.get(row).cloned());
+                kept.stated_fields.extend(self.stated_fields.get(row));
+            }
+        }
+        kept
+    }
+}
+
 impl Definition for ImportUsers {
     const SINCE: u32 = 1;
     const ROLE: Option<Role> = Some(Role::Editor);

@@ -1,10 +1,11 @@
 //! The call that an operation takes as proof that its caller was checked.
 
-use portcullis_model::auth::{KeyScope, namespace_error};
+use portcullis_model::auth::{KeyScope, UserOwner, namespace_error};
 use portcullis_store::{Actor, Role, SecretHash};
 
 use super::policy::{AccessError, Operation, Policy};
-use super::target::Target;
+use super::target::{ChainName, Target};
+use crate::admin::Twins;
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, Caller, WriteOptions};
 use crate::audit;
@@ -20,6 +21,7 @@ pub struct Call<O: Operation> {
     /// `None` for an account.
     pub(in crate::admin) key_hash: Option<SecretHash>,
     pub(in crate::admin) scope: KeyScope,
+    pub(in crate::admin) twins: Twins,
 }
 
 impl Admin {
@@ -42,6 +44,7 @@ impl Admin {
             },
             role: caller.role,
             scope: caller.scope,
+            twins: Twins::Untouched,
             target,
         })
     }
@@ -79,6 +82,7 @@ impl<O: Operation> Call<O> {
             target,
             key_hash: None,
             scope: KeyScope::default(),
+            twins: Twins::Untouched,
         }
     }
 
@@ -119,6 +123,18 @@ impl<O: Operation> Call<O> {
     /// Fails unless a further object of this call is within the caller's scope too.
     pub(in crate::admin) fn require_within(&self, target: &impl Target) -> Result<(), AdminError> {
         check_target(target, &self.scope)
+    }
+}
+
+impl<O: Operation<Target = UserOwner>> Call<O> {
+    /// Fails if the change is to include twins, and the caller is limited to one authenticator.
+    pub fn twins(mut self, twins: Twins) -> Result<Self, AdminError> {
+        if twins == Twins::Included && !ChainName(self.target.chain().to_owned()).is_within(&self.scope) {
+            let why = "the API key is limited to one authenticator, so it cannot change twins";
+            return Err(AdminError::Forbidden(why.to_owned()));
+        }
+        self.twins = twins;
+        Ok(self)
     }
 }
 

@@ -56,12 +56,18 @@ operations! {
     ListUsers ["Users/List"] on UserOwner: AtLeast(Viewer), Read, in_namespaces;
     GetUser ["Users/Get"] on UserOwner: AtLeast(Viewer), Read, in_namespaces;
     CreateUser ["Users/Create"] on UserOwner: AtLeast(Editor), Change, in_namespaces;
-    UpdateUser ["Users/Update" "Users/BatchUpdate"] on UserOwner: AtLeast(Editor), Change, in_namespaces;
-    RotateUser ["Users/Rotate" "Users/BatchRotate"] on UserOwner: AtLeast(Editor), Change, in_namespaces;
-    DeleteUsers ["Users/Delete" "Users/BatchDelete"] on UserOwner: AtLeast(Editor), Change, in_namespaces;
+    UpdateUser [
+        "Users/Update" "Users/BatchUpdate" "Users/UpdateWithTwins" "Users/BatchUpdateWithTwins"
+    ] on UserOwner: AtLeast(Editor), Change, in_namespaces;
+    RotateUser [
+        "Users/Rotate" "Users/BatchRotate" "Users/RotateWithTwins" "Users/BatchRotateWithTwins"
+    ] on UserOwner: AtLeast(Editor), Change, in_namespaces;
+    DeleteUsers [
+        "Users/Delete" "Users/BatchDelete" "Users/DeleteWithTwins" "Users/BatchDeleteWithTwins"
+    ] on UserOwner: AtLeast(Editor), Change, in_namespaces;
     RestoreUser ["Users/Restore"] on UserOwner: AtLeast(Editor), Change, in_namespaces;
     UnlockUser ["Users/Unlock"] on WholeCluster: AtLeast(Editor), Change, in_namespaces;
-    ImportUsers ["Users/Import"] on UserOwner: AtLeast(Editor), Change, in_namespaces;
+    ImportUsers ["Users/Import" "Users/ImportWithTwins"] on UserOwner: AtLeast(Editor), Change, in_namespaces;
     // An export contains the password hashes.
     ExportUsers ["Users/Export"] on UserOwner: AtLeast(Admin), Sensitive;
     GetImportTemplate ["Users/GetImportTemplate"] on (): AtLeast(Viewer), Read, in_namespaces;

@@ -1,19 +1,18 @@
-//! Collects the warnings of one call, and finds the twins of its users.
+//! Collects the warnings of one call.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use portcullis_backends::user_source;
 use portcullis_client::pb::v1::UserWarning;
-use portcullis_hash::saslprep;
 use portcullis_model::auth::{
-    AclRule, AuthenticatorFeed as _, KeyScope, NoAuthenticator, Timestamp, UserDirectory as _, UserKey, UserKind,
-    UserName, UserOwner, UserRecord, UserSource,
+    AclRule, AuthenticatorFeed as _, KeyScope, NoAuthenticator, Timestamp, UserDirectory as _, UserKey, UserOwner,
+    UserRecord, UserSource,
 };
 use portcullis_model::text::first_chars;
 
 use super::gap::{Gap, TwinGap};
 use crate::admin::users::status::{StatusReader, UserStatus};
+use crate::admin::users::twins::{Twin, TwinFinder, Twins};
 use crate::admin::{Admin, EffectiveChain, Target as _, effective_chain};
 
 const MAX_NAME_CHARS: usize = 64;
@@ -26,7 +25,11 @@ pub(in crate::admin) struct UserCheck<'a> {
     pub(super) source: UserSource,
     pub(super) is_chain_open: bool,
     reader: StatusReader<'a>,
-    others: Vec<OtherDatabase<'a>>,
+    finder: TwinFinder<'a>,
+    /// There is one for each database of the finder.
+    twin_readers: Vec<StatusReader<'a>>,
+    /// The twins of the next user, as its write will leave them.
+    planned_twins: Vec<(UserKey, Arc<UserRecord>)>,
     /// The rules of groups, by namespace and name.
     pub(super) known_groups: HashMap<[String; 2], Arc<[AclRule]>>,
     /// The rules of client IDs, by namespace.
@@ -35,46 +38,23 @@ pub(in crate::admin) struct UserCheck<'a> {
     found: Vec<UserWarning>,
 }
 
-struct OtherDatabase<'a> {
-    owner: UserOwner,
-    source: UserSource,
-    reader: StatusReader<'a>,
-}
-
-pub(super) struct Twin {
-    pub(super) key: UserKey,
-    pub(super) record: Arc<UserRecord>,
-    pub(super) source: UserSource,
-    /// Both users have passwords, or both have certificates.
-    pub(super) has_like_credential: bool,
-}
-
 impl<'a> UserCheck<'a> {
     pub(in crate::admin) fn new(admin: &'a Admin, owner: &UserOwner, scope: &'a KeyScope) -> Self {
         let records = admin.store.authenticators();
-        let mut own_source = UserSource::default();
-        let mut others = Vec::new();
-        for record in records.iter().filter(|record| record.key.chain == owner.chain()) {
-            let Some(source) = user_source(record) else {
-                continue;
-            };
-            if record.key.id == owner.authenticator_id() {
-                own_source = source;
-            } else if record.enabled {
-                let owner = UserOwner::new(&record.key, "");
-                let reader = StatusReader::new(admin, &owner);
-                others.push(OtherDatabase { owner, source, reader });
-            }
-        }
+        let mut finder = TwinFinder::new(admin, owner, Twins::Included);
+        finder.others.retain(|other| other.is_enabled);
+        let twin_readers = finder.others.iter().map(|other| StatusReader::new(admin, &other.owner));
         let chain = effective_chain(&records, owner.chain(), admin.store.settings().no_authenticator);
         Self {
             admin,
             scope,
             now: admin.clock.now(),
-            source: own_source,
+            source: finder.own_source,
             is_chain_open: chain == EffectiveChain::Empty(NoAuthenticator::Allow),
             reader: StatusReader::new(admin, owner),
-            others,
+            twin_readers: twin_readers.collect(),
+            finder,
+            planned_twins: Vec::new(),
             known_groups: HashMap::new(),
             client_id_rules: HashMap::new(),
             groups_without_rules: HashSet::new(),
@@ -87,7 +67,7 @@ impl<'a> UserCheck<'a> {
     }
 
     pub(in crate::admin) fn can_have_twins(&self) -> bool {
-        !self.others.is_empty()
+        !self.finder.others.is_empty()
     }
 
     /// A list of names can be a wrong file with passwords, so this warning quotes none.
@@ -125,46 +105,23 @@ impl<'a> UserCheck<'a> {
         can_log_in(&self.reader, key, record)
     }
 
-    /// The name with which a client finds this user, unless its broker must name the namespace.
-    fn login_name(&self, user: &UserKey) -> Option<String> {
-        let user_id = &user.user_id;
-        match user.owner().namespace() {
-            "" => Some(user_id.clone()),
-            namespace => Some(UserName { namespace, user_id }.whole(self.source.separator?)),
-        }
+    /// Until the next call, the checks see these records instead of the stored twins.
+    pub(in crate::admin) fn plan_twins(&mut self, planned: Vec<(UserKey, Arc<UserRecord>)>) {
+        self.planned_twins = planned;
     }
 
     /// The twins that can log in now.
     pub(super) fn twins(&self, user: &UserKey) -> Vec<Twin> {
         let mut twins = Vec::new();
-        for OtherDatabase { owner, source, reader } in &self.others {
-            let mut key = owner.in_namespace(user.owner().namespace()).user(&user.user_id);
-            if source.kind == UserKind::Scram
-                && self.admin.user_record(&key).is_none()
-                && let Ok(prepared) = saslprep(&user.user_id)
-            {
-                key.user_id = prepared.into_owned();
+        for (other, reader) in self.finder.others.iter().zip(&self.twin_readers) {
+            let Some(mut twin) = self.finder.twin_in(other, user) else {
+                continue;
+            };
+            if let Some((_, planned)) = self.planned_twins.iter().find(|(key, _)| *key == twin.key) {
+                twin.record = planned.clone();
             }
-            // Two databases can read a name such as `acme:bob` differently.
-            if source.separator != self.source.separator
-                && self.admin.user_record(&key).is_none()
-                && let Some(sent) = self.login_name(user)
-            {
-                key = self
-                    .admin
-                    .claimed_user(owner, &sent)
-                    .unwrap_or_else(|| owner.user(&sent));
-            }
-            if let Some(record) = self.admin.user_record(&key)
-                && can_log_in(reader, &key, &record)
-            {
-                let has_certificates = |source: &UserSource| source.kind == UserKind::Certificate;
-                twins.push(Twin {
-                    key,
-                    record,
-                    source: *source,
-                    has_like_credential: has_certificates(source) == has_certificates(&self.source),
-                });
+            if can_log_in(reader, &twin.key, &twin.record) {
+                twins.push(twin);
             }
         }
         twins

@@ -4,10 +4,10 @@ use portcullis_client::pb::millis;
 use portcullis_client::pb::v1::{Claim, UserWarning};
 use portcullis_model::auth::{UserKey, UserOwner, UserRecord};
 
-use super::check::{Twin, UserCheck};
+use super::check::UserCheck;
 use super::gap::{Gap, TwinGap};
 use crate::admin::users::create::check_groups;
-use crate::admin::{Admin, AdminError, BATCH_USERS, Call, Target as _, ban_subject, op, user_database};
+use crate::admin::{Admin, AdminError, BATCH_USERS, Call, Target as _, Twin, ban_subject, op, user_database};
 
 /// Names the users of a claim. `None` if the claim says nothing.
 pub(in crate::admin) fn claim_for(owner: &UserOwner, mut user_ids: Vec<String>, claim: Claim) -> Option<Claim> {

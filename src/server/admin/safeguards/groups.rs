@@ -1,5 +1,6 @@
 //! Finds the groups without rules, and the rules that are checked before the denials of a group.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use portcullis_client::pb::v1::{Claim, UserWarning};
@@ -33,6 +34,42 @@ impl Admin {
             check.verify_stored(owner, &claim);
         }
         UserWarning::sentences(&check.finish())
+    }
+
+    /// Whether a group has rules, and all of them deny. Such a group belongs before the others.
+    pub fn only_denies(&self, call: &Call<op::UpdateUser>, group: &str) -> bool {
+        UserCheck::new(self, &call.target, &call.scope).only_denies(&call.target, group)
+    }
+
+    /// The added groups that only deny, and would follow a group that allows their topics.
+    pub(super) fn late_groups(
+        &self,
+        call: &Call<op::UpdateUser>,
+        user_ids: &[String],
+        added: &[String],
+    ) -> Vec<String> {
+        if added.is_empty() {
+            return Vec::new();
+        }
+        let mut lists = BTreeSet::new();
+        if user_ids.is_empty() {
+            lists.insert((call.target.clone(), added.to_vec()));
+        }
+        for name in user_ids {
+            if let Ok(key) = self.meant_user(&call.target, name)
+                && let Some(user) = self.user_record(&key)
+            {
+                lists.insert((key.owner(), [&user.groups, added].concat()));
+            }
+        }
+        let mut check = UserCheck::new(self, &call.target, &call.scope);
+        let is_late = |group: &&String| {
+            let mut lists = lists.iter();
+            lists.any(|(owner, list)| {
+                check.only_denies(owner, group) && check.earlier_group(owner, group, list).is_some()
+            })
+        };
+        added.iter().filter(is_late).cloned().collect()
     }
 }
 
@@ -84,28 +121,21 @@ impl UserCheck<'_> {
     ) -> Option<Override> {
         let owner = key.owner();
         let rules = self.rules_of_group(&owner, group);
-        let denials: Vec<_> = rules.iter().filter(|rule| !rule.allows()).collect();
-        let overrides = |earlier: &[AclRule]| {
-            earlier
-                .iter()
-                .any(|rule| denials.iter().any(|denial| rule.can_override(denial)))
-        };
-        if denials.is_empty() {
+        let overrides = |earlier: &[AclRule]| overrides_denial(earlier, &rules);
+        if rules.iter().all(AclRule::allows) {
             return Some(Override::NoDenial);
         }
-        let Some(place) = user.groups.iter().position(|name| name == group) else {
+        if !user.groups.iter().any(|name| name == group) {
             return Some(Override::NoMember);
-        };
+        }
         if user.is_superuser {
             return Some(Override::Superuser);
         }
         if overrides(&user.acl) {
             return Some(Override::OwnRules);
         }
-        for earlier in user.groups.iter().take(place) {
-            if overrides(&self.rules_of_group(&owner, earlier)) {
-                return Some(Override::EarlierGroup(earlier.clone()));
-            }
+        if let Some(earlier) = self.earlier_group(&owner, group, &user.groups) {
+            return Some(Override::EarlierGroup(earlier));
         }
         let reconciler = self.admin.reconciler.upgrade()?;
         let chains = reconciler.chains();
@@ -120,6 +150,15 @@ impl UserCheck<'_> {
         let sources = chains.source_steps(&key.chain, "", "");
         let has_earlier_source = sources.iter().any(|step| step.link.place == SourcePlace::First);
         has_earlier_source.then_some(Override::RuleSource)
+    }
+
+    /// The first group of the list that precedes `group`, and allows a topic that it denies.
+    fn earlier_group(&mut self, owner: &UserOwner, group: &str, list: &[String]) -> Option<String> {
+        let rules = self.rules_of_group(owner, group);
+        let mut earlier = list.iter().take_while(|name| *name != group);
+        earlier
+            .find(|name| overrides_denial(&self.rules_of_group(owner, name), &rules))
+            .cloned()
     }
 
     fn rules_of_client_ids(&mut self, owner: &UserOwner) -> &[AclRule] {
@@ -170,4 +209,9 @@ impl UserCheck<'_> {
         }
         rules
     }
+}
+
+fn overrides_denial(earlier: &[AclRule], later: &[AclRule]) -> bool {
+    let mut denials = later.iter().filter(|rule| !rule.allows());
+    denials.any(|denial| earlier.iter().any(|rule| rule.can_override(denial)))
 }

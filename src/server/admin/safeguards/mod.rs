@@ -3,8 +3,6 @@
 //! A change that closes access has a *claim*, such as "these users are refused". The write checks its claim, and returns each
 //! exception as a warning. A receipt checks the same claim again, with the same code.
 //!
-//! A *twin* is a user of the same name in another built-in database of the chain, such as the second user of `user create --scram`.
-//!
 //! All other changes have *consequences*, which follow from their commands. A preview returns them for a confirmation.
 
 mod bans;

@@ -6,7 +6,7 @@ use portcullis_model::text::is_unfilled;
 
 use super::check::UserCheck;
 use super::gap::TwinGap;
-use crate::admin::Admin;
+use crate::admin::{Admin, Twin};
 
 pub(super) fn is_placeholder(password: &Secret) -> bool {
     str::from_utf8(password.expose()).is_ok_and(is_unfilled)
@@ -49,6 +49,10 @@ impl Admin {
 }
 
 impl UserCheck<'_> {
+    pub(in crate::admin) fn add_unusable_password(&mut self, twin: &Twin) {
+        self.add_twin(twin, TwinGap::CannotUsePassword);
+    }
+
     /// Whether each twin has this password, as it does when an operator changes one user after the other.
     pub(in crate::admin) async fn twins_have(&mut self, key: &UserKey, password: &Secret) -> bool {
         let twins = self.twins(key);

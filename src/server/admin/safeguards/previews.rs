@@ -1,6 +1,6 @@
 //! The consequences of changes that are not made yet. Each preview takes the call of its change, and so needs the same rights.
 
-use portcullis_client::pb::v1::{ChainPart, Claim, UserWarning};
+use portcullis_client::pb::v1::{ChainPart, Claim, PreviewResponse, UserWarning, UsersPreview};
 use portcullis_store::command::NewRuleSet;
 use portcullis_store::{Command, SettingsChange, VersionedObject, command};
 
@@ -8,8 +8,9 @@ use super::{Consequence, UserCheck};
 use crate::admin::authenticators::create::check_draft;
 use crate::admin::reads::chain_part;
 use crate::admin::rule_sets::check_sets;
+use crate::admin::users::create::check_groups;
 use crate::admin::users::update::check_names;
-use crate::admin::{Admin, AdminError, AuthenticatorDraft, AuthenticatorPatch, Call, ChainRulesPatch, op};
+use crate::admin::{Admin, AdminError, AuthenticatorDraft, AuthenticatorPatch, Call, ChainRulesPatch, Twin, op};
 
 type Preview = Result<Vec<Consequence>, AdminError>;
 
@@ -74,6 +75,24 @@ impl Admin {
 
     pub fn preview_key_deletion(&self, _: &Call<op::DeleteKey>, id: &str) -> Vec<Consequence> {
         self.preview_of(command::DeleteOperator { id: id.to_owned() })
+    }
+
+    /// Says what an interface should offer before it changes these users.
+    pub fn preview_users(
+        &self,
+        call: &Call<op::UpdateUser>,
+        change: &UsersPreview,
+    ) -> Result<PreviewResponse, AdminError> {
+        if !change.user_ids.is_empty() {
+            check_names(&change.user_ids)?;
+        }
+        AdminError::unless_empty(Vec::from_iter(check_groups(&change.added_groups)))?;
+        let is_concerned = |twin: &Twin| twin.has_like_credential || !change.only_credential;
+        Ok(PreviewResponse {
+            warnings: Vec::new(),
+            twin_authenticators: self.twin_authenticators(call, &change.user_ids, &is_concerned),
+            late_groups: self.late_groups(call, &change.user_ids, &change.added_groups),
+        })
     }
 
     /// Says how the devices of these users could still log in.

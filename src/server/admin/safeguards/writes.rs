@@ -192,6 +192,7 @@ impl UserCheck<'_> {
                 self.add_twin(&twin, TwinGap::KeepsRights);
             }
             let is_uncertain = record.old_password.hash.is_none()
+                && record.revision != wanted.revision
                 && record.revision >= rotated_at
                 && record.logins_valid_from().revision < rotated_at;
             if ends_overlap && twin.has_like_credential && is_uncertain {

@@ -16,4 +16,6 @@ pub(crate) mod prefixes;
 pub(crate) mod rehash;
 pub(crate) mod rotate;
 pub(crate) mod status;
+mod twin_updates;
+pub(crate) mod twins;
 pub(crate) mod update;

@@ -10,6 +10,7 @@ use portcullis_store::command::{RotatePasswords, Rotation};
 
 use super::list::User;
 use super::passwords::{CheckedPassword, NewPassword};
+use super::twins::TwinFinder;
 use crate::admin::access::{Call, ChainName, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
@@ -44,8 +45,7 @@ impl Admin {
         self.ensure_linearizable().await?;
 
         let generated = self.generate(&mut rotation.password).await?;
-        let mut users = Vec::new();
-        let mut plain = Vec::new();
+        let mut passwords = Vec::new();
         let databases = self
             .databases(&call.target, &rotation.also_in, &rotation.password)
             .await?;
@@ -57,15 +57,29 @@ impl Admin {
             let key = self.find_user_key(&owner, user_id).await?;
             let checked = rotation.password.check(&algorithm).map_err(AdminError::Invalid)?;
             if self.store.user(&key.chain, &key.authenticator, &key.user_id).is_none() {
-                let is_first_database = users.is_empty();
+                let is_first_database = passwords.is_empty();
                 if is_first_database {
                     return Err(AdminError::not_found("user", &key.user_id));
                 }
                 let why = format!("`{}` has no user `{user_id}`", owner.authenticator_id());
                 return Err(AdminError::invalid("also_in", why));
             }
+            passwords.push((key, checked));
+        }
+        if let Some(own) = passwords.first().map(|(key, _)| key.clone()) {
+            for twin in TwinFinder::new(self, &call.target, call.twins).changed_with(&own) {
+                if twin.has_like_credential && !passwords.iter().any(|(key, _)| *key == twin.key) {
+                    let checked = self.check_for_twin(&rotation.password, &own, &twin)?;
+                    passwords.push((twin.key, checked));
+                }
+            }
+        }
+
+        let mut users = Vec::new();
+        let mut plain = Vec::new();
+        for (key, checked) in passwords {
             plain.push(checked.plain());
-            let password = match algorithm {
+            let password = match self.algorithm_of(&key.owner())? {
                 Algorithm::Scram(_) if !rotation.overlap.is_zero() => {
                     self.keys_for_same_challenge(&key, checked).await?
                 }

@@ -6,9 +6,12 @@ use portcullis_client::pb::v1::{BatchDeleteUsersResponse, Claim, DeleteUserRespo
 use portcullis_model::auth::{AclRule, KeyScope, OldPassword, Timestamp, UserKey, UserOwner, UserRecord};
 use portcullis_model::fields::Violation;
 use portcullis_model::rule_limits::check_rules;
+use portcullis_store::command::WithTwins;
 use portcullis_store::{ChangeRecord, Command, UserChange, WriteOptions, command};
 
+use super::bulk::BatchWithTwins;
 use super::create::{check_groups, check_in_namespace};
+use super::twins::{TwinFinder, Twins};
 use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, already_applied};
@@ -54,7 +57,7 @@ impl Admin {
         let key = self.find_user_key(&call.target, user_id).await?;
         let owner = &key.owner();
         // Only a new password depends on the settings of the authenticator. The safeguards need the user.
-        if patch.password.is_some() || self.user_record(&key).is_none() {
+        if patch.password.is_some() || call.twins == Twins::Included || self.user_record(&key).is_none() {
             self.ensure_linearizable().await?;
         }
         let algorithm = self.algorithm_of(owner)?;
@@ -99,11 +102,14 @@ impl Admin {
             change.password = Some(self.hash_password(password).await?);
         }
         let before = self.user_record(&key);
-        let command = command::UpdateUser {
+        let own = command::UpdateUser {
             key: key.clone(),
             change: change.clone(),
         };
-        let mut user = self.write_user(options, command, &plain, generated).await?;
+        let twins = self.twin_updates(call.twins, &own, patch.password.as_ref()).await?;
+        let mut user = self
+            .write_user(options, WithTwins { own, twins }, &plain, generated)
+            .await?;
         if let Some(before) = before.or_else(|| self.user_record(&key)) {
             let named = fields_of(&change);
             // A new password ends an overlap.
@@ -146,9 +152,14 @@ impl Admin {
         user_id: &str,
     ) -> Result<DeleteUserResponse, AdminError> {
         let key = self.find_user_key(&call.target, user_id).await?;
-        let command = command::DeleteUser {
-            key: key.clone(),
-            can_restore: true,
+        if call.twins == Twins::Included {
+            self.ensure_linearizable().await?;
+        }
+        let deletion = |key: UserKey| command::DeleteUser { key, can_restore: true };
+        let twins = TwinFinder::new(self, &call.target, call.twins).changed_with(&key);
+        let command = WithTwins {
+            own: deletion(key.clone()),
+            twins: twins.into_iter().map(|twin| deletion(twin.key).into()).collect(),
         };
         let revision = self.write(&call.options, command).await?.revision;
         let mut reviewed = BatchDeleteUsersResponse::default();
@@ -269,7 +280,7 @@ impl Admin {
         let mut total = BatchDeleteUsersResponse::default();
         for (part, (owner, names)) in by_owner.into_iter().enumerate() {
             let response = self
-                .delete_users_of(&options_of_part(&call.options, part), owner, names)
+                .delete_users_of(&options_of_part(&call.options, part), owner, names, call.twins)
                 .await?;
             total.deleted += response.deleted;
             total.missing += response.missing;
@@ -284,20 +295,29 @@ impl Admin {
         options: &WriteOptions,
         owner: UserOwner,
         user_ids: Vec<String>,
+        twins: Twins,
     ) -> Result<BatchDeleteUsersResponse, AdminError> {
+        if twins == Twins::Included {
+            self.ensure_linearizable().await?;
+        }
         // Two names can become the same stored name.
         let user_ids: BTreeSet<_> = self.stored_names(&owner, user_ids).await?.into_iter().collect();
-        let command = command::DeleteUsers {
-            owner,
-            user_ids: user_ids.into_iter().collect(),
-        };
+        let finder = TwinFinder::new(self, &owner, twins);
+        let mut batch = BatchWithTwins::new(&owner);
+        for user_id in user_ids {
+            for twin in finder.changed_with(&owner.user(&user_id)) {
+                batch.add(twin.key.owner(), twin.key.user_id);
+            }
+            batch.add(owner.clone(), user_id);
+        }
+        let command = batch.into_command(|owner, user_ids| command::DeleteUsers { owner, user_ids });
         let outcome = self.write(options, command).await?;
         let counts = outcome
             .reply
             .ok_or_else(|| already_applied(options, outcome.revision))?;
         Ok(BatchDeleteUsersResponse {
-            deleted: counts.deleted,
-            missing: counts.missing,
+            deleted: counts.deleted + only_twins,
+            missing: counts.missing.saturating_sub(only_twins),
             revision: outcome.revision,
             ..BatchDeleteUsersResponse::default()
         })

@@ -1,23 +1,24 @@
 //! Makes the same edit to a batch of users.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use portcullis_backends::user_source;
 use portcullis_client::pb::timestamp;
 use portcullis_client::pb::v1::batch_update_users_request::Edit;
 use portcullis_client::pb::v1::{BadRow, BatchUsersResponse, Claim, UserWarning};
-use portcullis_model::auth::{
-    AuthenticatorFeed as _, Feature, KeyScope, Timestamp, UserDirectory as _, UserOwner, UserRecord,
-};
+use portcullis_model::auth::{AuthenticatorFeed as _, Feature, Timestamp, UserDirectory as _, UserOwner, UserRecord};
 use portcullis_model::fields::Violation;
 use portcullis_store::command::{EditCounts, EditUsers, UserEdit};
 use portcullis_store::{TypedOutcome, UserChange};
 
+use super::batch::{BatchCall, BatchWithTwins};
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
 use crate::admin::safeguards::{UserCheck, UserWrite, claim_for, fields_of};
 use crate::admin::users::create::{check_attributes, check_groups, check_in_namespace};
+use crate::admin::users::twins::{Twin, TwinFinder, Twins};
 
 /// The most users in one batch.
 pub const BATCH_USERS: usize = 1000;
@@ -30,43 +31,56 @@ impl Admin {
         user_ids: Vec<String>,
         edit: &Edit,
     ) -> Result<BatchUsersResponse, AdminError> {
-        self.edit_batch(&call.options, &call.scope, &call.target, user_ids, edit)
-            .await
+        self.edit_batch(&BatchCall::of(call), user_ids, edit).await
     }
 
     pub(super) async fn edit_batch(
         &self,
-        options: &WriteOptions,
-        scope: &KeyScope,
-        owner: &UserOwner,
+        call: &BatchCall,
         user_ids: Vec<String>,
         edit: &Edit,
     ) -> Result<BatchUsersResponse, AdminError> {
+        let BatchCall {
+            options,
+            scope,
+            owner,
+            twins,
+        } = call;
         let edit = checked_edit(edit, owner.namespace())?;
         let mut response = self.begin_batch(owner, user_ids.len()).await?;
         let user_ids: BTreeSet<_> = user_ids.into_iter().collect();
-        if edit == UserEdit::SetDisabled(true) {
+        if edit == UserEdit::SetDisabled(true) && *twins == Twins::Untouched {
             response.namesakes = self.count_namesakes(owner, user_ids.iter());
         }
 
         let now = self.clock.now();
         let mut check = UserCheck::new(self, owner, scope);
         let mut claim = claim_of_edit(&edit, owner, &mut check);
-        let mut changed = Vec::new();
+        let finder = TwinFinder::new(self, owner, *twins);
+        let mut batch = BatchWithTwins::new(owner);
         for user_id in &user_ids {
             let key = owner.user(user_id);
             let Some(user) = self.user_record(&key) else {
                 response.missing += 1;
                 continue;
             };
-            let Some(change) = edit.change_of(&user, now) else {
-                response.unchanged += 1;
-                continue;
-            };
-            if let Some(violation) = exceeded_limit(&change) {
+            let change = edit.change_of(&user, now);
+            let twin_changes = twin_changes(&edit, finder.changed_with(&key), now);
+            let mut all_changes = change.iter().chain(twin_changes.iter().map(|(_, change)| change));
+            if let Some(violation) = all_changes.find_map(exceeded_limit) {
                 refuse(&mut response, user_id, violation);
                 continue;
             }
+            let mut planned = Vec::new();
+            for (twin, change) in twin_changes {
+                batch.add(twin.key.owner(), twin.key.user_id.clone());
+                planned.push((twin.key, Arc::new(edited(&twin.record, change))));
+            }
+            let Some(change) = change else {
+                count_unwritten_user(&mut response, planned.len());
+                continue;
+            };
+            check.plan_twins(planned);
             if claim.no_old_password {
                 claim
                     .rotated_at
@@ -76,16 +90,17 @@ impl Admin {
                 key: &key,
                 named: fields_of(&change),
                 before: Some(&user),
-                wanted: &UserRecord::clone(&user).changed(change, user.revision, now),
+                wanted: &edited(&user, change),
             });
-            changed.push(key.user_id);
+            batch.add(key.owner(), key.user_id);
         }
-        if !changed.is_empty() {
-            let command = EditUsers {
-                owner: owner.clone(),
-                user_ids: changed,
-                edit,
-            };
+        check.plan_twins(Vec::new());
+        if !batch.is_empty() {
+            let command = batch.into_command(|owner, user_ids| EditUsers {
+                owner,
+                user_ids,
+                edit: edit.clone(),
+            });
             response = with_outcome(response, options, self.write(options, command).await?)?;
         }
         response.claim = claim_for(owner, Vec::from_iter(user_ids), claim);
@@ -129,6 +144,31 @@ impl Admin {
             }
         }
         counts
+    }
+}
+
+fn twin_changes(edit: &UserEdit, twins: Vec<Twin>, now: Timestamp) -> Vec<(Twin, UserChange)> {
+    let mut changes = Vec::new();
+    for twin in twins {
+        let is_concerned = twin.has_like_credential || *edit != UserEdit::EndOverlap;
+        if is_concerned && let Some(change) = edit.change_of(&twin.record, now) {
+            changes.push((twin, change));
+        }
+    }
+    changes
+}
+
+/// The write will get a later revision than any stored user has.
+fn edited(user: &UserRecord, change: UserChange) -> UserRecord {
+    user.clone().changed(change, u64::MAX, user.updated_at)
+}
+
+/// Counts a user that is as requested already. The reply to the write counts the others.
+pub(super) const fn count_unwritten_user(response: &mut BatchUsersResponse, changed_twins: usize) {
+    if changed_twins == 0 {
+        response.unchanged += 1;
+    } else {
+        response.changed += 1;
     }
 }
 

@@ -12,15 +12,16 @@ use portcullis_client::pb::v1::BatchUsersResponse;
 use portcullis_client::pb::v1::batch_update_users_request::Edit;
 use portcullis_cluster::{ImportState, request};
 use portcullis_hash::PasswordSeed;
-use portcullis_model::auth::{KeyScope, Secret, UserOwner};
+use portcullis_model::auth::{Secret, UserOwner};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::batch::BatchCall;
 use super::edit::BATCH_USERS;
 use super::rotation::BatchRotation;
 use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, UnavailableReason};
-use crate::admin::handle::{Admin, WriteOptions};
+use crate::admin::handle::Admin;
 
 /// Jobs that may run at once on a node. Tenants share one place less, so that they cannot keep other operators waiting.
 const MAX_RUNNING_CHANGES: usize = 3;
@@ -147,9 +148,7 @@ impl BulkJobs {
 struct BulkTask {
     admin: Admin,
     id: String,
-    author: WriteOptions,
-    scope: KeyScope,
-    owner: UserOwner,
+    call: BatchCall,
     action: BulkAction,
     may_run: watch::Receiver<bool>,
 }
@@ -160,11 +159,7 @@ impl BulkTask {
             loop {
                 let mut error = None;
                 if *self.may_run.borrow() {
-                    match self
-                        .admin
-                        .run_batch(&self.author, &self.scope, &self.owner, batch, &self.action)
-                        .await
-                    {
+                    match self.admin.run_batch(&self.call, batch, &self.action).await {
                         Ok(counts) => {
                             self.update(|job| job.report.counts.get_or_insert_default().add(counts));
                             break;
@@ -212,27 +207,26 @@ impl BulkTask {
 impl Admin {
     async fn run_batch(
         &self,
-        author: &WriteOptions,
-        scope: &KeyScope,
-        owner: &UserOwner,
+        job: &BatchCall,
         names: &[String],
         action: &BulkAction,
     ) -> Result<BatchUsersResponse, AdminError> {
-        let options = WriteOptions {
-            request_id: uuid::Uuid::new_v4().to_string(),
-            ..author.clone()
-        };
+        let mut call = job.clone();
+        call.options.request_id = uuid::Uuid::new_v4().to_string();
+        let owner = &call.owner;
         match action {
-            BulkAction::Edit(edit) => self.edit_batch(&options, scope, owner, names.to_vec(), edit).await,
+            BulkAction::Edit(edit) => self.edit_batch(&call, names.to_vec(), edit).await,
             BulkAction::Rotate(rotation, seed) => {
                 let password = |name: &String| Secret::new(seed.password_of(owner.namespace(), name).as_str());
                 let passwords = names.iter().map(|name| (name.clone(), password(name))).collect();
-                self.rotate_batch(&options, scope, owner, passwords, *rotation).await
+                self.rotate_batch(&call, passwords, *rotation).await
             }
             BulkAction::Delete if names.is_empty() => Ok(BatchUsersResponse::default()),
             BulkAction::Delete => {
-                let mut deleted = self.delete_users_of(&options, owner.clone(), names.to_vec()).await?;
-                self.review_deletion(scope, owner, names.to_vec(), &mut deleted);
+                let mut deleted = self
+                    .delete_users_of(&call.options, owner.clone(), names.to_vec(), call.twins)
+                    .await?;
+                self.review_deletion(&call.scope, owner, names.to_vec(), &mut deleted);
                 Ok(BatchUsersResponse {
                     namesakes: self.count_namesakes(owner, names.iter()),
                     ..deleted.into()
@@ -252,9 +246,7 @@ impl Admin {
             BulkAction::Rotate(..) => self.require_also(call, op::RotateUser)?,
             BulkAction::Delete => self.require_also(call, op::DeleteUsers)?,
         }
-        let checked = self
-            .run_batch(&call.options, &call.scope, &call.target, &[], action)
-            .await?;
+        let checked = self.run_batch(&BatchCall::of(call), &[], action).await?;
         Ok(checked.warnings)
     }
 
@@ -281,9 +273,7 @@ impl Admin {
         let task = BulkTask {
             admin: self.clone(),
             id: id.clone(),
-            author: call.options.clone(),
-            scope: call.scope.clone(),
-            owner: call.target.clone(),
+            call: BatchCall::of(call),
             action: change.action,
             may_run: may_run.map_err(|why| AdminError::unavailable(UnavailableReason::Overloaded, why))?,
         };

@@ -6,12 +6,14 @@
 //! No password is set before the operator has it. The command line writes its file first. The dashboard derives the passwords from
 //! a seed in its form, for the download and again for the job.
 
+mod batch;
 mod edit;
 mod jobs;
 mod password_file;
 mod rotation;
 mod selection;
 
+pub(in crate::admin) use self::batch::BatchWithTwins;
 pub use self::edit::BATCH_USERS;
 pub use self::jobs::{BulkAction, BulkChange, BulkJobs, NodeBulkChange};
 pub use self::password_file::{PasswordColumns, read_password_file};

@@ -5,16 +5,18 @@ use std::time::Duration;
 
 use portcullis_client::pb::v1::{BatchUsersResponse, Claim};
 use portcullis_hash::{Algorithm, ScramRecord, hash_generated, looks_generated};
-use portcullis_model::auth::{KeyScope, PasswordRecord, Secret, UserDirectory as _, UserOwner, UserRecord};
+use portcullis_model::auth::{PasswordRecord, Secret, UserKey, UserRecord};
 use portcullis_model::fields::Violation;
 use portcullis_store::command::{KeptPassword, RotateUsers};
 
-use super::edit::{refuse, with_outcome, with_warnings};
+use super::batch::{BatchCall, BatchWithTwins};
+use super::edit::{count_unwritten_user, refuse, with_outcome, with_warnings};
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
-use crate::admin::handle::{Admin, WriteOptions};
+use crate::admin::handle::Admin;
 use crate::admin::safeguards::{UserCheck, claim_for};
 use crate::admin::users::rotate::overlap_millis;
+use crate::admin::users::twins::{TwinFinder, Twins};
 
 const NOT_GENERATED: &str = "is not a generated password, which a rotation of many users needs";
 const KEEP_NEEDED: &str = "is needed, because the overlap of its last rotation is still running";
@@ -35,74 +37,91 @@ impl Admin {
         passwords: BTreeMap<String, Secret>,
         rotation: BatchRotation,
     ) -> Result<BatchUsersResponse, AdminError> {
-        self.rotate_batch(&call.options, &call.scope, &call.target, passwords, rotation)
-            .await
+        self.rotate_batch(&BatchCall::of(call), passwords, rotation).await
     }
 
     pub(super) async fn rotate_batch(
         &self,
-        options: &WriteOptions,
-        scope: &KeyScope,
-        owner: &UserOwner,
+        call: &BatchCall,
         passwords: BTreeMap<String, Secret>,
         rotation: BatchRotation,
     ) -> Result<BatchUsersResponse, AdminError> {
+        let BatchCall {
+            options,
+            scope,
+            owner,
+            twins,
+        } = call;
         let overlap_ms = overlap_millis(rotation.overlap)?;
         let mut response = self.begin_batch(owner, passwords.len()).await?;
-        let algorithm = self.algorithm_of(owner)?;
-        if algorithm == Algorithm::Certificate {
+        if self.algorithm_of(owner)? == Algorithm::Certificate {
             let why = "the users of a certificate authenticator have no passwords: import a file with their new pins";
             return Err(AdminError::Precondition(why.to_owned()));
         }
-        response.namesakes = self.count_namesakes(owner, passwords.keys());
+        if *twins == Twins::Untouched {
+            response.namesakes = self.count_namesakes(owner, passwords.keys());
+        }
 
         let now = self.clock.now();
         let needs_choice = overlap_ms > 0 && rotation.kept.is_none();
-        let mut check = UserCheck::new(self, owner, scope);
-        let ends_old_passwords = overlap_ms == 0;
-        let mut claim = Claim {
-            new_password: ends_old_passwords,
-            no_old_password: ends_old_passwords,
-            twins_have_password: ends_old_passwords,
-            ..Claim::default()
-        };
-        let mut names: Vec<_> = passwords.keys().cloned().collect();
-        let mut users = Vec::new();
+        let finder = TwinFinder::new(self, owner, *twins);
+        let mut batch = BatchWithTwins::new(owner);
+        let mut names = Vec::new();
+        let mut accepted = Vec::new();
         for (user_id, password) in passwords {
-            let Some(user) = self.store.user(owner.chain(), owner.stored_id(), &user_id) else {
+            let key = owner.user(&user_id);
+            let Some(user) = self.user_record(&key) else {
                 response.missing += 1;
+                names.push(user_id);
                 continue;
             };
             if !std::str::from_utf8(password.expose()).is_ok_and(looks_generated) {
                 refuse(&mut response, &user_id, Violation::new("password", NOT_GENERATED));
-                names.retain(|name| *name != user_id);
                 continue;
             }
-            let key = owner.user(&user_id);
-            if !ends_old_passwords {
-                check.check_twins_rotate(&key);
-            } else if claim.twins_have_password {
-                // Each twin costs a slow hash, so the first one with another password ends these checks.
-                claim.twins_have_password = check.twins_have(&key, &password).await;
+            let mut users = vec![(key.clone(), user)];
+            let twins = finder
+                .changed_with(&key)
+                .into_iter()
+                .filter(|twin| twin.has_like_credential);
+            users.extend(twins.map(|twin| (twin.key, twin.record)));
+
+            let mut hashes = Vec::new();
+            let mut is_in_overlap = false;
+            for (key, user) in users {
+                let hash = self
+                    .hash_beside(&user, &password, &self.algorithm_of(&key.owner())?)
+                    .await?;
+                if hash != user.password {
+                    is_in_overlap |= user.old_password_at(now).is_some();
+                    hashes.push((key, hash));
+                }
             }
-            let hash = self.hash_beside(&user, &password, &algorithm).await?;
-            if hash == user.password {
-                response.unchanged += 1;
-            } else if needs_choice && user.old_password_at(now).is_some() {
+            if needs_choice && is_in_overlap {
                 refuse(&mut response, &user_id, Violation::new("keep", KEEP_NEEDED));
-            } else {
-                users.push((user_id, hash));
+                continue;
             }
+            if !hashes.iter().any(|(changed, _)| *changed == key) {
+                count_unwritten_user(&mut response, hashes.len());
+            }
+            for (key, hash) in hashes {
+                batch.add(key.owner(), (key.user_id, hash));
+            }
+            names.push(user_id);
+            accepted.push((key, password));
         }
-        if !users.is_empty() {
-            let command = RotateUsers {
-                owner: owner.clone(),
+        if !batch.is_empty() {
+            let command = batch.into_command(|owner, users| RotateUsers {
+                owner,
                 users,
                 overlap_ms,
                 kept: rotation.kept,
-            };
+            });
             response = with_outcome(response, options, self.write(options, command).await?)?;
         }
+
+        let mut check = UserCheck::new(self, owner, scope);
+        let claim = claim_of_rotation(rotation, &accepted, &mut check).await;
         response.claim = claim_for(owner, names, claim);
         Ok(with_warnings(response, owner, check))
     }
@@ -123,4 +142,24 @@ impl Admin {
         };
         Ok(PasswordRecord::new(keys))
     }
+}
+
+/// Also checks the twins of the users, whose rotation this node has applied.
+async fn claim_of_rotation(rotation: BatchRotation, users: &[(UserKey, Secret)], check: &mut UserCheck<'_>) -> Claim {
+    let ends_old_passwords = rotation.overlap.is_zero();
+    let mut claim = Claim {
+        new_password: ends_old_passwords,
+        no_old_password: ends_old_passwords,
+        twins_have_password: ends_old_passwords,
+        ..Claim::default()
+    };
+    for (key, password) in users {
+        if !ends_old_passwords {
+            check.check_twins_rotate(key);
+        } else if claim.twins_have_password {
+            // Each twin costs a slow hash, so the first one with another password ends these checks.
+            claim.twins_have_password = check.twins_have(key, password).await;
+        }
+    }
+    claim
 }

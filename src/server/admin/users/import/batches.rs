@@ -1,6 +1,6 @@
 //! Reads a file on a thread of its own and groups its rows into batches.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Seek as _, Write as _};
@@ -20,6 +20,7 @@ use tokio::sync::mpsc;
 
 use super::options::{Algorithms, ImportFile, ImportOptions};
 use super::rows::{ImportedUser, PasswordSource, RowChecker, RowError};
+use crate::admin::Twins;
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::users::file::time;
 
@@ -29,6 +30,8 @@ const MAX_ROWS: usize = 1000;
 const MAX_SLOW_ROWS: usize = 128;
 /// The size of a batch stays well below the largest Raft entry.
 const MAX_BYTES: usize = 512 << 10;
+/// Each twin adds a copy of its row.
+const MAX_BYTES_WITH_TWINS: usize = MAX_BYTES / 16;
 /// A row that this node merges can grow to the 16 KiB of a stored user.
 const MAX_MERGED_ROWS: usize = MAX_BYTES / (16 << 10);
 const PREVIEW_ROWS: usize = 5;
@@ -66,6 +69,8 @@ pub(super) struct Batch {
     pub(super) losses: ImportLosses,
     /// The passwords that this batch sets, for the operator.
     pub(super) generated: Vec<UserPassword>,
+    pub(super) twin_authenticators: BTreeSet<String>,
+    pub(super) changed_twins: u64,
 }
 
 #[derive(Clone)]
@@ -319,7 +324,11 @@ impl<'a> BatchReader<'a> {
         } else {
             MAX_ROWS
         };
-        if self.batch.rows >= max_rows as u64 || self.batch.bytes >= MAX_BYTES {
+        let max_bytes = match self.options.twins {
+            Twins::Untouched => MAX_BYTES,
+            Twins::Included => MAX_BYTES_WITH_TWINS,
+        };
+        if self.batch.rows >= max_rows as u64 || self.batch.bytes >= max_bytes {
             self.flush()?;
         }
         Ok(())

@@ -13,10 +13,13 @@ use portcullis_store::{LiftedRestrictions, NewUser, OnConflict, Store};
 use super::batches::{Batch, with_fields};
 use super::options::ImportOptions;
 use super::rows::{ImportedUser, PasswordSource};
+use crate::admin::Admin;
+use crate::admin::users::twins::TwinFinder;
 
 pub(super) struct ImportComparison<'a> {
     store: &'a Store,
     options: &'a ImportOptions,
+    twins: TwinFinder<'a>,
     now: Timestamp,
     /// These sets let a user with several rows count once. They hold hashes, because names would take too much memory.
     lifted_users: HashSet<u64>,
@@ -25,11 +28,12 @@ pub(super) struct ImportComparison<'a> {
 }
 
 impl<'a> ImportComparison<'a> {
-    pub(super) fn new(store: &'a Store, options: &'a ImportOptions, now: Timestamp) -> Self {
+    pub(super) fn new(admin: &'a Admin, options: &'a ImportOptions) -> Self {
         Self {
-            store,
+            store: &admin.store,
             options,
-            now,
+            twins: TwinFinder::new(admin, &options.owner, options.twins),
+            now: admin.clock.now(),
             lifted_users: HashSet::new(),
             cleared_users: HashSet::new(),
             hasher: RandomState::new(),
@@ -44,7 +48,11 @@ impl<'a> ImportComparison<'a> {
         for user in &batch.users {
             let owner = self.options.owner.in_namespace(&user.namespace);
             if let Some(stored) = self.store.user(owner.chain(), owner.stored_id(), &user.user_id) {
-                self.count(user, &stored, &mut batch.losses);
+                self.count(user, &stored, self.options.merges, &mut batch.losses);
+            }
+            for twin in self.twins.changed_with(&owner.user(&user.user_id)) {
+                let merges = true;
+                self.count(user, &twin.record, merges, &mut batch.losses);
             }
         }
         if self.options.merges {
@@ -53,7 +61,7 @@ impl<'a> ImportComparison<'a> {
         batch
     }
 
-    fn count(&mut self, user: &ImportedUser, stored: &UserRecord, losses: &mut ImportLosses) {
+    fn count(&mut self, user: &ImportedUser, stored: &UserRecord, merges: bool, losses: &mut ImportLosses) {
         let name_hash = self.hasher.hash_one((&user.namespace, &user.user_id));
         let mut row = user.record.clone();
         if user.plain_password.is_some() || !matches!(user.source, PasswordSource::File) {
@@ -65,7 +73,7 @@ impl<'a> ImportComparison<'a> {
             // An old password that has stopped working is no loss.
             merged.old_password.clone_from(&row.old_password);
         }
-        let new = if self.options.merges { &merged } else { &row };
+        let new = if merges { &merged } else { &row };
         if *new != merged && self.cleared_users.insert(name_hash) {
             losses.fields_cleared += 1;
         }

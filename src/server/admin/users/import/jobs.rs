@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use portcullis_client::pb::v1::ImportUsersProgress;
 use portcullis_cluster::{ImportRepetition, ImportReport, ImportState, request};
-use portcullis_model::auth::{BoxFuture, UserOwner};
+use portcullis_model::auth::{BoxFuture, Feature, UserOwner};
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -18,6 +18,7 @@ use super::kept::{RepeatRequest, WaitingImports};
 use super::options::ImportOptions;
 use super::run::ImportPermit;
 use super::upload::{JobFile, UploadTask};
+use crate::admin::Twins;
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
@@ -245,7 +246,10 @@ impl NodeImport {
 
     /// What the operator has chosen for the import. A node of release 0.1.0 does not report that.
     pub fn choices(&self) -> ImportOptions {
-        self.report.choices.clone().unwrap_or_default().into()
+        ImportOptions {
+            twins: Twins::included_if(self.report.with_twins),
+            ..self.report.choices.clone().unwrap_or_default().into()
+        }
     }
 }
 
@@ -261,6 +265,7 @@ impl Admin {
         Box::pin(async move {
             options.owner.clone_from(&call.target);
             options.scope.clone_from(&call.scope);
+            options.twins = call.twins;
             let report = ImportReport {
                 chain: options.owner.chain().to_owned(),
                 authenticator: options.owner.stored_id().to_owned(),
@@ -297,12 +302,17 @@ impl Admin {
             let why = "the node that has the file is too old to merge users: upgrade it, and choose the file again";
             return Err(AdminError::Precondition(why.to_owned()));
         }
+        if call.twins == Twins::Included {
+            self.require_feature(Feature::Twins, "an import that changes twins needs")
+                .await?;
+        }
         let id = new_id();
         let repetition = Box::new(ImportRepetition {
             id: import.report.id.clone(),
             new_id: id.clone(),
             session: session.to_owned(),
             choices: Some(options.choices()),
+            with_twins: call.twins == Twins::Included,
         });
         let request = request::RepeatImport { repetition };
         let mut results = self.ask_nodes(Some(import.node), request, REPEAT_TIMEOUT).await;

@@ -14,6 +14,7 @@ mod run;
 mod target;
 #[cfg(test)]
 mod tests;
+mod twins;
 mod upload;
 mod values;
 mod without_password;

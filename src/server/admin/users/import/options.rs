@@ -11,6 +11,7 @@ use portcullis_store::OnConflict;
 use tokio_util::sync::CancellationToken;
 
 use super::target::ImportTarget;
+use crate::admin::Twins;
 use crate::admin::error::AdminError;
 use crate::admin::users::names::user_database;
 use crate::admin::users::passwords::choose_algorithm;
@@ -52,6 +53,8 @@ pub struct ImportOptions {
     pub password_seed: Option<PasswordSeed>,
     /// The import sets it to the scope of its caller.
     pub scope: KeyScope,
+    /// The import takes this from its call.
+    pub twins: Twins,
     /// The import sets it. A check without a cluster has none.
     pub target: Option<ImportTarget>,
     /// Check and count, but store nothing.
@@ -110,6 +113,7 @@ impl From<ImportUsersHeader> for ImportOptions {
             generates_passwords: header.generate_passwords,
             password_seed: PasswordSeed::from_bytes(&header.password_seed),
             scope: KeyScope::default(),
+            twins: Twins::Untouched,
             target: None,
             stop: CancellationToken::new(),
             dry_run: header.dry_run,

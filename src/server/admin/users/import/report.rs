@@ -68,6 +68,12 @@ impl ProgressReporter {
         progress.preview = batch.preview;
         progress.duplicates += batch.duplicates.len() as u64;
         progress.settled_rows += batch.rows;
+        progress.changed_twins += batch.changed_twins;
+        for id in batch.twin_authenticators {
+            if !progress.twin_authenticators.contains(&id) {
+                progress.twin_authenticators.push(id);
+            }
+        }
         progress.generated.extend(batch.generated);
         progress.bad_rows.extend(batch.bad_rows);
         progress.bad_rows.extend(batch.duplicates);

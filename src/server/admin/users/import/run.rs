@@ -13,6 +13,7 @@ use super::options::{Algorithms, ImportFile, ImportOptions};
 use super::report::ProgressReporter;
 use super::target::ImportTarget;
 use super::writing::ImportTask;
+use crate::admin::Twins;
 use crate::admin::access::{Call, op};
 use crate::admin::audit::audit_object;
 use crate::admin::error::{AdminError, UnavailableReason};
@@ -58,6 +59,7 @@ impl Admin {
     ) -> Result<ImportMessages, AdminError> {
         options.owner.clone_from(&call.target);
         options.scope.clone_from(&call.scope);
+        options.twins = call.twins;
         self.import_as(permit, call.options.clone(), options, file).await
     }
 
@@ -71,6 +73,10 @@ impl Admin {
         self.ensure_linearizable().await?;
         if !options.owner.namespace().is_empty() {
             self.require_finalised("namespaces need").await?;
+        }
+        if options.twins == Twins::Included {
+            self.require_feature(Feature::Twins, "an import that changes twins needs")
+                .await?;
         }
         if options.generates_passwords {
             self.require_feature(Feature::MergingImports, "an import that generates passwords needs")

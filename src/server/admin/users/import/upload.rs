@@ -13,6 +13,7 @@ use super::jobs::in_words;
 use super::kept::{KEPT_FOR, KeptFile, RepeatRequest};
 use super::options::{ImportFile, ImportOptions};
 use super::run::{ImportMessages, ImportPermit};
+use crate::admin::Twins;
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, WriteOptions};
 
@@ -60,6 +61,7 @@ impl UploadTask {
         let messages = self.admin.import_as(permit, author, options, file).await?;
         self.report.id = id;
         self.report.dry_run = self.options.dry_run;
+        self.report.with_twins = self.options.twins == Twins::Included;
         self.report.choices = Some(self.options.choices());
         self.admin
             .imports
@@ -140,6 +142,7 @@ impl UploadTask {
                 owner: self.options.owner.clone(),
                 format: self.options.format,
                 scope: self.options.scope.clone(),
+                twins: Twins::included_if(repetition.with_twins),
                 ..ImportOptions::from(repetition.choices.unwrap_or_default())
             };
             let started = match self.admin.reserve_import_in(&self.options.scope) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use portcullis_client::pb::v1::{UserPassword, UserWarning};
-use portcullis_hash::{HashError, Lane};
+use portcullis_hash::{Algorithm, HashError, Lane};
 use portcullis_model::auth::{PasswordRecord, Secret, StatedFields, UserDirectory as _, UserField, UserRecord};
 use portcullis_store::{Command, ImportCounts, NewUser, OnConflict, Outcome, TypedOutcome, WriteResponse, command};
 use tokio::sync::{Semaphore, mpsc};
@@ -19,6 +19,7 @@ use super::comparison::ImportComparison;
 use super::options::{Algorithms, ImportFile, ImportOptions};
 use super::report::ProgressReporter;
 use super::rows::{ImportedUser, PasswordSource};
+use super::twins::{TwinRow, twin_commands};
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::handle::{Admin, WriteOptions, accepted};
 use crate::admin::safeguards::{UserCheck, UserWrite};
@@ -35,15 +36,16 @@ const QUORUM_RETRY: Duration = Duration::from_millis(500);
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 
 /// A row to write.
-struct HashedUser {
-    namespace: String,
-    user_id: String,
-    record: NewUser,
-    stated: StatedFields,
+pub(super) struct HashedUser {
+    pub(super) namespace: String,
+    pub(super) user_id: String,
+    pub(super) record: NewUser,
+    pub(super) stated: StatedFields,
     /// The password, if the file has it in plain text.
-    plain_password: Option<Secret>,
+    pub(super) plain_password: Option<Secret>,
     /// False if a user that exists keeps its password.
-    sets_password: bool,
+    pub(super) sets_password: bool,
+    pub(super) twins: Vec<TwinRow>,
 }
 
 /// The record of the user must have its hash already.
@@ -56,6 +58,7 @@ impl From<ImportedUser> for HashedUser {
             record: user.record,
             stated: user.stated,
             plain_password: user.plain_password,
+            twins: Vec::new(),
         }
     }
 }
@@ -112,7 +115,7 @@ impl ImportTask {
         report: &mut ProgressReporter,
     ) -> Result<(), AdminError> {
         let permits = Semaphore::new(MAX_WRITES as usize);
-        let mut comparison = ImportComparison::new(&self.admin.store, &self.options, self.admin.clock.now());
+        let mut comparison = ImportComparison::new(&self.admin, &self.options);
         let prepared = ReceiverStream::new(batches).then(|batch| self.prepare(comparison.compare(batch)));
         // The batches that are being written are still counted.
         let prepared = prepared.take_until(self.options.stop.cancelled());
@@ -180,6 +183,12 @@ impl ImportTask {
         }
         // The row will get a later revision than any stored user has.
         let wanted = &wanted.into_record(u64::MAX, self.admin.clock.now());
+        if !named.lacks(UserField::Password) {
+            for twin in &user.twins {
+                twin.check_blocked_twin(check, self.admin.clock.now());
+            }
+        }
+        check.plan_twins(user.twins.iter().map(TwinRow::planned).collect());
         check.review(UserWrite {
             key: &key,
             before: before.as_deref(),
@@ -193,8 +202,14 @@ impl ImportTask {
         self.admin.store.user(owner.chain(), owner.stored_id(), user_id)
     }
 
-    /// Hashes the passwords of a batch. A dry run counts what would happen instead.
     async fn prepare(&self, mut batch: Batch) -> Result<(Batch, Vec<HashedUser>), AdminError> {
+        let mut users = self.hash_all(&mut batch).await?;
+        self.add_twins(&mut batch, &mut users).await?;
+        Ok((batch, users))
+    }
+
+    /// Hashes the passwords of a batch. A dry run counts what would happen instead.
+    async fn hash_all(&self, batch: &mut Batch) -> Result<Vec<HashedUser>, AdminError> {
         let mut users = std::mem::take(&mut batch.users);
         if self.options.dry_run {
             for user in &mut users {
@@ -204,16 +219,16 @@ impl ImportTask {
                 }
                 predict(user, stored.as_deref(), self.options.on_conflict, &mut batch.counts);
             }
-            return Ok((batch, users.into_iter().map(HashedUser::from).collect()));
+            return Ok(users.into_iter().map(HashedUser::from).collect());
         }
         batch.generated = users.iter().filter_map(|user| self.generated_password(user)).collect();
         if users.iter().all(|user| user.plain_password.is_none()) {
-            return Ok((batch, users.into_iter().map(HashedUser::from).collect()));
+            return Ok(users.into_iter().map(HashedUser::from).collect());
         }
         // Each thread has its next password waiting.
         let at_once = 2 * self.admin.hasher.max_running();
         let users = stream::iter(users).map(|user| self.hash(user)).buffered(at_once);
-        Ok((batch, users.try_collect().await?))
+        users.try_collect().await
     }
 
     fn generated_password(&self, user: &ImportedUser) -> Option<UserPassword> {
@@ -242,7 +257,10 @@ impl ImportTask {
         if self.options.compares_passwords
             && let Some(password) = &user.plain_password
         {
-            record.password = self.hash_when_free(password, Some(stored)).await?;
+            record.password = self
+                .hash_when_free(password, &self.algorithms.of_passwords, Some(stored))
+                .await?;
+            self.hashed.fetch_add(1, Ordering::Relaxed);
         }
         if self.options.merges {
             return Ok(user.stated.merge(&record, stored));
@@ -256,7 +274,10 @@ impl ImportTask {
                 OnConflict::Replace => self.stored_user(&user.namespace, &user.user_id),
                 OnConflict::Skip => None,
             };
-            user.record.password = self.hash_when_free(password, replaced.as_deref()).await?;
+            user.record.password = self
+                .hash_when_free(password, &self.algorithms.of_passwords, replaced.as_deref())
+                .await?;
+            self.hashed.fetch_add(1, Ordering::Relaxed);
         }
         Ok(user.into())
     }
@@ -265,26 +286,30 @@ impl ImportTask {
         clippy::disallowed_methods,
         reason = "backoff: nothing reports when the hashing queue has room"
     )]
-    async fn hash_when_free(
+    pub(super) async fn hash_when_free(
         &self,
         password: &Secret,
+        algorithm: &Algorithm,
         replaced: Option<&UserRecord>,
     ) -> Result<PasswordRecord, HashError> {
         let deadline = Instant::now() + HASH_TIMEOUT;
         let hash = loop {
-            match self.hash_password(password, replaced).await {
+            match self.hash_password(password, algorithm, replaced).await {
                 Err(HashError::Overloaded) if Instant::now() < deadline => tokio::time::sleep(HASH_RETRY).await,
                 hash => break hash?,
             }
         };
-        self.hashed.fetch_add(1, Ordering::Relaxed);
         Ok(PasswordRecord::new(hash))
     }
 
     /// Returns the user's present hash if it has the same password, because a new hash would disconnect the user's clients.
-    async fn hash_password(&self, password: &Secret, user: Option<&UserRecord>) -> Result<String, HashError> {
+    async fn hash_password(
+        &self,
+        password: &Secret,
+        algorithm: &Algorithm,
+        user: Option<&UserRecord>,
+    ) -> Result<String, HashError> {
         let hasher = &self.admin.hasher;
-        let algorithm = &self.algorithms.of_passwords;
         if let Some(present) = user.map(|user| user.password.expose())
             && hasher.is_current_hash(present, algorithm, password.expose()).await?
         {
@@ -326,7 +351,9 @@ impl ImportTask {
         let mut rows = Vec::with_capacity(users.len());
         let mut plain = Vec::with_capacity(users.len());
         let mut namespaces = Vec::with_capacity(users.len());
+        let mut twin_rows = Vec::new();
         for user in users {
+            twin_rows.extend(user.twins);
             rows.push((user.user_id, user.record));
             plain.push(user.plain_password);
             namespaces.push(user.namespace);
@@ -344,12 +371,15 @@ impl ImportTask {
                 namespaces,
                 is_last: false,
             }),
-            None => Command::from(command::ImportUsers {
-                owner,
-                rows,
-                namespaces,
-                on_conflict: self.options.on_conflict,
-                stated_fields,
+            None => Command::from(command::WithTwins {
+                twins: twin_commands(twin_rows, owner.namespace()),
+                own: command::ImportUsers {
+                    owner,
+                    rows,
+                    namespaces,
+                    on_conflict: self.options.on_conflict,
+                    stated_fields,
+                },
             }),
         };
         // A batch that was cut short because the upload broke off is another one than the whole batch.

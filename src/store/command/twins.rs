@@ -1,0 +1,106 @@
+//! Changes users together with their twins: the users of the same names in other databases of the chain.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyResult, Command, Definition, Secrets};
+use crate::apply::history;
+use crate::error::StoreError;
+use crate::history::{ChangeSummary, named};
+use crate::operators::Role;
+use crate::reply::Refusal;
+use crate::transaction::{ApplyError, Transaction};
+use crate::typed_reply::TypedCommand;
+
+/// Applies all commands or none. The reply, the expected revision and the request id belong to `own`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeWithTwins {
+    pub own: Box<Command>,
+    /// A twin that was deleted in the meantime stays deleted, and causes no refusal.
+    pub twins: Vec<Command>,
+}
+
+/// A [`ChangeWithTwins`] that keeps the type of its reply. Without twins it is only `own`, which older clusters know too.
+pub struct WithTwins<C> {
+    pub own: C,
+    pub twins: Vec<Command>,
+}
+
+impl<C: TypedCommand> TypedCommand for WithTwins<C> {
+    type Reply = C::Reply;
+}
+
+impl<C: TypedCommand> From<WithTwins<C>> for Command {
+    fn from(WithTwins { own, twins }: WithTwins<C>) -> Self {
+        if twins.is_empty() {
+            return own.into();
+        }
+        let own = Box::new(own.into());
+        ChangeWithTwins { own, twins }.into()
+    }
+}
+
+impl Command {
+    /// What the caller has asked for by name. A retry can find other twins than the first attempt did.
+    pub fn without_twins(&self) -> &Self {
+        match self {
+            Self::ChangeWithTwins(change) => &change.own,
+            _ => self,
+        }
+    }
+
+    /// Other commands can need a higher role than [`ChangeWithTwins`].
+    const fn can_have_twins(&self) -> bool {
+        matches!(
+            self,
+            Self::UpdateUser(_)
+                | Self::DeleteUser(_)
+                | Self::DeleteUsers(_)
+                | Self::EditUsers(_)
+                | Self::RotateUsers(_)
+                | Self::ImportUsers(_)
+        )
+    }
+}
+
+impl Definition for ChangeWithTwins {
+    const SINCE: u32 = 5;
+    const ROLE: Option<Role> = Some(Role::Editor);
+    const SECRETS: Secrets<Self> = Some(|command| {
+        let mut secrets = command.own.secrets();
+        secrets.extend(command.twins.iter_mut().flat_map(Command::secrets));
+        secrets
+    });
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        let own = self.own.summary()?;
+        let detail = [
+            Some("with twins".to_owned()),
+            named(!own.detail.is_empty(), &own.detail),
+        ];
+        Some(own.with_detail(detail))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        if !self.own.can_have_twins() || !self.twins.iter().all(Command::can_have_twins) {
+            return Err(Refusal::invalid("twins", "must be changes of users").into());
+        }
+        let reply = self.own.apply(tx)?;
+        tx.if_revision = None;
+        for twin in &self.twins {
+            let applied = match twin {
+                Command::ImportUsers(import) => import.without_new_users(tx).apply(tx),
+                _ => twin.apply(tx),
+            };
+            match applied {
+                // These commands write nothing before they find their user or authenticator.
+                Err(ApplyError::Refused(Refusal::NotFound { .. })) => {}
+                applied => history::record(tx, twin, &applied?)?,
+            }
+        }
+        Ok(reply)
+    }
+
+    fn reply(&self, tx: &Transaction<'_>) -> Result<Option<Self::Reply>, StoreError> {
+        self.own.reply(tx)
+    }
+}
