@@ -63,3 +63,9 @@ pub(super) async fn preview(client: &Client, change: Change) -> anyhow::Result<V
         response => Ok(response?.into_inner().warnings),
     }
 }
+
+/// Whether the node is older than release 0.5.0.
+pub(super) async fn lacks_preview(client: &Client) -> bool {
+    let response = client.configuration().preview(PreviewRequest::default()).await;
+    response.is_err_and(|error| error.code() == Code::Unimplemented)
+}

@@ -106,13 +106,34 @@ pub(super) fn confirm(question: &str) -> anyhow::Result<bool> {
     if !can_ask() {
         return Ok(true);
     }
+    Ok(is_yes(&ask(&format!("{question} [y/N]"))?))
+}
+
+/// Asks on the terminal whether to take the safer way. Enter accepts it, and an unclear answer cancels the command.
+pub(super) fn offer(question: &str) -> anyhow::Result<bool> {
+    let answer = ask(&format!("{question} [Y/n]"))?;
+    // A script can have a terminal without input. Its command keeps its meaning.
+    if answer.is_empty() {
+        super::output::note("");
+        return Ok(false);
+    }
+    if answer.trim().is_empty() || is_yes(&answer) {
+        return Ok(true);
+    }
+    let is_no = ["n", "no"].contains(&answer.trim().to_ascii_lowercase().as_str());
+    anyhow::ensure!(is_no, "cancelled; nothing was changed");
+    Ok(false)
+}
+
+/// Returns the typed line with its end.
+fn ask(prompt: &str) -> anyhow::Result<String> {
     let mut answer = String::new();
     let mut terminal = io::stderr().lock();
-    write!(terminal, "{question} [y/N] ")
+    write!(terminal, "{prompt} ")
         .and_then(|()| terminal.flush())
         .and_then(|()| io::stdin().lock().take(MAX_ANSWER_BYTES).read_line(&mut answer))
         .context("cannot ask on the terminal")?;
-    Ok(is_yes(&answer))
+    Ok(answer)
 }
 
 fn is_yes(answer: &str) -> bool {

@@ -4,11 +4,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use portcullis_client::pb::v1::{Claim, GetReceiptRequest, PreviewRequest, Receipt, User, UserWarning};
+use portcullis_client::pb::v1::{Claim, GetReceiptRequest, Receipt, User, UserWarning};
 use portcullis_model::text::printable;
 use portcullis_server::words::{confirmed_nodes, receipt_remarks, silent_sites, sites_of_receipt};
 use serde::Serialize;
 
+use super::confirmation::lacks_preview;
 use super::options::GlobalOptions;
 use super::output::{time, warn};
 
@@ -99,13 +100,12 @@ impl Wait {
     }
 }
 
-/// A node before release 0.5.0 returns no claim, even if the change closes access. Such a node also lacks `Preview`.
+/// A node before release 0.5.0 returns no claim, even if the change closes access.
 async fn lacks_safeguards(global: &GlobalOptions) -> bool {
     let Ok(client) = global.connect().await else {
         return false;
     };
-    let response = client.configuration().preview(PreviewRequest::default()).await;
-    response.is_err_and(|error| error.code() == tonic::Code::Unimplemented)
+    lacks_preview(&client).await
 }
 
 /// Each claim is checked, and only the request with the last one waits for the other nodes.

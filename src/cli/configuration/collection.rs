@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, HashSet};
 use portcullis_client::Client;
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::{ban, rule_set};
+use portcullis_server::admin::Twins;
 use tonic::Status;
 
 use super::lists::PAGE_SIZE;
 use crate::cli::output::warn;
+use crate::cli::users::send_deletion;
 
 const USER_PAGE_SIZE: i32 = 1000;
 
@@ -148,9 +150,18 @@ impl Collection {
         }
     }
 
-    pub(super) async fn delete(&self, client: &Client, namespace: &str, names: &[String]) -> Result<(), Status> {
+    pub(super) async fn delete(
+        &self,
+        client: &Client,
+        namespace: &str,
+        names: &[String],
+        twins: Twins,
+    ) -> Result<(), Status> {
         for batch in names.chunks(NAMES_PER_DELETION) {
-            match self.delete_batch(client, namespace.to_owned(), batch.to_vec()).await {
+            match self
+                .delete_batch(client, namespace.to_owned(), batch.to_vec(), twins)
+                .await
+            {
                 // Somebody else has deleted them, or the bans have ended.
                 Err(error) if error.code() == tonic::Code::NotFound => {}
                 result => result?,
@@ -159,7 +170,13 @@ impl Collection {
         Ok(())
     }
 
-    async fn delete_batch(&self, client: &Client, namespace: String, names: Vec<String>) -> Result<(), Status> {
+    async fn delete_batch(
+        &self,
+        client: &Client,
+        namespace: String,
+        names: Vec<String>,
+        twins: Twins,
+    ) -> Result<(), Status> {
         let request_id = uuid::Uuid::new_v4().to_string();
         match self.clone() {
             Self::Users { chain, authenticator } => {
@@ -170,7 +187,7 @@ impl Collection {
                     request_id,
                     namespace,
                 };
-                warn(&client.users().batch_delete(request).await?.into_inner().warnings);
+                warn(&send_deletion(client, request, twins).await?.warnings);
             }
             Self::NameRules { chain, kind } => {
                 let without_rules = |name| pb::RuleSet {

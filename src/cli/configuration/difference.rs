@@ -20,6 +20,9 @@ pub(super) struct FileOutcome {
     pub(super) kept: u64,
     /// The kept users that are not as in the file.
     pub(super) different: u64,
+    /// The twins of users that the file changes.
+    #[serde(skip_serializing_if = "portcullis_model::auth::is_unset")]
+    pub(super) twins: u64,
     /// The kept bans that belong to this file from now on.
     #[serde(skip)]
     pub(super) claimed: u64,
@@ -37,13 +40,14 @@ impl FileOutcome {
             replaced: 0,
             kept: 0,
             different: 0,
+            twins: 0,
             claimed: 0,
             differing: Vec::new(),
         }
     }
 
     pub(super) const fn changes(&self) -> bool {
-        self.added + self.replaced > 0
+        self.added + self.replaced + self.twins > 0
     }
 
     pub(super) fn conflicts(&self) -> impl Iterator<Item = String> {
@@ -68,6 +72,9 @@ impl FileOutcome {
         }
         if self.different > 0 {
             counts.push(format!("{} of them different", self.different));
+        }
+        if self.twins > 0 {
+            counts.push(count(self.twins, "changed twin"));
         }
         format!("{sign} {}: {}", self.file, counts.join(", "))
     }

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use portcullis_client::Client;
 use portcullis_client::pb::v1 as pb;
 use portcullis_model::text::printable;
+use portcullis_server::admin::Twins;
 use serde::Serialize;
 use tonic::Code;
 
 use super::collection::{Collection, NamePage, NamesByNamespace};
 use super::files::Files;
 use super::lists::ListFile;
-use super::users::authenticator_id;
+use super::users::{UserFile, authenticator_id};
 use crate::cli::authenticators::list_all;
 use crate::cli::output::count;
 
@@ -22,6 +23,8 @@ const SHOWN_NAMES: usize = 10;
 pub(super) struct Surplus {
     #[serde(skip)]
     collection: Collection,
+    #[serde(skip)]
+    twins: Twins,
     kind: &'static str,
     owner: String,
     namespace: String,
@@ -34,7 +37,10 @@ impl Surplus {
     }
 
     pub(super) fn heading(&self) -> String {
-        let entries = count(self.names.len() as u64, self.kind);
+        let mut entries = count(self.names.len() as u64, self.kind);
+        if self.twins == Twins::Included {
+            entries += " (with twins)";
+        }
         let owner = printable(&self.owner);
         if self.namespace.is_empty() {
             return format!("{entries} of {owner}");
@@ -55,7 +61,10 @@ impl Surplus {
     }
 
     pub(super) async fn delete(&self, client: &Client) -> anyhow::Result<()> {
-        Ok(self.collection.delete(client, &self.namespace, &self.names).await?)
+        Ok(self
+            .collection
+            .delete(client, &self.namespace, &self.names, self.twins)
+            .await?)
     }
 }
 
@@ -117,6 +126,8 @@ pub(super) async fn find_surplus(client: &Client, files: &Files) -> anyhow::Resu
     let authenticators = list_all(client, "").await?.authenticators;
     let ban_chains: Vec<_> = files.lists.iter().filter_map(ListFile::chain_of_bans).collect();
     let mut found = FoundSurplus::default();
+    let with_twins = files.users.iter().filter(|file| file.twins == Twins::Included);
+    let with_twins: Vec<_> = with_twins.map(UserFile::collection).collect();
     for (collection, files) in &declared {
         let in_files = DeclaredNames {
             files,
@@ -126,6 +137,7 @@ pub(super) async fn find_surplus(client: &Client, files: &Files) -> anyhow::Resu
             let lacking = names_not_in(&in_files, client, collection, namespace, &ban_chains).await?;
             let surplus = |names| Surplus {
                 collection: collection.clone(),
+                twins: Twins::included_if(with_twins.contains(collection)),
                 kind: collection.noun(),
                 owner: collection.owner(),
                 namespace: namespace.clone(),

@@ -11,7 +11,7 @@ use portcullis_client::pb::v1::import_users_header::{Format, OnConflict};
 use portcullis_hash::Algorithm;
 use portcullis_model::auth::default_id;
 use portcullis_model::text::{printable, shown_path};
-use portcullis_server::admin::{AdminError, check_user_file};
+use portcullis_server::admin::{AdminError, Twins, check_user_file};
 use serde_json::Value;
 use tonic::Code;
 
@@ -21,12 +21,13 @@ use super::mistakes::{Field, Mistakes};
 use super::place::Place;
 use crate::cli::options::GlobalOptions;
 use crate::cli::output::{normalize, warn};
-use crate::cli::users::import_file;
+use crate::cli::users::{import_file, require_twins};
 
 pub(super) struct UserFile {
     path: PathBuf,
     place: Place,
     header: pb::ImportUsersHeader,
+    pub(super) twins: Twins,
     /// The hash algorithm of the authenticator.
     algorithm: Algorithm,
     /// [`Self::check`] counts the rows.
@@ -72,6 +73,7 @@ impl UserFile {
             path: place.beside(name),
             place: place.clone(),
             header,
+            twins: Twins::included_if(value.get("twins") == Some(&Value::Bool(true))),
             algorithm,
             rows: 0,
             names: NamesByNamespace::new(),
@@ -183,7 +185,7 @@ impl UserFile {
             request_id: uuid::Uuid::new_v4().to_string(),
             ..self.header.clone()
         };
-        let result = import_file(&self.path, header, losses, global).await;
+        let result = import_file(&self.path, header, self.twins, losses, global).await;
         result.with_context(|| format!("cannot import `{}`", shown_path(&self.path)))
     }
 
@@ -195,6 +197,9 @@ impl UserFile {
     }
 
     pub(super) async fn import(&self, dry_run: bool, global: &GlobalOptions) -> anyhow::Result<FileOutcome> {
+        if self.twins == Twins::Included {
+            require_twins(&global.connect().await?).await?;
+        }
         let mut losses = Vec::new();
         let result = self.send(self.header.on_conflict(), dry_run, &mut losses, global).await;
         warn(&losses);
@@ -214,6 +219,7 @@ impl UserFile {
             added: counts.created,
             different,
             replaced: counts.replaced,
+            twins: counts.changed_twins,
             kept: counts.skipped + counts.unchanged,
             ..FileOutcome::new(&self.path, "user")
         })
@@ -228,12 +234,14 @@ pub(super) fn authenticator_id(authenticator: &pb::Authenticator) -> String {
 }
 
 fn read_options(header: &mut pb::ImportUsersHeader, place: &Place, value: &Value, mistakes: &mut Mistakes) {
-    for Field { key, place, value } in mistakes.fields(place, value, &["file", "algorithm", "on_conflict"]) {
+    for Field { key, place, value } in mistakes.fields(place, value, &["file", "algorithm", "on_conflict", "twins"]) {
         if key == "algorithm" {
             header.algorithm = match value {
                 Value::String(name) => name.clone(),
                 object => object.to_string(),
             };
+        } else if key == "twins" && !value.is_boolean() {
+            mistakes.add(&place, "must be true or false");
         } else if key == "on_conflict" {
             match value.as_str() {
                 Some("skip") => header.set_on_conflict(OnConflict::Skip),

@@ -13,6 +13,7 @@ use super::edit::{NewUserOptions, UserChanges};
 use super::export::{ExportOptions, TemplateOptions};
 use super::import::ImportArgs;
 use super::list::ListOptions;
+use super::offers::{Changed, Offers, TwinOptions};
 use super::rotate::RotateOptions;
 use super::shown::user_details;
 use super::{bulk, delete, edit, export, import, list, lock, rotate};
@@ -54,7 +55,8 @@ pub(in crate::cli) enum UserCommand {
     Delete(DeleteOptions),
     /// Bring back a user that you deleted in the last 30 minutes
     #[command(after_help = "\
-It needs the API key that deleted the user. Each key keeps its last 8 users, except those that one command deleted together.")]
+Twins that were deleted with the user come back too. It needs the API key that deleted the user. \
+Each key keeps its last 8 users, except those that one command deleted together.")]
     Restore(UserName),
     /// Rotate, change or delete many users at once, such as a group
     #[command(subcommand)]
@@ -81,6 +83,8 @@ pub(in crate::cli) struct UserName {
 pub(in crate::cli) struct SwitchOptions {
     #[command(flatten)]
     user: UserName,
+    #[command(flatten)]
+    twins: TwinOptions,
     #[command(flatten)]
     condition: IfRevision,
 }
@@ -173,6 +177,10 @@ async fn run_resolved(command: UserCommand, global: &GlobalOptions) -> anyhow::R
 }
 
 async fn set_disabled(options: SwitchOptions, disabled: bool, global: &GlobalOptions) -> anyhow::Result<User> {
+    let client = global.connect().await?;
+    let offers = Offers::new(&client, &options.user.database, global);
+    let names = std::slice::from_ref(&options.user.name);
+    let twins = offers.twins(options.twins, names, Changed::AnyField).await?;
     let request = UpdateUserRequest {
         user: Some(User {
             chain: options.user.database.chain,
@@ -188,7 +196,7 @@ async fn set_disabled(options: SwitchOptions, disabled: bool, global: &GlobalOpt
         if_revision: options.condition.if_revision,
         request_id: global.request_id(),
     };
-    Ok(global.connect().await?.users().update(request).await?.into_inner())
+    Ok(edit::send_update(&client, request, twins).await?)
 }
 
 fn done(action: &str, user: &User) -> String {

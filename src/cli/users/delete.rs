@@ -5,11 +5,14 @@ use std::process::ExitCode;
 
 use anyhow::ensure;
 use clap::Args;
+use portcullis_client::Client;
 use portcullis_client::pb::v1::{
     BatchDeleteUsersRequest, BatchDeleteUsersResponse, Claim, DeleteUserRequest, UserWarning,
 };
+use portcullis_server::admin::Twins;
 
 use super::name_lists::read_names;
+use super::offers::{Changed, Offers, TwinOptions};
 use crate::cli::input::confirm;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision};
 use crate::cli::output::note;
@@ -39,6 +42,8 @@ pub(in crate::cli) struct DeleteOptions {
     #[command(flatten)]
     pub(super) database: DatabaseOptions,
     #[command(flatten)]
+    twins: TwinOptions,
+    #[command(flatten)]
     condition: IfRevision,
     #[command(flatten)]
     wait: Wait,
@@ -53,6 +58,9 @@ pub(super) async fn run(options: DeleteOptions, global: &GlobalOptions) -> anyho
 
 async fn delete_one(name: String, options: DeleteOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     let database = options.database;
+    let client = global.connect().await?;
+    let offers = Offers::new(&client, &database, global).unless(options.yes);
+    let twins = offers.twins(options.twins, &options.names, Changed::AnyField).await?;
     let request = DeleteUserRequest {
         chain: database.chain,
         authenticator: database.authenticator,
@@ -61,8 +69,11 @@ async fn delete_one(name: String, options: DeleteOptions, global: &GlobalOptions
         request_id: global.request_id(),
         ..Default::default()
     };
-    let client = global.connect().await?;
-    let deleted = client.users().delete(request).await?.into_inner();
+    let response = match twins {
+        Twins::Untouched => client.users().delete(request).await?,
+        Twins::Included => client.users().delete_with_twins(request).await?,
+    };
+    let deleted = response.into_inner();
 
     let text = format!("Deleted `{name}` (revision {})", deleted.revision);
     let change = StoredChange {
@@ -87,8 +98,11 @@ async fn delete_several(options: DeleteOptions, global: &GlobalOptions) -> anyho
     let is_confirmed = options.yes || names.len() == 1 || confirm(&format!("Delete {} users?", names.len()))?;
     ensure!(is_confirmed, "cancelled; no user was deleted");
 
+    let client = global.connect().await?;
+    let offers = Offers::new(&client, &database, global).unless(options.yes);
+    let twins = offers.twins(options.twins, &names, Changed::AnyField).await?;
     let mut claims = Vec::new();
-    let deleted = delete_batches(&names, &database, &mut claims, global).await?;
+    let deleted = delete_batches(&client, &names, &database, twins, &mut claims, global).await?;
     let text = format!(
         "Deleted {} users; {} did not exist (revision {})",
         deleted.deleted, deleted.missing, deleted.revision
@@ -103,12 +117,13 @@ async fn delete_several(options: DeleteOptions, global: &GlobalOptions) -> anyho
 
 /// Deletes one batch after the other. Each has its own request ID, so that a repeated command does not skip any.
 async fn delete_batches(
+    client: &Client,
     names: &[String],
     database: &DatabaseOptions,
+    twins: Twins,
     claims: &mut Vec<Claim>,
     global: &GlobalOptions,
 ) -> anyhow::Result<BatchDeleteUsersResponse> {
-    let mut users = global.connect().await?.users();
     let request_id = global.request_id();
     let mut total = BatchDeleteUsersResponse::default();
     for (index, batch) in names.chunks(BATCH_SIZE).enumerate() {
@@ -119,7 +134,7 @@ async fn delete_batches(
             request_id: format!("{request_id}-{index}"),
             ..Default::default()
         };
-        let response = users.batch_delete(request).await.inspect_err(|_| {
+        let batch = send_deletion(client, request, twins).await.inspect_err(|_| {
             if index > 0 {
                 let deleted = total.deleted;
                 note(&format!(
@@ -127,7 +142,6 @@ async fn delete_batches(
                 ));
             }
         })?;
-        let batch = response.into_inner();
         total.deleted += batch.deleted;
         total.missing += batch.missing;
         total.revision = batch.revision;
@@ -138,4 +152,16 @@ async fn delete_batches(
     }
     total.warnings = UserWarning::sentences(&total.user_warnings);
     Ok(total)
+}
+
+pub(in crate::cli) async fn send_deletion(
+    client: &Client,
+    request: BatchDeleteUsersRequest,
+    twins: Twins,
+) -> Result<BatchDeleteUsersResponse, tonic::Status> {
+    let response = match twins {
+        Twins::Untouched => client.users().batch_delete(request).await?,
+        Twins::Included => client.users().batch_delete_with_twins(request).await?,
+    };
+    Ok(response.into_inner())
 }

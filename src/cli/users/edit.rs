@@ -11,9 +11,11 @@ use portcullis_client::Client;
 use portcullis_client::pb::v1::{
     AclRule, CreateUserRequest, GetAuthenticatorRequest, NewPassword, UpdateUserRequest, User,
 };
+use portcullis_server::admin::Twins;
 use sha2::{Digest as _, Sha256};
 
 use super::list_edits::ListEdits;
+use super::offers::{Changed, Offers, TwinOptions};
 use super::shown::user_details;
 use crate::cli::input;
 use crate::cli::names::resolve_authenticator;
@@ -142,6 +144,8 @@ pub(in crate::cli) struct UserChanges {
     #[command(flatten)]
     pub(super) database: DatabaseOptions,
     #[command(flatten)]
+    twins: TwinOptions,
+    #[command(flatten)]
     condition: IfRevision,
     #[command(flatten)]
     wait: Wait,
@@ -155,6 +159,9 @@ pub(super) async fn create(mut options: NewUserOptions, global: &GlobalOptions) 
     if !options.groups.is_empty() || options.generate {
         require_new_node(&client, "groups and generated passwords").await?;
     }
+    Offers::new(&client, &options.database, global)
+        .order(&mut options.groups)
+        .await?;
     let needs_no_password = !options.names_password() && is_for_certificates(&client, &options.database).await;
 
     let request = CreateUserRequest {
@@ -195,15 +202,29 @@ async fn is_for_certificates(client: &Client, database: &DatabaseOptions) -> boo
     found.is_ok_and(|found| found.get_ref().mechanism == "certificate")
 }
 
-pub(super) async fn update(options: UserChanges, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
+pub(super) async fn update(mut options: UserChanges, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     let paths = options.changed_fields();
     ensure!(
         !paths.is_empty(),
         "nothing to change. See `portcullis user update --help`."
     );
+    let password = options.password.read()?;
+    let client = global.connect().await?;
+    let offers = Offers::new(&client, &options.database, global);
+    let names = std::slice::from_ref(&options.name);
+    let is_of_credential = |path: &String| matches!(path.as_str(), "password" | "old_password_until");
+    let changed = if paths.iter().all(is_of_credential) {
+        Changed::OnlyCredential
+    } else {
+        Changed::AnyField
+    };
+    offers.order(&mut options.groups).await?;
+    options.lists.offer_first_place(&offers, names).await?;
+    let twins = offers.twins(options.twins, names, changed).await?;
+
     let request = UpdateUserRequest {
         password: Some(NewPassword {
-            password: options.password.read()?,
+            password,
             ..NewPassword::default()
         }),
         user: Some(User {
@@ -223,12 +244,23 @@ pub(super) async fn update(options: UserChanges, global: &GlobalOptions) -> anyh
         if_revision: options.condition.if_revision,
         request_id: global.request_id(),
     };
-    let client = global.connect().await?;
-    let user = options.lists.update(&client, request).await?;
+    let user = options.lists.update(&client, request, twins).await?;
     options
         .wait
         .show(global, &user, user_details(&user), StoredChange::of_user(&user))
         .await
+}
+
+pub(super) async fn send_update(
+    client: &Client,
+    request: UpdateUserRequest,
+    twins: Twins,
+) -> Result<User, tonic::Status> {
+    let response = match twins {
+        Twins::Untouched => client.users().update(request).await?,
+        Twins::Included => client.users().update_with_twins(request).await?,
+    };
+    Ok(response.into_inner())
 }
 
 impl NewUserOptions {

@@ -4,9 +4,11 @@ use clap::{ArgGroup, Args};
 use portcullis_client::Client;
 use portcullis_client::pb::v1::{AclRule, GetUserRequest, UpdateUserRequest, User};
 use portcullis_model::auth;
+use portcullis_server::admin::Twins;
 use tonic::Code;
 
-use super::edit::attribute;
+use super::edit::{attribute, send_update};
+use super::offers::Offers;
 use crate::cli::output::warn;
 use crate::cli::rules::rule;
 
@@ -38,6 +40,9 @@ pub(super) struct ListEdits {
     /// Put the added groups and rules before the others, so that they decide first
     #[arg(long, requires = "ordered_additions")]
     first: bool,
+    /// The added groups whose first place the operator has accepted.
+    #[arg(skip)]
+    first_groups: Vec<String>,
 }
 
 impl ListEdits {
@@ -53,12 +58,24 @@ impl ListEdits {
         !self.add_rule.is_empty() || !self.remove_rule.is_empty()
     }
 
+    pub(super) async fn offer_first_place(&mut self, offers: &Offers<'_>, names: &[String]) -> anyhow::Result<()> {
+        if !self.first {
+            self.first_groups = offers.first_groups(names, &self.add_group).await?;
+        }
+        Ok(())
+    }
+
     /// Sends the update. If it changes a list, the user is read first, and written only while it still has that revision.
-    pub(super) async fn update(&self, client: &Client, mut request: UpdateUserRequest) -> anyhow::Result<User> {
+    pub(super) async fn update(
+        &self,
+        client: &Client,
+        mut request: UpdateUserRequest,
+        twins: Twins,
+    ) -> anyhow::Result<User> {
         let mut users = client.users();
         let mut paths = request.update_mask.iter().flat_map(|mask| &mask.paths);
         if !paths.any(|path| LIST_FIELDS.contains(&path.as_str())) {
-            return Ok(users.update(request).await?.into_inner());
+            return Ok(send_update(client, request, twins).await?);
         }
         let has_condition = request.if_revision != 0;
         for _ in 0..MAX_EDIT_ATTEMPTS {
@@ -75,14 +92,14 @@ impl ListEdits {
             if !has_condition {
                 request.if_revision = before.revision;
             }
-            let result = users.update(request.clone()).await;
+            let result = send_update(client, request.clone(), twins).await;
             let has_changed = result.as_ref().is_err_and(|status| status.code() == Code::Aborted);
             if has_changed && !has_condition {
                 // The cluster remembers the refusal under the last id.
                 request.request_id = uuid::Uuid::new_v4().to_string();
                 continue;
             }
-            let after = result?.into_inner();
+            let after = result?;
             self.report(&before, &after);
             return Ok(after);
         }
@@ -95,6 +112,7 @@ impl ListEdits {
     fn apply(&self, stored: &User, sent: &mut User) {
         if self.edits_groups() {
             sent.groups = self.edited(&stored.groups, &self.remove_group, &self.add_group);
+            sent.groups.sort_by_key(|group| !self.first_groups.contains(group));
         }
         if self.edits_rules() {
             sent.acl = self.edited(&stored.acl, &self.remove_rule, &self.add_rule);

@@ -9,8 +9,10 @@ use clap::Args;
 use portcullis_client::pb::v1::rotate_user_request::Keep;
 use portcullis_client::pb::v1::{NewPassword, RotateUserRequest};
 use portcullis_model::fields::parse_duration;
+use portcullis_server::admin::Twins;
 
 use super::edit::{SCRAM_DATABASE, fingerprint, new_password};
+use super::offers::{Changed, Offers, TwinOptions};
 use super::shown::user_details;
 use crate::cli::names::resolve_authenticator;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision, one_of};
@@ -50,6 +52,8 @@ pub(in crate::cli) struct RotateOptions {
     #[command(flatten)]
     pub(super) database: DatabaseOptions,
     #[command(flatten)]
+    twins: TwinOptions,
+    #[command(flatten)]
     condition: IfRevision,
     #[command(flatten)]
     wait: Wait,
@@ -77,6 +81,10 @@ pub(super) async fn run(mut options: RotateOptions, global: &GlobalOptions) -> a
         options.also_in.push(SCRAM_DATABASE.to_owned());
     }
 
+    let client = global.connect().await?;
+    let offers = Offers::new(&client, &options.database, global).unless(!options.also_in.is_empty());
+    let names = std::slice::from_ref(&options.name);
+    let twins = offers.twins(options.twins, names, Changed::OnlyCredential).await?;
     let request = RotateUserRequest {
         chain: options.database.chain,
         authenticator: options.database.authenticator,
@@ -89,8 +97,11 @@ pub(super) async fn run(mut options: RotateOptions, global: &GlobalOptions) -> a
         if_revision: options.condition.if_revision,
         request_id: global.request_id(),
     };
-    let client = global.connect().await?;
-    let user = client.users().rotate(request).await?.into_inner();
+    let response = match twins {
+        Twins::Untouched => client.users().rotate(request).await?,
+        Twins::Included => client.users().rotate_with_twins(request).await?,
+    };
+    let user = response.into_inner();
     options
         .wait
         .show(global, &user, user_details(&user), StoredChange::of_user(&user))

@@ -1,14 +1,16 @@
 //! `Configuration.Preview`: reads the request of a change, and returns its consequences.
 
-use portcullis_client::pb::v1::PreviewResponse;
 use portcullis_client::pb::v1::preview_request::Change;
+use portcullis_client::pb::v1::{BatchDeleteUsersRequest, PreviewResponse};
 
 use super::authenticators::{draft, patch, rules_patch};
 use super::bans::read_each;
 use super::cluster_settings;
 use super::convert::{call_by_id, key_of, named_authenticator, named_database, required};
 use super::rule_sets::new_set;
-use crate::admin::{Admin, AdminError, Caller, ChainName, Consequence, WholeCluster, ban_subject, chain_or_global, op};
+use crate::admin::{
+    Admin, AdminError, Caller, ChainName, Consequence, Twins, WholeCluster, ban_subject, chain_or_global, op,
+};
 
 pub(super) fn response(admin: &Admin, caller: Caller, change: Change) -> Result<PreviewResponse, AdminError> {
     let consequences = match change {
@@ -65,17 +67,25 @@ pub(super) fn response(admin: &Admin, caller: Caller, change: Change) -> Result<
             let call = admin.call(op::DeleteKey, caller, WholeCluster)?;
             admin.preview_key_deletion(&call, &request.id)
         }
-        Change::DeleteUsers(request) => {
-            let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
-            let call = admin.call(op::DeleteUsers, caller, owner)?;
-            return admin.preview_user_deletion(&call, &request.user_ids).map(with_warnings);
-        }
+        Change::DeleteUsers(request) => return deletion(admin, caller, &request, Twins::Untouched),
+        Change::DeleteUsersWithTwins(request) => return deletion(admin, caller, &request, Twins::Included),
         Change::ChangeUsers(change) => {
             let owner = named_database(&change.chain, &change.authenticator, &change.namespace);
             return admin.preview_users(&admin.call(op::UpdateUser, caller, owner)?, &change);
         }
     };
     Ok(with_warnings(Consequence::sentences(&consequences)))
+}
+
+fn deletion(
+    admin: &Admin,
+    caller: Caller,
+    request: &BatchDeleteUsersRequest,
+    twins: Twins,
+) -> Result<PreviewResponse, AdminError> {
+    let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
+    let call = admin.call(op::DeleteUsers, caller, owner)?.twins(twins)?;
+    admin.preview_user_deletion(&call, &request.user_ids).map(with_warnings)
 }
 
 fn with_warnings(warnings: Vec<String>) -> PreviewResponse {

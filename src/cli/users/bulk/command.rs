@@ -10,7 +10,7 @@ use portcullis_client::pb::v1::batch_update_users_request::{Attribute, Edit, Gro
 use portcullis_client::pb::v1::preview_request::Change;
 use portcullis_client::pb::v1::{BatchDeleteUsersRequest, BatchUpdateUsersRequest};
 use portcullis_model::text::printable;
-use portcullis_server::admin::BATCH_USERS;
+use portcullis_server::admin::{BATCH_USERS, Twins};
 use portcullis_server::words::bulk::BulkWords;
 use serde::Serialize;
 
@@ -24,7 +24,9 @@ use crate::cli::output::{note, warn};
 use crate::cli::receipt::Wait;
 use crate::cli::users::edit::{attribute, time};
 use crate::cli::users::name_lists::ListedName;
+use crate::cli::users::offers::{Changed, Offers, TwinOptions};
 use crate::cli::users::selection::UserFilter;
+use crate::cli::users::send_deletion;
 
 const SHOWN_NAMES: usize = 3;
 const REPEAT: &str = "Run the same command again to do the rest.";
@@ -106,6 +108,8 @@ pub(in crate::cli) struct CommonOptions {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
+    twins: TwinOptions,
+    #[command(flatten)]
     pub(super) wait: Wait,
     #[command(flatten)]
     pub(in crate::cli::users) database: DatabaseOptions,
@@ -172,12 +176,26 @@ impl CommonOptions {
         Ok(chosen)
     }
 
+    fn offers<'a>(&'a self, client: &'a Client, global: &GlobalOptions) -> Offers<'a> {
+        Offers::new(client, &self.database, global).unless(self.yes || self.dry_run)
+    }
+
+    pub(super) async fn twins(
+        &self,
+        client: &Client,
+        names: &[String],
+        changed: Changed,
+        global: &GlobalOptions,
+    ) -> anyhow::Result<Twins> {
+        self.offers(client, global).twins(self.twins, names, changed).await
+    }
+
     /// Whether an operator reads the plan before anything changes. Otherwise the warnings of the result are enough.
     const fn shows_plan(&self) -> bool {
         self.dry_run || !self.yes
     }
 
-    /// Shows what will happen to whom. Returns whether to go on, and fails if the operator says no.
+    /// Shows the change and its users. Returns whether to go on, and fails if the operator says no.
     pub(super) fn confirm(&self, words: &BulkWords, names: &[String], global: &GlobalOptions) -> anyhow::Result<bool> {
         let result = DryRun {
             users: names.len() as u64,
@@ -229,8 +247,13 @@ pub(in crate::cli::users) async fn run(command: BulkCommand, global: &GlobalOpti
     edit(&client, change, &common, global).await
 }
 
-async fn edit(client: &Client, edit: Edit, common: &CommonOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
-    let send = async |names: &[String], request_id: String| {
+async fn edit(
+    client: &Client,
+    mut edit: Edit,
+    common: &CommonOptions,
+    global: &GlobalOptions,
+) -> anyhow::Result<ExitCode> {
+    let send = async |edit: &Edit, twins: Twins, names: &[String], request_id: String| {
         let request = BatchUpdateUsersRequest {
             chain: common.database.chain.clone(),
             authenticator: common.database.authenticator.clone(),
@@ -239,10 +262,27 @@ async fn edit(client: &Client, edit: Edit, common: &CommonOptions, global: &Glob
             request_id,
             edit: Some(edit.clone()),
         };
-        Ok(client.users().batch_update(request).await?.into_inner())
+        let response = match twins {
+            Twins::Untouched => client.users().batch_update(request).await?,
+            Twins::Included => client.users().batch_update_with_twins(request).await?,
+        };
+        Ok(response.into_inner())
     };
-    let checked = send(&[], String::new()).await.map_err(too_old)?;
+    let checked = send(&edit, Twins::Untouched, &[], String::new())
+        .await
+        .map_err(too_old)?;
     let chosen = common.choose(client).await?;
+    if let Edit::AddGroup(group) = &mut edit
+        && !group.first
+    {
+        let added = std::slice::from_ref(&group.name);
+        group.first = common.offers(client, global).first_groups(&chosen.names, added).await? == added;
+    }
+    let changed = match edit {
+        Edit::EndOverlap(_) => Changed::OnlyCredential,
+        _ => Changed::AnyField,
+    };
+    let twins = common.twins(client, &chosen.names, changed, global).await?;
     let mut words = BulkWords::of_edit(&edit, chosen.names.len() as u64);
     if matches!(edit, Edit::EndOverlap(_)) {
         words.effect += &format!(" Not yet seen with the new password: {}.", chosen.on_old_password);
@@ -260,7 +300,8 @@ async fn edit(client: &Client, edit: Edit, common: &CommonOptions, global: &Glob
         advice: REPEAT,
         unknown: &chosen.unknown,
     };
-    let sent = batches.send(&chosen.names, send, global).await?;
+    let send_batch = async |names: &[String], request_id: String| send(&edit, twins, names, request_id).await;
+    let sent = batches.send(&chosen.names, send_batch, global).await?;
     batches.show(&sent, "", common.wait, global).await
 }
 
@@ -275,10 +316,16 @@ async fn delete(client: &Client, common: &CommonOptions, global: &GlobalOptions)
         user_ids: names.to_vec(),
         request_id,
     };
+    let twins = common.twins(client, &names, Changed::AnyField, global).await?;
     if common.shows_plan()
         && let Some(first_batch) = names.chunks(BATCH_USERS).next()
     {
-        warn(&preview(client, Change::DeleteUsers(request(first_batch, String::new()))).await?);
+        let deletion = request(first_batch, String::new());
+        let change = match twins {
+            Twins::Untouched => Change::DeleteUsers(deletion),
+            Twins::Included => Change::DeleteUsersWithTwins(deletion),
+        };
+        warn(&preview(client, change).await?);
     }
     if !common.confirm(&BulkWords::of_deletion(names.len() as u64), &names, global)? {
         return Ok(ExitCode::SUCCESS);
@@ -286,7 +333,7 @@ async fn delete(client: &Client, common: &CommonOptions, global: &GlobalOptions)
 
     let send = async |names: &[String], request_id: String| {
         let request = request(names, request_id);
-        Ok(client.users().batch_delete(request).await?.into_inner().into())
+        Ok(send_deletion(client, request, twins).await?.into())
     };
     let batches = Batches {
         size: BATCH_USERS,

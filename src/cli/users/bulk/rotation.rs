@@ -13,7 +13,7 @@ use portcullis_client::pb::v1::{BatchRotateUsersRequest, UserPassword};
 use portcullis_hash::generate_password;
 use portcullis_model::fields::{exact_duration, parse_duration};
 use portcullis_model::text::{printable, read_text_file};
-use portcullis_server::admin::{BATCH_USERS, PasswordColumns, read_password_file};
+use portcullis_server::admin::{BATCH_USERS, PasswordColumns, Twins, read_password_file};
 use portcullis_server::words;
 use portcullis_server::words::bulk::BulkWords;
 
@@ -21,6 +21,7 @@ use super::batches::{Batches, too_old};
 use super::command::CommonOptions;
 use crate::cli::options::{GlobalOptions, described, one_of};
 use crate::cli::users::name_lists::{ListedName, MAX_LIST_BYTES};
+use crate::cli::users::offers::Changed;
 use crate::cli::users::password_file::PasswordFile;
 
 /// Each SCRAM user costs a slow hash.
@@ -33,7 +34,7 @@ Examples:
   portcullis user bulk rotate --group meters --overlap 7d --passwords new.csv
   portcullis user bulk rotate --resume --overlap 7d --passwords new.csv
 
-To give the SCRAM users of these names the same passwords, add --resume and --authenticator scram.")]
+To give the SCRAM users of these names the same passwords, add --twins.")]
 pub(in crate::cli) struct RotationOptions {
     /// The new CSV file that gets the passwords
     #[arg(long, value_name = "FILE")]
@@ -58,7 +59,7 @@ pub(in crate::cli) struct RotationOptions {
 pub(super) async fn run(client: &Client, options: RotationOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     let common = &options.common;
     let database = &common.database;
-    let send = async |users: &[UserPassword], request_id: String| {
+    let send = async |twins: Twins, users: &[UserPassword], request_id: String| {
         let request = BatchRotateUsersRequest {
             chain: database.chain.clone(),
             authenticator: database.authenticator.clone(),
@@ -68,29 +69,34 @@ pub(super) async fn run(client: &Client, options: RotationOptions, global: &Glob
             keep: options.keep.unwrap_or_default().into(),
             request_id,
         };
-        Ok(client.users().batch_rotate(request).await?.into_inner())
+        let response = match twins {
+            Twins::Untouched => client.users().batch_rotate(request).await?,
+            Twins::Included => client.users().batch_rotate_with_twins(request).await?,
+        };
+        Ok(response.into_inner())
     };
-    send(&[], String::new()).await.map_err(too_old)?;
+    send(Twins::Untouched, &[], String::new()).await.map_err(too_old)?;
     let mut unknown = Vec::new();
     let confirmed = if options.resume {
-        options.saved_passwords(global)?
+        options.saved_passwords(client, global).await?
     } else {
         options.new_passwords(client, &mut unknown, global).await?
     };
-    let Some(users) = confirmed else {
+    let Some(ConfirmedRotation { users, twins }) = confirmed else {
         return Ok(ExitCode::SUCCESS);
     };
 
     let file = options.passwords.display();
     let advice = format!("`{file}` has all passwords, but not all are set. To set the rest, add --resume.");
-    let is_scram = database.authenticator_id().starts_with("scram");
+    let is_slow = database.authenticator_id().starts_with("scram") || twins == Twins::Included;
     let batches = Batches {
-        size: if is_scram { SCRAM_BATCH_USERS } else { BATCH_USERS },
+        size: if is_slow { SCRAM_BATCH_USERS } else { BATCH_USERS },
         verb: "rotated",
         advice: &advice,
         unknown: &unknown,
     };
-    let sent = batches.send(&users, send, global).await?;
+    let send_batch = async |users: &[UserPassword], request_id: String| send(twins, users, request_id).await;
+    let sent = batches.send(&users, send_batch, global).await?;
     let mut remark = if sent.counts.refused + sent.counts.missing == 0 {
         format!("The new passwords are in `{file}`.")
     } else {
@@ -102,11 +108,26 @@ pub(super) async fn run(client: &Client, options: RotationOptions, global: &Glob
     batches.show(&sent, &remark, common.wait, global).await
 }
 
+struct ConfirmedRotation {
+    users: Vec<UserPassword>,
+    twins: Twins,
+}
+
 impl RotationOptions {
-    fn confirm(&self, names: &[String], global: &GlobalOptions) -> anyhow::Result<bool> {
+    /// Returns `None` if there is nothing to do.
+    async fn confirm(
+        &self,
+        client: &Client,
+        names: &[String],
+        global: &GlobalOptions,
+    ) -> anyhow::Result<Option<Twins>> {
+        let twins = self
+            .common
+            .twins(client, names, Changed::OnlyCredential, global)
+            .await?;
         let length = exact_duration(self.overlap);
         let words = BulkWords::of_rotation(self.overlap, &length, names.len() as u64);
-        self.common.confirm(&words, names, global)
+        Ok(self.common.confirm(&words, names, global)?.then_some(twins))
     }
 
     /// Returns the passwords once they are saved; `None` if there is nothing to do.
@@ -115,7 +136,7 @@ impl RotationOptions {
         client: &Client,
         unknown: &mut Vec<ListedName>,
         global: &GlobalOptions,
-    ) -> anyhow::Result<Option<Vec<UserPassword>>> {
+    ) -> anyhow::Result<Option<ConfirmedRotation>> {
         let advice = "Name a new file, or add --resume to set the passwords that it has.";
         let namespace = &self.common.database.namespace.name;
         let columns = PasswordColumns::of_rotation_in(namespace);
@@ -130,9 +151,9 @@ impl RotationOptions {
              so wait that long after a device has switched.",
             words::count_of(chosen.in_overlap, "user")
         );
-        if !self.confirm(&chosen.names, global)? {
+        let Some(twins) = self.confirm(client, &chosen.names, global).await? else {
             return Ok(None);
-        }
+        };
 
         let mut users = Vec::with_capacity(chosen.names.len());
         for user_id in chosen.names {
@@ -144,11 +165,15 @@ impl RotationOptions {
         }
         let mut file = PasswordFile::create(&self.passwords, columns, advice)?;
         file.add(&users).context("nothing was changed")?;
-        Ok(Some(users))
+        Ok(Some(ConfirmedRotation { users, twins }))
     }
 
     /// The file alone says which users are rotated, so the same command with `--resume` works although its filter now chooses others.
-    fn saved_passwords(&self, global: &GlobalOptions) -> anyhow::Result<Option<Vec<UserPassword>>> {
+    async fn saved_passwords(
+        &self,
+        client: &Client,
+        global: &GlobalOptions,
+    ) -> anyhow::Result<Option<ConfirmedRotation>> {
         let users = read(&self.passwords)?;
         let namespace = &self.common.database.namespace.name;
         // The files of release 0.4.0 name no namespace.
@@ -169,7 +194,8 @@ impl RotationOptions {
             "`{}` has several passwords for one user",
             self.passwords.display()
         );
-        Ok(self.confirm(&names, global)?.then_some(users))
+        let twins = self.confirm(client, &names, global).await?;
+        Ok(twins.map(|twins| ConfirmedRotation { users, twins }))
     }
 }
 

@@ -7,6 +7,7 @@ use portcullis_client::pb::v1::import_users_header::OnConflict;
 use portcullis_client::pb::v1::import_users_request::Part;
 use portcullis_client::pb::v1::{ImportUsersHeader, ImportUsersProgress, ImportUsersRequest};
 use portcullis_client::{Client, ClientError};
+use portcullis_server::admin::Twins;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
@@ -40,6 +41,7 @@ pub(super) fn is_temporary(error: &anyhow::Error) -> bool {
 /// Sends the file and passes the progress on until the import is done.
 pub(super) async fn exchange(
     client: &Client,
+    twins: Twins,
     header: ImportUsersHeader,
     file: &mut (dyn AsyncRead + Unpin),
     mut on_progress: impl FnMut(ImportUsersProgress) -> anyhow::Result<()>,
@@ -73,7 +75,7 @@ pub(super) async fn exchange(
         keep_open.take();
         Ok(())
     };
-    tokio::try_join!(receive(client, received, on_progress), sending)?;
+    tokio::try_join!(receive(client, twins, received, on_progress), sending)?;
     Ok(())
 }
 
@@ -103,12 +105,19 @@ async fn send(
 
 async fn receive(
     client: &Client,
+    twins: Twins,
     parts: mpsc::Receiver<ImportUsersRequest>,
     mut on_progress: impl FnMut(ImportUsersProgress) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let silent = |_| Status::unavailable(format!("the node has not responded for {PROGRESS_TIMEOUT:?}"));
     let mut users = client.users();
-    let call = timeout(PROGRESS_TIMEOUT, users.import(ReceiverStream::new(parts)));
+    let parts = ReceiverStream::new(parts);
+    let call = timeout(PROGRESS_TIMEOUT, async {
+        match twins {
+            Twins::Untouched => users.import(parts).await,
+            Twins::Included => users.import_with_twins(parts).await,
+        }
+    });
     let mut messages = call.await.map_err(silent)??.into_inner();
     while let Some(progress) = timeout(PROGRESS_TIMEOUT, messages.message()).await.map_err(silent)?? {
         let is_done = progress.done;

@@ -3,10 +3,12 @@
 mod columns;
 mod exchange;
 mod file;
+mod options;
 mod parsers;
 mod run;
 mod summary;
 
+pub(super) use self::options::ImportArgs;
 pub(super) use self::parsers::{format_parser, password_type_parser};
 pub(in crate::cli) use self::run::import_file;
-pub(super) use self::run::{ImportArgs, format_of, run};
+pub(super) use self::run::{format_of, run};

@@ -1,34 +1,32 @@
-//! The options of an import, and its attempts.
+//! Runs an import, and repeats it after a lost connection.
 
 use std::io;
 use std::io::IsTerminal as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{anyhow, bail};
-use clap::Args;
 use indicatif::{HumanDuration, ProgressBar, ProgressStyle};
 use portcullis_client::Client;
-use portcullis_client::pb::v1::import_users_header::{Format, OnConflict, PasswordType};
+use portcullis_client::pb::v1::import_users_header::{Format, OnConflict};
 use portcullis_client::pb::v1::{ImportUsersHeader, ImportUsersProgress};
 use portcullis_hash::PasswordSeed;
-use portcullis_server::admin::PasswordColumns;
+use portcullis_server::admin::{PasswordColumns, Twins};
 use serde_json::json;
 use tokio::time::Instant;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-use super::columns::{column, suggestion};
+use super::columns::suggestion;
 use super::exchange::{exchange, is_temporary};
 use super::file::SourceFile;
-use super::parsers::{PasswordTypeParser, format_parser, on_conflict_parser};
+use super::options::ImportArgs;
 use super::summary::ImportSummary;
-use crate::cli::confirmation::Confirmation;
 use crate::cli::error::describe;
-use crate::cli::layout::screen;
-use crate::cli::options::{DatabaseOptions, GlobalOptions, described, duration};
+use crate::cli::options::GlobalOptions;
 use crate::cli::output::{OutputFormat, count, exit_code, note, note_verbatim, warn};
+use crate::cli::users::offers::{makes_offers, offer_twins};
 use crate::cli::users::password_file::PasswordFile;
 
 /// Hashing a million plain passwords takes hours.
@@ -37,76 +35,6 @@ const MIN_BACKOFF: Duration = Duration::from_millis(200);
 const MAX_BACKOFF: Duration = Duration::from_secs(3);
 const DEFAULT_RETRY_FOR: Duration = Duration::from_secs(60);
 const MERGE_OPTION: &str = "--on-conflict merge";
-
-#[derive(Args, Debug)]
-#[command(after_help = r#"Examples:
-  portcullis user import users.xlsx --dry-run
-  portcullis user import passwords.csv --on-conflict merge
-  portcullis user import devices.xlsx --generate-passwords new.csv \
-    --column 'Serial No=user_id' --column Group=groups --column Site=attribute
-  portcullis user import /etc/mosquitto/passwd
-  portcullis user import emqx.csv --algorithm sha256 --salt-position suffix
-  portcullis user import emqx.csv \
-    --algorithm '{"name":"pbkdf2","mac_fun":"sha256","iterations":4096}'
-
-`portcullis user template` writes an example file."#)]
-pub(in crate::cli) struct ImportArgs {
-    /// CSV, xlsx, JSON, or the users of another program; `-` reads standard input
-    file: PathBuf,
-    /// Format of the file, if its content does not show it
-    #[arg(long, value_parser = format_parser())]
-    format: Option<Format>,
-    /// Whether the file has password hashes or plain passwords [default: its header decides]
-    #[arg(long = "type", value_name = "TYPE", value_parser = PasswordTypeParser, default_value = "hash", hide_default_value = true)]
-    password_type: PasswordType,
-    /// For hashes that do not name it: md5, sha, sha256, sha512, plain, or JSON for pbkdf2 [default: the authenticator's]
-    #[arg(long, default_value = "", hide_default_value = true)]
-    algorithm: String,
-    /// Where the salt was when the hashes were made [default: prefix]
-    #[arg(long, value_name = "PLACE", requires = "algorithm", value_parser = [
-        described("prefix", "Before the password"),
-        described("suffix", "After the password"),
-        described("disable", "No salt"),
-    ])]
-    salt_position: Option<String>,
-    /// What to do if a user exists. If the file has several rows for a user, the last one counts
-    #[arg(long, value_name = "ACTION", value_parser = on_conflict_parser(), default_value = "replace")]
-    on_conflict: OnConflict,
-    /// What a column means: user_id, password, groups, client_id, expires_at, attribute[:NAME] or ignore
-    #[arg(long = "column", value_name = "COLUMN=MEANING", value_parser = column)]
-    columns: Vec<(String, String)>,
-    /// Generate passwords for new users that have none, and write them to this new CSV file
-    #[arg(long, value_name = "FILE")]
-    generate_passwords: Option<PathBuf>,
-    /// Check the file, show its first rows, and store nothing
-    #[arg(long)]
-    dry_run: bool,
-    /// Store nothing if a row is invalid
-    #[arg(long)]
-    all_or_nothing: bool,
-    /// Write invalid and replaced rows to this CSV file, without passwords
-    #[arg(long, value_name = "FILE")]
-    rejects: Option<PathBuf>,
-    /// After a lost connection, give up when no row was imported for this time
-    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "60s")]
-    retry_for: Duration,
-    /// Leave out the first rows, because an earlier import has finished them
-    #[arg(
-        long,
-        alias = "resume-after-row",
-        value_name = "ROWS",
-        default_value_t = 0,
-        hide_default_value = true
-    )]
-    skip_rows: u64,
-    /// The former name of `--request-id`
-    #[arg(long, hide = true, value_name = "ID")]
-    import_id: Option<String>,
-    #[command(flatten)]
-    confirmation: Confirmation,
-    #[command(flatten)]
-    pub(in crate::cli::users) database: DatabaseOptions,
-}
 
 /// Imports a file. Fails if a row is invalid.
 pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
@@ -132,12 +60,14 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
     // With the same seed, an attempt also gets the passwords whose message the one before it has lost.
     let password_seed = PasswordSeed::random()?.expose().to_vec().into();
     let client = global.connect_with_timeout(TIMEOUT).await?;
+    let stated_twins = options.twins.stated(&client).await?;
     let mut import = FileImport {
         bar: progress_bar(&mut source).await?,
         source,
         summary: ImportSummary::new(options.skip_rows, None)?,
         has_begun: false,
         passwords,
+        twins: stated_twins.unwrap_or_default(),
         header: ImportUsersHeader {
             columns: options.columns.into_iter().collect(),
             guess_columns: false,
@@ -160,8 +90,15 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
 
     let replaces_users = !options.dry_run && options.on_conflict != OnConflict::Skip;
     if replaces_users && options.confirmation.will_ask() {
-        let consequences = import.check(client.clone(), global, options.retry_for).await;
+        let mut consequences = import.check(client.clone(), global, options.retry_for).await;
         import.bar.finish_and_clear();
+        if consequences.is_ok() && stated_twins.is_none() && makes_offers(global) {
+            import.twins = offer_twins(&import.summary.total.twin_authenticators)?;
+            if import.twins == Twins::Included {
+                // Twins can lose restrictions too.
+                consequences = import.check(client.clone(), global, options.retry_for).await;
+            }
+        }
         options.confirmation.accept(&consequences?)?;
         import.bar = progress_bar(&mut import.source).await?;
     }
@@ -200,6 +137,7 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
 pub(in crate::cli) async fn import_file(
     file: &Path,
     header: ImportUsersHeader,
+    twins: Twins,
     losses: &mut Vec<String>,
     global: &GlobalOptions,
 ) -> anyhow::Result<ImportUsersProgress> {
@@ -210,6 +148,7 @@ pub(in crate::cli) async fn import_file(
         summary: ImportSummary::new(0, None)?,
         has_begun: false,
         passwords: None,
+        twins,
         header,
     };
     let result = import
@@ -256,6 +195,7 @@ fn in_words(error: anyhow::Error, file: &Path) -> anyhow::Error {
 
 struct FileImport {
     header: ImportUsersHeader,
+    twins: Twins,
     source: SourceFile,
     summary: ImportSummary,
     bar: ProgressBar,
@@ -271,7 +211,7 @@ impl FileImport {
             return Ok(());
         }
         let mut flags = None;
-        if screen().stderr.is_some() && self.source.can_be_read_again() {
+        if io::stderr().is_terminal() && self.source.can_be_read_again() {
             self.source.rewind().await?;
             self.summary = ImportSummary::new(0, None)?;
             self.header.dry_run = true;
@@ -386,28 +326,34 @@ impl FileImport {
     }
 
     async fn attempt(&mut self, client: &Client) -> anyhow::Result<()> {
-        exchange(client, self.header.clone(), &mut self.source.file, |mut progress| {
-            self.has_begun = true;
-            // The summary is printed, so it must not get them.
-            let generated = std::mem::take(&mut progress.generated);
-            if let Some(file) = &mut self.passwords {
-                file.add(&generated)?;
-            }
-            // Slow hashes show before their batch is stored.
-            let rows = progress
-                .settled_rows
-                .max(self.header.skip_rows + progress.hashed_passwords);
-            self.bar.set_position(rows);
-            let mut message = String::new();
-            if rows > 0 && self.bar.length().is_some() {
-                message += &format!(", {} left", HumanDuration(self.bar.eta()));
-            }
-            if progress.failed > 0 {
-                message += &format!(", {} invalid", progress.failed);
-            }
-            self.bar.set_message(message);
-            self.summary.update(progress)
-        })
+        exchange(
+            client,
+            self.twins,
+            self.header.clone(),
+            &mut self.source.file,
+            |mut progress| {
+                self.has_begun = true;
+                // The summary is printed, so it must not get them.
+                let generated = std::mem::take(&mut progress.generated);
+                if let Some(file) = &mut self.passwords {
+                    file.add(&generated)?;
+                }
+                // Slow hashes show before their batch is stored.
+                let rows = progress
+                    .settled_rows
+                    .max(self.header.skip_rows + progress.hashed_passwords);
+                self.bar.set_position(rows);
+                let mut message = String::new();
+                if rows > 0 && self.bar.length().is_some() {
+                    message += &format!(", {} left", HumanDuration(self.bar.eta()));
+                }
+                if progress.failed > 0 {
+                    message += &format!(", {} invalid", progress.failed);
+                }
+                self.bar.set_message(message);
+                self.summary.update(progress)
+            },
+        )
         .await
     }
 }
@@ -450,8 +396,9 @@ async fn wait(backoff: Duration) {
 #[cfg(test)]
 mod tests {
     use clap::Parser;
+    use portcullis_client::pb::v1::import_users_header::PasswordType;
 
-    use super::{Format, ImportArgs, PasswordType, Path, format_of};
+    use super::{Format, ImportArgs, Path, format_of};
 
     #[test]
     fn the_header_decides_unless_a_type_is_given() {

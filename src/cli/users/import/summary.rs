@@ -80,6 +80,7 @@ impl ImportSummary {
             unchanged: earlier.unchanged + progress.unchanged,
             skipped: earlier.skipped + progress.skipped,
             failed: earlier.failed + progress.failed,
+            changed_twins: earlier.changed_twins + progress.changed_twins,
             duplicates: earlier.duplicates + progress.duplicates,
             revision: earlier.revision.max(progress.revision),
             bad_rows,
@@ -134,6 +135,10 @@ impl ImportSummary {
             if let Some(preview) = total.preview.as_ref().filter(|preview| !preview.rows.is_empty()) {
                 note(&format!("Format: {}. The first rows:", preview.format));
                 note(&preview_table(&preview.rows));
+            }
+            if total.changed_twins > 0 {
+                let verb = if header.dry_run { "Would change" } else { "Changed" };
+                note(&format!("{verb} {}", count(total.changed_twins, "twin")));
             }
             if header.dry_run || (header.all_or_nothing && total.failed > 0) {
                 note("Nothing was stored");

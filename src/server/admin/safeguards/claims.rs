@@ -128,6 +128,9 @@ impl UserCheck<'_> {
 
     fn gap_of_twin(&mut self, claim: &Claim, key: &UserKey, user: Option<&UserRecord>, twin: &Twin) -> Option<TwinGap> {
         let record = &twin.record;
+        if claim.deleted && twin.source.is_optional {
+            return Some(TwinGap::NeedsNoUser);
+        }
         if outlasts(record, claim) {
             return Some(TwinGap::LogsIn);
         }

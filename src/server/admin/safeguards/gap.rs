@@ -35,6 +35,8 @@ pub(super) enum Gap {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum TwinGap {
     LogsIn,
+    NeedsNoUser,
+    CannotUsePassword,
     KeepsPassword,
     /// The twin has changed since the rotation began, and its record does not say in which field.
     MayKeepPassword,
@@ -95,8 +97,19 @@ impl fmt::Display for TwinGap {
             Self::LogsIn => f.write_str("is unchanged, and can still log in.")?,
             Self::KeepsPassword => f.write_str("is unchanged, and can still log in as before.")?,
             Self::MayKeepPassword => return f.write_str("can still log in as before, unless you have rotated it too."),
-            Self::KeepsRights => f.write_str("is unchanged, and keeps its rights.")?,
-            Self::Denial(group) => write!(f, "can still use topics that `{group}` denies.")?,
+            Self::NeedsNoUser => {
+                return f.write_str("can still log in. Disable it: its certificate also works without a user.");
+            }
+            Self::CannotUsePassword => {
+                return f.write_str("keeps its password, because it cannot use the one in the file.");
+            }
+            Self::KeepsRights => f.write_str("keeps its rights.")?,
+            Self::Denial(group) => {
+                return write!(
+                    f,
+                    "can still use topics that `{group}` denies. Check its groups and rules."
+                );
+            }
         }
         f.write_str(" Repeat the change there.")
     }

@@ -1,6 +1,7 @@
 //! The consequences of changes that are not made yet. Each preview takes the call of its change, and so needs the same rights.
 
 use portcullis_client::pb::v1::{ChainPart, Claim, PreviewResponse, UserWarning, UsersPreview};
+use portcullis_model::auth::UserRecord;
 use portcullis_store::command::NewRuleSet;
 use portcullis_store::{Command, SettingsChange, VersionedObject, command};
 
@@ -9,6 +10,7 @@ use crate::admin::authenticators::create::check_draft;
 use crate::admin::reads::chain_part;
 use crate::admin::rule_sets::check_sets;
 use crate::admin::users::create::check_groups;
+use crate::admin::users::twins::TwinFinder;
 use crate::admin::users::update::check_names;
 use crate::admin::{Admin, AdminError, AuthenticatorDraft, AuthenticatorPatch, Call, ChainRulesPatch, Twin, op};
 
@@ -109,11 +111,22 @@ impl Admin {
         };
         let prefixes = self.prefix_reader(&call.target);
         let mut check = UserCheck::new(self, &call.target, &call.scope);
+        let finder = TwinFinder::new(self, &call.target, call.twins);
         for name in user_ids {
             let key = match &prefixes {
                 Some(prefixes) => prefixes.existing(name)?,
                 None => call.target.user(name),
             };
+            let mut planned = Vec::new();
+            for twin in finder.deleted_with(&key) {
+                // To the checks, a deleted twin is like a disabled one.
+                let refused = UserRecord {
+                    disabled: true,
+                    ..UserRecord::clone(&twin.record)
+                };
+                planned.push((twin.key, refused.into()));
+            }
+            check.plan_twins(planned);
             check.verify(&claim, &key, None);
         }
         Ok(UserWarning::sentences(&check.finish()))

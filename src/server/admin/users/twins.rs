@@ -96,6 +96,13 @@ impl<'a> TwinFinder<'a> {
             .collect()
     }
 
+    /// Without `require_user`, deleting the user of a certificate would only lift its restrictions. So it stays, and causes a warning.
+    pub(in crate::admin) fn deleted_with(&self, user: &UserKey) -> Vec<Twin> {
+        let mut twins = self.changed_with(user);
+        twins.retain(|twin| !twin.source.is_optional);
+        twins
+    }
+
     pub(in crate::admin) fn twin_in(&self, other: &OtherDatabase, user: &UserKey) -> Option<Twin> {
         let OtherDatabase { owner, source, .. } = other;
         let mut key = owner.in_namespace(user.owner().namespace()).user(&user.user_id);

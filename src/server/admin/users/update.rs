@@ -156,7 +156,7 @@ impl Admin {
             self.ensure_linearizable().await?;
         }
         let deletion = |key: UserKey| command::DeleteUser { key, can_restore: true };
-        let twins = TwinFinder::new(self, &call.target, call.twins).changed_with(&key);
+        let twins = TwinFinder::new(self, &call.target, call.twins).deleted_with(&key);
         let command = WithTwins {
             own: deletion(key.clone()),
             twins: twins.into_iter().map(|twin| deletion(twin.key).into()).collect(),
@@ -304,8 +304,12 @@ impl Admin {
         let user_ids: BTreeSet<_> = self.stored_names(&owner, user_ids).await?.into_iter().collect();
         let finder = TwinFinder::new(self, &owner, twins);
         let mut batch = BatchWithTwins::new(&owner);
+        let mut only_twins = 0;
         for user_id in user_ids {
-            for twin in finder.changed_with(&owner.user(&user_id)) {
+            let key = owner.user(&user_id);
+            let found = finder.deleted_with(&key);
+            only_twins += u64::from(!found.is_empty() && self.user_record(&key).is_none());
+            for twin in found {
                 batch.add(twin.key.owner(), twin.key.user_id);
             }
             batch.add(owner.clone(), user_id);
