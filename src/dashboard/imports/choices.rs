@@ -3,13 +3,15 @@
 use maud::{Markup, html};
 use portcullis_client::pb::v1::ImportPreview;
 use portcullis_model::auth::UserOwner;
-use portcullis_server::admin::{ImportOptions, PasswordType};
+use portcullis_server::admin::{ImportOptions, PasswordType, Twins};
 use portcullis_store::OnConflict;
 use serde_json::{Value, json};
 
 use super::columns;
 use crate::form::FormData;
 use crate::ui::{Field, FormErrors, checkbox, folded, radio_buttons, select, text};
+use crate::users::twins::{TwinOffer, chosen_twins};
+use crate::web::request::Session;
 
 const ALGORITHMS: [(&str, &str); 7] = [
     ("", "As in the settings of the database"),
@@ -54,6 +56,7 @@ pub(super) fn read(owner: &UserOwner, input: &FormData) -> ImportOptions {
             _ => OnConflict::Replace,
         },
         merges: !matches!(input.text("on_conflict"), "skip" | "replace"),
+        twins: chosen_twins(input),
         all_or_nothing: input.has("all_or_nothing"),
         dry_run: input.has("check_only"),
         columns: columns::read(input),
@@ -178,7 +181,7 @@ pub(super) enum FileRows {
     SomeInvalid,
 }
 
-pub(super) fn conflict_fields(options: &ImportOptions, rows: FileRows) -> Markup {
+pub(super) fn conflict_fields(session: &Session, owner: &UserOwner, options: &ImportOptions, rows: FileRows) -> Markup {
     let help = if rows == FileRows::SomeInvalid {
         "This file has invalid rows. Clear this to store the valid ones."
     } else {
@@ -198,6 +201,7 @@ pub(super) fn conflict_fields(options: &ImportOptions, rows: FileRows) -> Markup
     ];
     html! {
         (radio_buttons(Field::new("on_conflict", "If a user exists").value(value), &choices))
+        (TwinOffer::of_database(session, owner).field(options.twins == Twins::Included))
         (checkbox(Field::new("all_or_nothing", "All or nothing").help(help), options.all_or_nothing))
     }
 }

@@ -49,6 +49,7 @@ pub(crate) async fn repeat(
         return Err(PageError::expired(NOT_KEPT));
     }
     let options = choices::read(&key, &input);
+    let call = call.twins(options.twins)?;
     let mut errors = check(&session, &options)?;
     columns::check(&options, &mut errors);
     if errors.is_empty() {
@@ -158,7 +159,7 @@ async fn result_page(
                 @if may_generate { (choices::generate_field(options.generates_passwords || (lacks_passwords && report.failed > 0))) }
                 @if bare_hashes(import).is_some() { (choices::algorithm_fields(&options.algorithm, errors)) }
                 @if (report.failed > 0 && !columns::lack_passwords(columns)) || options.password_type.is_some() { (choices::password_field(options)) }
-                (choices::conflict_fields(options, file_rows))
+                (choices::conflict_fields(session, owner, options, file_rows))
                 div.foot {
                     (Button::new("Preview again").value("check_only", "on").disabled(why_disabled))
                     (Button::primary("Import now").disabled(why_disabled))

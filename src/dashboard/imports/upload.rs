@@ -9,7 +9,7 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use maud::html;
 use portcullis_cluster::net::BodyDeadline;
-use portcullis_server::admin::{AdminError, ImportFormat, ImportOptions, PasswordType, RowEstimate, Upload, op};
+use portcullis_server::admin::{AdminError, ImportFormat, ImportOptions, PasswordType, RowEstimate, Twins, Upload, op};
 use serde::Deserialize;
 use tokio::io::{AsyncSeekExt as _, AsyncWriteExt as _};
 
@@ -39,6 +39,7 @@ pub(crate) async fn form(session: Session, OwnerInUrl(key): OwnerInUrl) -> Resul
         owner,
         all_or_nothing: true,
         merges: true,
+        twins: Twins::Included,
         ..ImportOptions::default()
     };
     Ok(form_page(&session, &authenticator, &options, &FormErrors::default()))
@@ -70,7 +71,7 @@ fn form_page(
                 @if let Some(error) = errors.field("file") { div.error { "✕ File " (error) } }
             }
             @if !authenticator.has_certificates() { (choices::password_field(options)) (choices::generate_field(options.generates_passwords)) }
-            (choices::conflict_fields(options, FileRows::NoneInvalid))
+            (choices::conflict_fields(session, owner, options, FileRows::NoneInvalid))
             (folded("Hash algorithm", "for hashes that do not name it", !options.algorithm.is_empty(), &choices::algorithm_fields(&options.algorithm, errors)))
             div.foot {
                 (Button::primary("Preview").value("check_only", "on").disabled(why_disabled))
@@ -131,7 +132,7 @@ pub(crate) async fn submit(
     form: Multipart,
 ) -> Result<Response, PageError> {
     let call = session.call(op::ImportUsers, key)?;
-    let owner = call.target();
+    let owner = &call.target().clone();
     let authenticator = session.database(owner)?;
     let admin = session.admin();
     // The permit is taken before the file is received, so that the number of uploaded files is limited.
@@ -152,6 +153,7 @@ pub(crate) async fn submit(
     }
 
     options.format = ImportFormat::of_file(&file.name);
+    let call = call.twins(options.twins)?;
     let import = admin.import_in_background(&call, permit, options, file).await?;
     Ok(redirect(&import_url(owner, &import, "")))
 }

@@ -7,9 +7,8 @@ use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_model::auth::{AuthenticatorKey, UserKey, UserOwner, group_error};
 use portcullis_model::text::lines;
-use portcullis_server::admin::{AdminError, User, UserPatch, op};
+use portcullis_server::admin::{AdminError, Twins, User, UserPatch, op};
 
-use super::group_order::{AUTOMATIC_PLACE, PLACE_HELP, only_denies};
 use super::members::databases_of;
 use crate::form::FormData;
 use crate::rules::groups::RuleSetQuery;
@@ -18,6 +17,7 @@ use crate::ui::page::DashboardPage;
 use crate::ui::{Button, Field, FormErrors, Tone, banner, format, hidden, link, select, textarea};
 use crate::urls;
 use crate::urls::ChainQuery;
+use crate::users::twins::{TwinOffer, TwinQuestion, answer_field, chosen_twins, has_answer};
 use crate::web::flash::Flash;
 use crate::web::page_error::PageError;
 use crate::web::request::Session;
@@ -26,6 +26,10 @@ use crate::web::request::Session;
 const MAX_ADDED_MEMBERS: usize = 1000;
 /// The cookie of a message holds an undo form of this size. A larger form gets a page.
 const MAX_UNDO_BYTES: usize = 1200;
+
+/// The first choice for the place of a group, and its help.
+pub(crate) const AUTOMATIC_PLACE: (&str, &str) = ("auto", "Automatic");
+pub(crate) const PLACE_HELP: &str = "Automatic puts a group first if it only denies, and otherwise last.";
 
 /// Where a group goes among those of a user.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -88,16 +92,18 @@ async fn place_group(
     user: &User,
     group: &str,
     place: GroupPlace,
+    twins: Twins,
 ) -> Result<Option<User>, AdminError> {
-    let comes_first = place == GroupPlace::Automatic && only_denies(session, user, group);
-    let place = if comes_first { GroupPlace::Before(0) } else { place };
-    let groups = place.apply(group, &user.groups);
-    if groups == user.groups {
-        return Ok(None);
-    }
     let call = session
         .form_call(op::UpdateUser, user.key.owner())?
+        .twins(twins)?
         .if_revision(Some(user.revision));
+    let comes_first = place == GroupPlace::Automatic && session.admin().only_denies(&call, group);
+    let place = if comes_first { GroupPlace::Before(0) } else { place };
+    let groups = place.apply(group, &user.groups);
+    if groups == user.groups && twins == Twins::Untouched {
+        return Ok(None);
+    }
     let patch = UserPatch {
         groups: Some(groups),
         ..UserPatch::default()
@@ -133,7 +139,24 @@ pub(crate) async fn change(
     session.admin().ensure_linearizable().await?;
     if let [member] = members.as_slice() {
         let user = read_member(&session, &query, member)?;
-        return Ok(change_one(&session, &user, group, place, back).await?.redirect(back));
+        let owner = user.key.owner();
+        let name = &user.key.user_id;
+        let offer = TwinOffer::of_user(&session, &owner, name, &|_| true);
+        if offer.is_empty() || has_answer(&input) {
+            let flash = change_one(&session, &user, group, place, chosen_twins(&input), back).await?;
+            return Ok(flash.redirect(back));
+        }
+        let removes = place == GroupPlace::Removed;
+        let verb = if removes { "Remove" } else { "Add" };
+        let direction = if removes { "from" } else { "to" };
+        let question = TwinQuestion {
+            title: &format!("{verb} {name} {direction} {group}?"),
+            verb,
+            url: &change_url(owner.chain(), owner.namespace()),
+            fields: &["group", "member", "place", "back"].map(|field| (field, input.text(field))),
+            back,
+        };
+        return offer.ask(&session, &owner, &question);
     }
 
     let mut changed = 0;
@@ -144,7 +167,7 @@ pub(crate) async fn change(
             Err(AdminError::NotFound { .. }) => continue,
             user => user?,
         };
-        match place_group(&session, &user, group, place).await {
+        match place_group(&session, &user, group, place, Twins::Untouched).await {
             Ok(placed) => changed += u64::from(placed.is_some()),
             Err(error) => {
                 failure = Some(format!("Stopped at {}: {error}.", user.key.user_id));
@@ -173,12 +196,13 @@ async fn change_one(
     user: &User,
     group: &str,
     place: GroupPlace,
+    twins: Twins,
     back: &str,
 ) -> Result<Flash, AdminError> {
     let name = &user.key.user_id;
     let owner = user.key.owner();
     let removes = place == GroupPlace::Removed;
-    let Some(changed) = place_group(session, user, group, place).await? else {
+    let Some(changed) = place_group(session, user, group, place, twins).await? else {
         let state = if removes { "is not" } else { "is already" };
         let flash = Flash::warning(format!("{name} {state} in {group}."));
         let members = if removes { &[] } else { std::slice::from_ref(user) };
@@ -196,6 +220,7 @@ async fn change_one(
         ("member", &member_value(&user.key)),
         ("place", &old_place),
         ("back", back),
+        answer_field(twins),
     ];
     Ok(flash.with_undo(change_url(owner.chain(), owner.namespace()), &undo))
 }
@@ -325,7 +350,7 @@ pub(crate) async fn add_members(
     let mut added = Vec::new();
     let mut unchanged = 0;
     for user in &pasted.users {
-        match place_group(&session, user, &group.name, place).await {
+        match place_group(&session, user, &group.name, place, Twins::Untouched).await {
             Ok(changed) => {
                 if changed.is_some() {
                     added.push(member_value(&user.key));
@@ -355,7 +380,12 @@ pub(crate) async fn add_members(
     let flash = Flash::new(text).with_warnings(&member_warnings(&session, &pasted.users, &group.name)?);
     let back = group.page_url();
     let undo_url = change_url(group.chain().name(), &group.namespace);
-    let mut undo = vec![("group", group.name.as_str()), ("place", "none"), ("back", &back)];
+    let mut undo = vec![
+        ("group", group.name.as_str()),
+        ("place", "none"),
+        ("back", &back),
+        answer_field(Twins::Untouched),
+    ];
     undo.extend(added.iter().map(|member| ("member", member.as_str())));
     if errors.is_empty() && added.is_empty() {
         return Ok(Flash::warning(flash.text).redirect(&back));

@@ -1,7 +1,6 @@
 //! The page *Permissions* with its check of a topic, and the page of one group with its rules and members.
 
 pub(crate) mod check;
-pub(crate) mod group_order;
 pub(crate) mod members;
 pub(crate) mod membership;
 pub(crate) mod page;

@@ -2,8 +2,9 @@
 
 use axum::response::Response;
 use portcullis_model::auth::UserOwner;
-use portcullis_server::admin::{AdminError, op};
+use portcullis_server::admin::{AdminError, Twins, op};
 
+use super::twins::{TwinOffer, TwinQuestion, chosen_twins, has_answer};
 use crate::form::FormData;
 use crate::urls;
 use crate::urls::{OwnerInUrl, UserInUrl};
@@ -16,14 +17,31 @@ pub(crate) async fn delete(
     session: Session,
     OwnerInUrl(owner): OwnerInUrl,
     UserInUrl(user_id): UserInUrl,
+    input: FormData,
 ) -> Result<Response, PageError> {
-    Ok(delete_with_undo(&session, &owner, &user_id)
+    let offer = TwinOffer::of_user(&session, &owner, &user_id, &|_| true);
+    if !offer.is_empty() && !has_answer(&input) {
+        let question = TwinQuestion {
+            title: &format!("Delete {user_id}?"),
+            verb: "Delete",
+            url: &urls::user(&owner, &user_id, "/delete"),
+            fields: &[],
+            back: &urls::user(&owner, &user_id, ""),
+        };
+        return offer.ask(&session, &owner, &question);
+    }
+    Ok(delete_with_undo(&session, &owner, &user_id, chosen_twins(&input))
         .await?
         .redirect(&urls::of_owner(&owner, "/users")))
 }
 
-pub(crate) async fn delete_with_undo(session: &Session, owner: &UserOwner, user_id: &str) -> Result<Flash, PageError> {
-    let call = session.call(op::DeleteUsers, owner.clone())?;
+pub(crate) async fn delete_with_undo(
+    session: &Session,
+    owner: &UserOwner,
+    user_id: &str,
+    twins: Twins,
+) -> Result<Flash, PageError> {
+    let call = session.call(op::DeleteUsers, owner.clone())?.twins(twins)?;
     let deletion = session.admin().delete_user(&call, user_id).await?;
     let flash = session
         .flash_with_receipt(format!("{user_id} is deleted."), deletion.revision, deletion.claim)

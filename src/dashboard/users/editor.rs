@@ -11,6 +11,7 @@ use super::fields::{
 use super::pin::{pin_field, read_pin};
 use super::rotation::{generate_field, password_page};
 use super::status::meaning;
+use super::twins::{TwinOffer, chosen_twins};
 use crate::authenticators::backend_status::AuthenticatorDetails;
 use crate::form::FormData;
 use crate::rules::permissions::read_rules;
@@ -171,6 +172,7 @@ fn edit_page(
                 (password(Field::new("password", "New password").autocomplete("new-password").disabled(why_disabled.is_some()).errors(errors)
                     .help("Leave empty to keep the password.")))
             }
+            (TwinOffer::of_user(session, owner, name, &|_| true).field(errors.is_empty() || form.has("twins")))
             div.foot {
                 (Button::primary("Save user").disabled(why_disabled))
                 (link(&urls::user(owner, name, ""), "Cancel"))
@@ -207,7 +209,7 @@ pub(crate) async fn update(
     UserInUrl(user_id): UserInUrl,
     input: FormData,
 ) -> Result<Response, PageError> {
-    let call = session.call(op::UpdateUser, key.clone())?;
+    let call = session.call(op::UpdateUser, key.clone())?.twins(chosen_twins(&input))?;
     let authenticator = session.database(&key)?;
     let admin = session.admin();
     let owner = &key;

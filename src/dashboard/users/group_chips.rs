@@ -5,8 +5,7 @@ use portcullis_model::auth::RuleSetKind;
 use portcullis_server::admin::{AdminError, ChainName, User, op};
 
 use super::page::url_of;
-use crate::permissions::group_order::{AUTOMATIC_PLACE, PLACE_HELP};
-use crate::permissions::membership::{change_url, member_value};
+use crate::permissions::membership::{AUTOMATIC_PLACE, PLACE_HELP, change_url, member_value};
 use crate::permissions::shown::heading;
 use crate::rules::groups::RuleSetQuery;
 use crate::ui::{Button, Field, Tone, hidden, icon, link_unless, pill, select};

@@ -21,3 +21,4 @@ pub(crate) mod selection;
 pub(crate) mod status;
 pub(crate) mod switch;
 mod topic_rules;
+pub(crate) mod twins;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use portcullis_client::pb::millis;
 use portcullis_client::pb::v1::{Claim, GetReceiptRequest, UserWarning};
-use portcullis_model::auth::{Timestamp, UserKind, UserOwner};
+use portcullis_model::auth::Timestamp;
 use portcullis_server::admin::{User, op};
 use portcullis_server::words;
 
@@ -71,20 +71,5 @@ impl Session {
             flash.add_warning(&sentence);
         }
         flash
-    }
-
-    /// The other databases of the chain in which a user of this name can log in, as the second user of a SCRAM pair can.
-    pub(crate) fn namesakes(&self, owner: &UserOwner, user_id: &str) -> Vec<(UserOwner, UserKind)> {
-        let databases = self
-            .form_call(op::ListDatabases, ())
-            .map(|call| self.admin().list_databases(&call))
-            .unwrap_or_default();
-        let others = databases
-            .into_iter()
-            .map(|(key, kind)| (key.in_namespace(owner.namespace()), kind))
-            .filter(|(key, _)| key.chain() == owner.chain() && key != owner);
-        others
-            .filter(|(key, _)| self.admin().local_user(key, user_id).is_ok_and(|user| !user.disabled))
-            .collect()
     }
 }

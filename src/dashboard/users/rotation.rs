@@ -2,13 +2,14 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use portcullis_model::auth::{Timestamp, UserKind};
+use portcullis_model::auth::Timestamp;
 use portcullis_model::fields::parse_duration;
 use portcullis_server::admin::{NewPassword, User, UserPatch, UserRotation, op};
 
 use super::credentials::{end_time, noun, usage_sentence};
 use super::fields::read_password;
 use super::pin::{pin_field, read_pin};
+use super::twins::{TwinOffer, chosen_twins};
 use crate::authenticators::backend_status::AuthenticatorDetails;
 use crate::form::FormData;
 use crate::ui::{
@@ -49,6 +50,12 @@ pub(super) fn action_name(user: &User) -> &'static str {
         Some("") => "Pin certificate",
         Some(_) => "Rotate certificate",
     }
+}
+
+fn credential_twins(session: &Session, user: &User) -> TwinOffer {
+    TwinOffer::of_user(session, &user.key.owner(), &user.key.user_id, &|twin| {
+        twin.has_like_credential
+    })
 }
 
 /// Asks which credential stays, because a user has at most two.
@@ -122,10 +129,8 @@ fn page(session: &Session, user: &User, form: &FormData, errors: &FormErrors) ->
             } @else {
                 (password(field("password", "New password").autocomplete("new-password")))
                 (generate_field(form, errors))
-                @if session.namesakes(&owner, name).iter().any(|(_, kind)| *kind == UserKind::Scram) {
-                    (checkbox(Field::new("also_scram", "Also for SCRAM").help("The SCRAM user of this name has a password of its own."), errors.is_empty() || form.has("also_scram")))
-                }
             }
+            (credential_twins(session, user).field(errors.is_empty() || form.has("twins")))
             (select(field("overlap", &overlap_label).help("The time that you have to update the device."), &OVERLAPS))
             @if let Some(until) = user.old_password_until { (keep_field(field("keep", "Keep as the old one"), user, until)) }
             div.foot {
@@ -148,16 +153,10 @@ pub(crate) async fn rotate(
     UserInUrl(user_id): UserInUrl,
     input: FormData,
 ) -> Result<Response, PageError> {
-    let call = session.call(op::RotateUser, owner.clone())?;
+    let call = session
+        .call(op::RotateUser, owner.clone())?
+        .twins(chosen_twins(&input))?;
     let overlap = parse_duration(input.text("overlap")).map_err(PageError::invalid_request)?;
-    let scram_databases = session
-        .namesakes(&owner, &user_id)
-        .into_iter()
-        .filter(|(_, kind)| *kind == UserKind::Scram);
-    let scram_databases: Vec<_> = scram_databases
-        .map(|(key, _)| key.authenticator_id().to_owned())
-        .collect();
-    let skips_scram = !scram_databases.is_empty() && !input.has("also_scram");
     let mut errors = FormErrors::default();
     let certificate_sha256 = read_pin(&input, &user_id, &mut errors);
     if !errors.is_empty() {
@@ -174,7 +173,7 @@ pub(crate) async fn rotate(
             ..read_password(&input)
         },
         overlap,
-        also_in: if skips_scram { Vec::new() } else { scram_databases },
+        also_in: Vec::new(),
         keeps_old: input.has("keep").then(|| input.text("keep") == "old"),
     };
 
@@ -217,10 +216,13 @@ pub(crate) async fn confirm_end(
     let effect = html! { strong { "The old " (noun) " stops working now." } " " (usage_sentence(&user)) };
     let body = html! {
         (banner(Tone::Warn, &effect, None))
-        form.actions method="post" action=(urls::user(&owner, &user_id, "/end-rotation")) {
+        form.form.stacked method="post" action=(urls::user(&owner, &user_id, "/end-rotation")) {
             (hidden("revision", &user.revision.to_string()))
-            (Button::primary(&format!("End the old {noun}")).disabled(session.why_disabled(op::UpdateUser)))
-            (link(&back, "Cancel"))
+            (credential_twins(&session, &user).field(true))
+            div.actions {
+                (Button::primary(&format!("End the old {noun}")).disabled(session.why_disabled(op::UpdateUser)))
+                (link(&back, "Cancel"))
+            }
         }
     };
     let title = format!("End the rotation of {user_id}?");
@@ -236,6 +238,7 @@ pub(crate) async fn end(
 ) -> Result<Response, PageError> {
     let call = session
         .call(op::UpdateUser, owner.clone())?
+        .twins(chosen_twins(&input))?
         .if_revision(input.number("revision"));
     let patch = UserPatch {
         ends_overlap: true,

@@ -5,12 +5,13 @@ use axum::response::Response;
 use maud::html;
 use portcullis_client::pb::v1::Claim;
 use portcullis_model::auth::UserOwner;
-use portcullis_server::admin::{AdminError, Call, UserPatch, op};
+use portcullis_server::admin::{AdminError, Call, Twins, UserPatch, capitalized, op};
 
 use super::bulk;
 use super::deletion::delete_with_undo;
 use super::list::PAGE_SIZE;
 use super::query::UserListQuery;
+use super::twins::{TwinOffer, TwinQuestion, chosen_twins, has_answer};
 use crate::form::FormData;
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
@@ -28,7 +29,8 @@ pub(crate) async fn change_selected(
     Query(query): Query<UserListQuery>,
     input: FormData,
 ) -> Result<Response, PageError> {
-    let call = session.call(op::UpdateUser, owner.clone())?;
+    let twins = chosen_twins(&input);
+    let call = session.call(op::UpdateUser, owner.clone())?.twins(twins)?;
     let names = input.all("user");
     let url = query.current(&urls::of_owner(&owner, "/users"));
     if names.len() > PAGE_SIZE as usize {
@@ -38,10 +40,32 @@ pub(crate) async fn change_selected(
         return Ok(Flash::warning("Select users first.").redirect(&url));
     }
 
-    let flash = match input.text("action") {
-        "delete" if names.len() == 1 => delete_with_undo(&session, &owner, input.text("user")).await?,
-        "delete" if input.has("sure") => delete(&session, &owner, &names).await?,
-        "delete" => return Ok(confirm_deletion(&session, &names, &url)),
+    let action = input.text("action");
+    if action == "delete" && names.len() > 1 && !input.has("sure") {
+        return Ok(confirm_deletion(&session, &names, &url));
+    }
+    let offer = TwinOffer::of(&session, &owner, &names, &|twin| match action {
+        "disable" => !twin.is_disabled(),
+        "enable" => twin.is_disabled(),
+        _ => action == "delete",
+    });
+    if !offer.is_empty() && !has_answer(&input) {
+        let verb = &capitalized(action);
+        let mut fields = vec![("action", action), ("sure", "true")];
+        fields.extend(names.iter().map(|name| ("user", name.as_str())));
+        let question = TwinQuestion {
+            title: &format!("{verb} {}?", user_count(&names)),
+            verb,
+            url: &url,
+            fields: &fields,
+            back: &url,
+        };
+        return offer.ask(&session, &owner, &question);
+    }
+
+    let flash = match action {
+        "delete" if names.len() == 1 => delete_with_undo(&session, &owner, input.text("user"), twins).await?,
+        "delete" => delete(&session, &owner, &names, twins).await?,
         "more" => return bulk::form::for_names(&session, &owner, &names),
         "disable" => set_disabled(&session, &call, &names, true).await,
         "enable" => set_disabled(&session, &call, &names, false).await,
@@ -69,8 +93,8 @@ fn confirm_deletion(session: &Session, names: &[String], url: &str) -> Response 
     session.page(DashboardPage::new(Section::Users, &title, body).breadcrumbs([(url, "Users")]))
 }
 
-async fn delete(session: &Session, owner: &UserOwner, names: &[String]) -> Result<Flash, PageError> {
-    let call = session.call(op::DeleteUsers, owner.clone())?;
+async fn delete(session: &Session, owner: &UserOwner, names: &[String], twins: Twins) -> Result<Flash, PageError> {
+    let call = session.call(op::DeleteUsers, owner.clone())?.twins(twins)?;
     let deleted = session.admin().delete_users(&call, names.to_vec()).await?;
 
     let text = format!("{} deleted.", format::count_of(deleted.deleted, "user"));

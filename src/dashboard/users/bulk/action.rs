@@ -9,7 +9,8 @@ use portcullis_server::words::bulk::BulkWords;
 use portcullis_store::command::KeptPassword;
 
 use crate::form::FormData;
-use crate::ui::{Field, FormErrors, checkbox, format, radio_buttons, select, text};
+use crate::permissions::membership::{AUTOMATIC_PLACE, PLACE_HELP};
+use crate::ui::{Field, FormErrors, format, radio_buttons, select, text};
 use crate::users::fields::read_expiry;
 use crate::users::rotation::OVERLAPS;
 use crate::web::time_zone;
@@ -34,11 +35,13 @@ const KEPT_PASSWORDS: [(&str, &str); 4] = [
     ("old", "The older one"),
 ];
 /// The names of all controls of [`fields`].
-pub(super) const FIELDS: [&str; 8] = [
+pub(super) const FIELDS: [&str; 9] = [
     "do",
     "overlap",
     "keep",
     "target_group",
+    "place",
+    // A page of release 0.4.0 has this box instead.
     "first",
     "key",
     "value",
@@ -71,7 +74,7 @@ pub(super) fn fields(form: &FormData, has_certificates: bool, errors: &FormError
         }
         div.for-group { (text(field("target_group", "Group name"))) }
         div.for-add-group {
-            (checkbox(field("first", "Check its rules first").help("A group that denies needs this."), form.has("first")))
+            (select(field("place", "Place").help(PLACE_HELP), &[AUTOMATIC_PLACE, ("last", "Last"), ("first", "First")]))
         }
         div.for-attribute { (text(field("key", "Attribute name"))) }
         div.for-set-attribute { (text(field("value", "Value"))) }
@@ -86,7 +89,7 @@ pub(super) fn read(form: &FormData, seed: PasswordSeed, errors: &mut FormErrors)
         "delete" => return Some(BulkAction::Delete),
         "add-group" => Edit::AddGroup(Group {
             name: required(form, "target_group", errors)?,
-            first: form.has("first"),
+            first: form.text("place") == "first" || form.has("first"),
         }),
         "remove-group" => Edit::RemoveGroup(required(form, "target_group", errors)?),
         "set-attribute" => Edit::SetAttribute(Attribute {

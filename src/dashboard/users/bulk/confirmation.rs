@@ -18,12 +18,14 @@ use super::progress::change_url;
 use super::{action, form};
 use crate::form::FormData;
 use crate::imports::upload::csv_file;
+use crate::permissions::membership::AUTOMATIC_PLACE;
 use crate::ui::format::{count, count_of, time};
 use crate::ui::{Button, Field, FormErrors, Tone, banner, checkbox, hidden, link, with_code};
 use crate::urls;
 use crate::urls::OwnerInUrl;
 use crate::users::list::silent_sites_banner;
 use crate::users::query::UserListQuery;
+use crate::users::twins::{TwinOffer, chosen_twins};
 use crate::web::cookies;
 use crate::web::flash::{plain_warning, redirect};
 use crate::web::page_error::PageError;
@@ -52,7 +54,7 @@ struct PlannedChange {
 type Planned = Result<PlannedChange, Box<Response>>;
 
 async fn plan(session: &Session, owner: UserOwner, input: &FormData) -> Result<Planned, PageError> {
-    let call = session.call(op::UpdateUser, owner)?;
+    let call = session.call(op::UpdateUser, owner)?.twins(chosen_twins(input))?;
     let owner = call.target().clone();
     let refuse = |errors: &FormErrors| Ok(Err(Box::new(form::page(session, &owner, input, errors)?)));
     let query = UserListQuery::from_form(input);
@@ -70,6 +72,11 @@ async fn plan(session: &Session, owner: UserOwner, input: &FormData) -> Result<P
     }
 
     let admin = session.admin();
+    if let BulkAction::Edit(Edit::AddGroup(group)) = &mut action
+        && input.text("place") == AUTOMATIC_PLACE.0
+    {
+        group.first = admin.only_denies(&call, &group.name);
+    }
     let warnings = match admin.check_bulk_action(&call, &action).await {
         Ok(warnings) => warnings,
         Err(error) => return refuse(&FormErrors::from(&error).at_controls(&action::CONTROLS)),
@@ -179,6 +186,13 @@ impl PlannedChange {
         } else {
             Button::primary(&order)
         };
+        let is_of_credential = matches!(
+            self.action,
+            BulkAction::Rotate(..) | BulkAction::Edit(Edit::EndOverlap(_))
+        );
+        let twins = TwinOffer::of(session, owner, &self.users.names, &|twin| {
+            twin.has_like_credential || !is_of_credential
+        });
         let url = |step| urls::of_owner(owner, step);
         let body = html! {
             (errors.summary())
@@ -200,6 +214,7 @@ impl PlannedChange {
                     h2 { "2. Set them" }
                     div.stacked { (checkbox(Field::new("saved", "I have saved the file").errors(errors), false)) }
                 }
+                @if !twins.is_empty() { div.stacked { (twins.field(!self.is_counted || input.has("twins"))) } }
                 div.actions {
                     (start.disabled(session.why_disabled(op::UpdateUser)))
                     button formaction=(url("/bulk")) name="back" value="on" { "Back" }
