@@ -37,7 +37,7 @@ pub use self::digest::{Digest, SaltedDigest};
 pub use self::error::HashError;
 pub use self::formats::{algorithm_name, is_hash, marked_password, names_algorithm, weakness};
 pub use self::generated::{
-    PasswordSeed, generate_password, hash_generated, is_generated, looks_generated, unusable_hash,
+    PasswordLength, PasswordSeed, generate_password, hash_generated, is_generated, looks_generated, unusable_hash,
 };
 pub use self::hasher::{HashStats, Hasher, PasswordCheck};
 pub use self::machine::memory as memory_limit;

@@ -14,6 +14,7 @@ use portcullis_client::pb::v1::{
 use portcullis_server::admin::Twins;
 use sha2::{Digest as _, Sha256};
 
+use super::generated::LengthOption;
 use super::list_edits::ListEdits;
 use super::offers::{Changed, Offers, TwinOptions};
 use super::shown::user_details;
@@ -34,6 +35,7 @@ Examples:
   portcullis user create ann --scram --attribute site=berlin
   portcullis user create ann --hash-stdin --algorithm sha256 --salt 5f3a <hash
   portcullis user create ann --keys-stdin --authenticator scram <keys.json")]
+#[command(mut_arg("password_length", |length| length.requires("generate").conflicts_with_all(["password_stdin", "certificate", "hash_stdin", "keys_stdin"])))]
 pub(in crate::cli) struct NewUserOptions {
     /// User name, at most 512 bytes
     name: String,
@@ -49,6 +51,8 @@ pub(in crate::cli) struct NewUserOptions {
     /// Generate the password, and print it once
     #[arg(long, conflicts_with_all = ["password_stdin", "hash_stdin", "keys_stdin"])]
     generate: bool,
+    #[command(flatten)]
+    length: LengthOption,
     /// Admit only this certificate (PEM); for a certificate authenticator
     #[arg(long, value_name = "FILE", conflicts_with_all = ["generate", "password_stdin", "hash_stdin", "keys_stdin"])]
     certificate: Option<PathBuf>,
@@ -162,6 +166,7 @@ pub(super) async fn create(mut options: NewUserOptions, global: &GlobalOptions) 
     Offers::new(&client, &options.database, global)
         .order(&mut options.groups)
         .await?;
+    options.length.check_node(&client).await?;
     let needs_no_password = !options.names_password() && is_for_certificates(&client, &options.database).await;
 
     let request = CreateUserRequest {
@@ -280,9 +285,8 @@ impl NewUserOptions {
     fn password(&self, needs_no_password: bool) -> anyhow::Result<NewPassword> {
         if self.generate || self.certificate.is_some() || needs_no_password {
             Ok(NewPassword {
-                generate: self.generate,
                 certificate_sha256: fingerprint(self.certificate.as_deref(), &self.name)?,
-                ..NewPassword::default()
+                ..self.length.request(self.generate)
             })
         } else if self.keys_stdin {
             scram_keys(&input::read_secret()?)

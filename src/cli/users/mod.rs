@@ -6,6 +6,7 @@ mod command;
 mod delete;
 mod edit;
 mod export;
+mod generated;
 mod import;
 mod list;
 mod list_edits;

@@ -12,6 +12,7 @@ use portcullis_model::fields::parse_duration;
 use portcullis_server::admin::Twins;
 
 use super::edit::{SCRAM_DATABASE, fingerprint, new_password};
+use super::generated::LengthOption;
 use super::offers::{Changed, Offers, TwinOptions};
 use super::shown::user_details;
 use crate::cli::names::resolve_authenticator;
@@ -25,6 +26,7 @@ Examples:
   portcullis user rotate stolen-1 --generate --overlap 0s --wait
 
 `portcullis user bulk rotate` rotates a whole group.")]
+#[command(mut_arg("password_length", |length| length.requires("generate").conflicts_with_all(["password_stdin", "certificate"])))]
 pub(in crate::cli) struct RotateOptions {
     /// User name
     name: String,
@@ -34,6 +36,8 @@ pub(in crate::cli) struct RotateOptions {
     /// Generate the password, and print it once
     #[arg(long)]
     generate: bool,
+    #[command(flatten)]
+    length: LengthOption,
     /// Read the password from standard input
     #[arg(long, conflicts_with = "generate")]
     password_stdin: bool,
@@ -66,9 +70,8 @@ pub(super) async fn run(mut options: RotateOptions, global: &GlobalOptions) -> a
     );
     let password = if options.generate || options.certificate.is_some() {
         NewPassword {
-            generate: options.generate,
             certificate_sha256: fingerprint(options.certificate.as_deref(), &options.name)?,
-            ..NewPassword::default()
+            ..options.length.request(options.generate)
         }
     } else {
         new_password(options.password_stdin)?
@@ -82,6 +85,7 @@ pub(super) async fn run(mut options: RotateOptions, global: &GlobalOptions) -> a
     }
 
     let client = global.connect().await?;
+    options.length.check_node(&client).await?;
     let offers = Offers::new(&client, &options.database, global).unless(!options.also_in.is_empty());
     let names = std::slice::from_ref(&options.name);
     let twins = offers.twins(options.twins, names, Changed::OnlyCredential).await?;

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::columns;
 use crate::form::FormData;
 use crate::ui::{Field, FormErrors, checkbox, folded, radio_buttons, select, text};
+use crate::users::password_length::{length_field, read_length};
 use crate::users::twins::{TwinOffer, chosen_twins};
 use crate::web::request::Session;
 
@@ -62,6 +63,7 @@ pub(super) fn read(owner: &UserOwner, input: &FormData) -> ImportOptions {
         columns: columns::read(input),
         guesses_columns: input.has("check_only"),
         generates_passwords: input.has("generate"),
+        password_length: read_length(input),
         algorithm: read_algorithm(input),
         ..ImportOptions::default()
     }
@@ -169,9 +171,12 @@ pub(super) fn password_field(options: &ImportOptions) -> Markup {
     radio_buttons(Field::new("passwords", "The file contains").value(value), &choices)
 }
 
-pub(super) fn generate_field(is_ticked: bool) -> Markup {
+pub(super) fn generate_field(options: &ImportOptions, is_ticked: bool) -> Markup {
     let help = "For new users that have none in the file. You download them after the import.";
-    checkbox(Field::new("generate", "Generate passwords").help(help), is_ticked)
+    html! {
+        (checkbox(Field::new("generate", "Generate passwords").help(help), is_ticked))
+        div.for-generate { (length_field(options.password_length)) }
+    }
 }
 
 /// What is known so far about the rows of a file.

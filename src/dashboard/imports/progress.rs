@@ -156,7 +156,7 @@ async fn result_page(
             form.form method="post" action=(import_url(owner, &report.id, "")) {
                 @if !columns.is_empty() { h2 { "What the columns mean" } (columns::fields(columns, options)) }
                 h2.next { "Import this file" }
-                @if may_generate { (choices::generate_field(options.generates_passwords || (lacks_passwords && report.failed > 0))) }
+                @if may_generate { (choices::generate_field(options, options.generates_passwords || (lacks_passwords && report.failed > 0))) }
                 @if bare_hashes(import).is_some() { (choices::algorithm_fields(&options.algorithm, errors)) }
                 @if (report.failed > 0 && !columns::lack_passwords(columns)) || options.password_type.is_some() { (choices::password_field(options)) }
                 (choices::conflict_fields(session, owner, options, file_rows))

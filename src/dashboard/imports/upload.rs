@@ -70,7 +70,7 @@ fn form_page(
                 }
                 @if let Some(error) = errors.field("file") { div.error { "✕ File " (error) } }
             }
-            @if !authenticator.has_certificates() { (choices::password_field(options)) (choices::generate_field(options.generates_passwords)) }
+            @if !authenticator.has_certificates() { (choices::password_field(options)) (choices::generate_field(options, options.generates_passwords)) }
             (choices::conflict_fields(session, owner, options, FileRows::NoneInvalid))
             (folded("Hash algorithm", "for hashes that do not name it", !options.algorithm.is_empty(), &choices::algorithm_fields(&options.algorithm, errors)))
             div.foot {

@@ -7,6 +7,7 @@ use portcullis_model::auth::{Secret, Timestamp, UserOwner};
 use portcullis_server::admin::{NewPassword, User, UserPatch, op};
 
 use super::attribute_lines;
+use super::password_length::read_length;
 use crate::form::FormData;
 use crate::rules::permissions::{read_rules, rule_lines, rules_field};
 use crate::ui::{Field, FormErrors, checkbox, format, text, textarea};
@@ -131,7 +132,7 @@ pub(super) fn read_password(input: &FormData) -> NewPassword {
         password: secret("password"),
         password_hash: secret("password_hash"),
         salt: input.text("salt").to_owned(),
-        generate: input.has("generate"),
+        generate: input.has("generate").then(|| read_length(input)),
         was_generated: input.filled("suggested") == Some(input.text("password")),
         ..NewPassword::default()
     }

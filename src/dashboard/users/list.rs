@@ -175,7 +175,7 @@ async fn find_users(session: &Session, owner: &UserOwner, query: &UserListQuery)
 fn add_user(owner: &UserOwner) -> Markup {
     let url = urls::of_owner(owner, "/users/new");
     // The field stays empty if the system has no random numbers.
-    let generated = generate_password().unwrap_or_default();
+    let generated = generate_password(Default::default()).unwrap_or_default();
     html! {
         details.menu {
             summary.button.primary { (icon("add")) "Add user" }

@@ -12,6 +12,7 @@ pub(crate) mod list;
 pub(crate) mod namespaces;
 pub(crate) mod new_tenant;
 pub(crate) mod page;
+pub(crate) mod password_length;
 mod pin;
 pub(crate) mod query;
 pub(crate) mod receipt;

@@ -8,6 +8,7 @@ use portcullis_server::admin::{NewPassword, User, UserPatch, UserRotation, op};
 
 use super::credentials::{end_time, noun, usage_sentence};
 use super::fields::read_password;
+use super::password_length::{length_field, read_length};
 use super::pin::{pin_field, read_pin};
 use super::twins::{TwinOffer, chosen_twins};
 use crate::authenticators::backend_status::AuthenticatorDetails;
@@ -36,12 +37,11 @@ const CONTROLS: [(&str, &str); 4] = [
 ];
 
 pub(crate) fn generate_field(form: &FormData, errors: &FormErrors) -> Markup {
-    checkbox(
-        Field::new("generate", "Generate instead")
-            .help("Shown once. Such passwords are checked fastest.")
-            .errors(errors),
-        form.has("generate"),
-    )
+    let field = Field::new("generate", "Generate instead").help("Shown once. Such passwords are checked fastest.");
+    html! {
+        (checkbox(field.errors(errors), form.has("generate")))
+        div.for-generate { (length_field(read_length(form))) }
+    }
 }
 
 pub(super) fn action_name(user: &User) -> &'static str {

@@ -33,7 +33,7 @@ mod view;
 
 #[cfg(test)]
 pub(crate) use self::access::OPERATIONS;
-pub use portcullis_hash::{PasswordSeed, generate_password};
+pub use portcullis_hash::{PasswordLength, PasswordSeed, generate_password};
 
 pub use self::access::{AccessError, Call, ChainName, Listener, Operation, Policy, Target, WholeCluster, op};
 pub use self::applied_rules::{

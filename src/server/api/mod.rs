@@ -16,6 +16,7 @@ mod health;
 mod login;
 mod login_messages;
 mod mask;
+mod new_password;
 mod nodes;
 mod operators;
 mod own_writes;

@@ -9,7 +9,7 @@ use portcullis_store::command::KeptPassword;
 use tonic::Request;
 
 use super::convert::{RpcResult, duration_from, named_database, required, with_caller};
-use crate::admin::{Admin, AdminError, BatchRotation, Twins, op};
+use crate::admin::{Admin, AdminError, BatchRotation, PasswordLength, Twins, op};
 
 pub(super) async fn update(
     admin: &Admin,
@@ -50,7 +50,9 @@ pub(super) async fn rotate(
             return Err(AdminError::invalid(format!("users[{at}]"), "names a user a second time").into());
         }
     }
-    let rotation = BatchRotation { overlap, kept };
+    let length = PasswordLength::or_default(request.password_length)
+        .map_err(|why| AdminError::invalid("password_length", why))?;
+    let rotation = BatchRotation { overlap, kept, length };
     Ok(admin.rotate_users(&call, passwords, rotation).await?.into())
 }
 

@@ -5,7 +5,8 @@ use portcullis_client::pb::v1::rotate_user_request::Keep;
 use tonic::Request;
 
 use super::convert::{RpcResult, duration_from, named_database, required, revision_from, with_caller};
-use super::users::{database_of, message, new_password, patch};
+use super::new_password::new_password;
+use super::users::{database_of, message, patch};
 use crate::admin::{Admin, AdminError, Twins, UserRotation, op};
 
 pub(super) async fn update(
@@ -39,7 +40,7 @@ pub(super) async fn rotate(
         .request_id(request.request_id)
         .if_revision(revision_from(request.if_revision));
     let rotation = UserRotation {
-        password: new_password(request.password.unwrap_or_default()),
+        password: new_password(request.password.unwrap_or_default()).map_err(AdminError::from)?,
         overlap: duration_from(request.overlap.unwrap_or_default(), "overlap").map_err(AdminError::from)?,
         also_in: request.also_in,
         keeps_old: match keep {

@@ -16,6 +16,7 @@ use tonic::{Status, Streaming};
 
 use super::convert::{MessageStream, named_database};
 use super::guard::while_key_works;
+use super::new_password::generated_length;
 use crate::admin::{Admin, AdminError, Caller, ImportFormat, ImportOptions, PasswordType, Twins, op, user_database};
 
 /// Chunks of an uploaded file that are received ahead of the import.
@@ -35,6 +36,7 @@ pub(super) async fn import(
     };
     let owner = named_database(&header.chain, &header.authenticator, &header.namespace);
     let call = admin.call(op::ImportUsers, caller.clone(), owner)?.twins(twins)?;
+    generated_length(header.generate_passwords, header.generate_length).map_err(AdminError::from)?;
     let has_seed = !header.password_seed.is_empty();
     let options = ImportOptions::from(header);
     if has_seed && options.password_seed.is_none() {

@@ -3,9 +3,8 @@
 use portcullis_backends::NameLock;
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::users_server::Users;
-use portcullis_model::auth::{Secret, UserOwner};
+use portcullis_model::auth::UserOwner;
 use portcullis_model::fields::Violation;
-use portcullis_model::text::non_empty;
 use tonic::{Request, Status, Streaming};
 
 use super::convert::{
@@ -13,10 +12,11 @@ use super::convert::{
     required, timestamp, with_caller,
 };
 use super::mask::UpdateMask;
+use super::new_password::new_password;
 use super::{applied_rules, user_batches, user_changes, user_files};
 use crate::admin::{
-    Admin, AdminError, BATCH_USERS, CheckedClient, ListPage, NewPassword, Twins, User, UserDraft, UserListRequest,
-    UserPatch, WholeCluster, op,
+    Admin, AdminError, BATCH_USERS, CheckedClient, ListPage, Twins, User, UserDraft, UserListRequest, UserPatch,
+    WholeCluster, op,
 };
 
 const UPDATABLE: [&str; 9] = [
@@ -327,7 +327,7 @@ fn draft(request: pb::CreateUserRequest) -> Result<UserDraft, Violation> {
     Ok(UserDraft {
         also_in: request.also_in,
         user_id: user.user_id,
-        password: new_password(request.password.unwrap_or_default()),
+        password: new_password(request.password.unwrap_or_default())?,
         is_superuser: user.is_superuser,
         disabled: user.disabled,
         expires_at,
@@ -357,26 +357,12 @@ pub(super) fn patch(user: pb::User, password: Option<pb::NewPassword>, paths: &[
         acl: mask.changed("acl", user.acl.into_iter().map(Into::into).collect()),
         password: mask
             .changed("password", password)
-            .map(|password| new_password(password.unwrap_or_default())),
+            .map(|password| new_password(password.unwrap_or_default()))
+            .transpose()
+            .map_err(AdminError::from)?,
     };
     AdminError::unless_empty(mask.violations)?;
     Ok(patch)
-}
-
-pub(super) fn new_password(sent: pb::NewPassword) -> NewPassword {
-    let given = |text: String| non_empty(text).map(Secret::new);
-    NewPassword {
-        password: sent.password.map(Secret::new),
-        password_hash: given(sent.password_hash),
-        salt: sent.salt,
-        iterations: Some(sent.iterations).filter(|iterations| *iterations != 0),
-        stored_key: given(sent.stored_key),
-        server_key: given(sent.server_key),
-        algorithm: sent.algorithm,
-        generate: sent.generate,
-        was_generated: false,
-        certificate_sha256: sent.certificate_sha256,
-    }
 }
 
 #[cfg(test)]

@@ -20,12 +20,13 @@ use portcullis_server::words::bulk::BulkWords;
 use super::batches::{Batches, too_old};
 use super::command::CommonOptions;
 use crate::cli::options::{GlobalOptions, described, one_of};
+use crate::cli::users::generated::LengthOption;
 use crate::cli::users::name_lists::{ListedName, MAX_LIST_BYTES};
 use crate::cli::users::offers::Changed;
 use crate::cli::users::password_file::PasswordFile;
 
-/// Each SCRAM user costs a slow hash.
-const SCRAM_BATCH_USERS: usize = 100;
+/// Each SCRAM user and each short password costs a slow hash.
+const SLOW_BATCH_USERS: usize = 100;
 
 #[derive(Args, Debug)]
 #[command(override_usage = "portcullis user bulk rotate --passwords <FILE> --overlap <TIME> [OPTIONS]")]
@@ -53,6 +54,8 @@ pub(in crate::cli) struct RotationOptions {
     #[arg(long)]
     resume: bool,
     #[command(flatten)]
+    length: LengthOption,
+    #[command(flatten)]
     pub(super) common: CommonOptions,
 }
 
@@ -68,6 +71,7 @@ pub(super) async fn run(client: &Client, options: RotationOptions, global: &Glob
             overlap: Some(options.overlap.into()),
             keep: options.keep.unwrap_or_default().into(),
             request_id,
+            password_length: options.length.length().letters(),
         };
         let response = match twins {
             Twins::Untouched => client.users().batch_rotate(request).await?,
@@ -76,6 +80,7 @@ pub(super) async fn run(client: &Client, options: RotationOptions, global: &Glob
         Ok(response.into_inner())
     };
     send(Twins::Untouched, &[], String::new()).await.map_err(too_old)?;
+    options.length.check_node(client).await?;
     let mut unknown = Vec::new();
     let confirmed = if options.resume {
         options.saved_passwords(client, global).await?
@@ -88,9 +93,11 @@ pub(super) async fn run(client: &Client, options: RotationOptions, global: &Glob
 
     let file = options.passwords.display();
     let advice = format!("`{file}` has all passwords, but not all are set. To set the rest, add --resume.");
-    let is_slow = database.authenticator_id().starts_with("scram") || twins == Twins::Included;
+    let is_slow = database.authenticator_id().starts_with("scram")
+        || twins == Twins::Included
+        || options.length.length().needs_slow_hash();
     let batches = Batches {
-        size: if is_slow { SCRAM_BATCH_USERS } else { BATCH_USERS },
+        size: if is_slow { SLOW_BATCH_USERS } else { BATCH_USERS },
         verb: "rotated",
         advice: &advice,
         unknown: &unknown,
@@ -159,7 +166,7 @@ impl RotationOptions {
         for user_id in chosen.names {
             users.push(UserPassword {
                 user_id,
-                password: generate_password()?.to_string(),
+                password: generate_password(self.length.length())?.to_string(),
                 namespace: namespace.clone(),
             });
         }

@@ -54,7 +54,7 @@ pub(super) async fn exchange(
     let merges = header.on_conflict() == OnConflict::Merge;
     let may_send = Notify::new();
     // It would also ignore the meanings of columns, and generate no passwords.
-    let has_columns = header.generate_passwords || !header.columns.is_empty();
+    let has_columns = header.generate_passwords || header.generate_length > 0 || !header.columns.is_empty();
     if !merges && !has_columns {
         may_send.notify_one();
     }

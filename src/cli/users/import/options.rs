@@ -10,6 +10,7 @@ use super::columns::column;
 use super::parsers::{PasswordTypeParser, format_parser, on_conflict_parser};
 use crate::cli::confirmation::Confirmation;
 use crate::cli::options::{DatabaseOptions, described, duration};
+use crate::cli::users::generated::LengthOption;
 use crate::cli::users::offers::TwinOptions;
 
 #[derive(Args, Debug)]
@@ -25,6 +26,7 @@ use crate::cli::users::offers::TwinOptions;
     --algorithm '{"name":"pbkdf2","mac_fun":"sha256","iterations":4096}'
 
 `portcullis user template` writes an example file."#)]
+#[command(mut_arg("password_length", |length| length.requires("generate_passwords")))]
 pub(in crate::cli) struct ImportArgs {
     /// CSV, xlsx, JSON, or the users of another program; `-` reads standard input
     pub(super) file: PathBuf,
@@ -53,6 +55,8 @@ pub(in crate::cli) struct ImportArgs {
     /// Generate passwords for new users that have none, and write them to this new CSV file
     #[arg(long, value_name = "FILE")]
     pub(super) generate_passwords: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) length: LengthOption,
     /// Check the file, show its first rows, and store nothing
     #[arg(long)]
     pub(super) dry_run: bool,

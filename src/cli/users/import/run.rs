@@ -60,6 +60,8 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
     // With the same seed, an attempt also gets the passwords whose message the one before it has lost.
     let password_seed = PasswordSeed::random()?.expose().to_vec().into();
     let client = global.connect_with_timeout(TIMEOUT).await?;
+    options.length.check_node(&client).await?;
+    let generation = options.length.request(passwords.is_some());
     let stated_twins = options.twins.stated(&client).await?;
     let mut import = FileImport {
         bar: progress_bar(&mut source).await?,
@@ -71,7 +73,8 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
         header: ImportUsersHeader {
             columns: options.columns.into_iter().collect(),
             guess_columns: false,
-            generate_passwords: options.generate_passwords.is_some(),
+            generate_passwords: generation.generate,
+            generate_length: generation.generate_length,
             password_seed,
             chain: options.database.chain,
             authenticator: options.database.authenticator,

@@ -12,6 +12,7 @@ use crate::form::FormData;
 use crate::permissions::membership::{AUTOMATIC_PLACE, PLACE_HELP};
 use crate::ui::{Field, FormErrors, format, radio_buttons, select, text};
 use crate::users::fields::read_expiry;
+use crate::users::password_length::{length_field, read_length};
 use crate::users::rotation::OVERLAPS;
 use crate::web::time_zone;
 
@@ -35,10 +36,11 @@ const KEPT_PASSWORDS: [(&str, &str); 4] = [
     ("old", "The older one"),
 ];
 /// The names of all controls of [`fields`].
-pub(super) const FIELDS: [&str; 9] = [
+pub(super) const FIELDS: [&str; 10] = [
     "do",
     "overlap",
     "keep",
+    "password_length",
     "target_group",
     "place",
     // A page of release 0.4.0 has this box instead.
@@ -68,6 +70,7 @@ pub(super) fn fields(form: &FormData, has_certificates: bool, errors: &FormError
         (radio_buttons(field("do", "Action"), actions))
         div.stack.for-rotate {
             (select(field("overlap", "Old passwords work").help("The time that you have to update the devices."), &OVERLAPS))
+            (length_field(read_length(form)))
             @if errors.affects("keep") || form.filled("keep").is_some() {
                 (select(field("keep", "Password to keep").help("Some users still have two passwords. Only one stays valid beside the new one."), &KEPT_PASSWORDS))
             }
@@ -128,6 +131,7 @@ fn required(form: &FormData, name: &str, errors: &mut FormErrors) -> Option<Stri
 fn read_rotation(form: &FormData, errors: &mut FormErrors) -> Option<BatchRotation> {
     Some(BatchRotation {
         overlap: errors.check("overlap", parse_duration(form.text("overlap")))?,
+        length: read_length(form),
         kept: match form.text("keep") {
             "used" => Some(KeptPassword::Used),
             "current" => Some(KeptPassword::Current),

@@ -10,7 +10,7 @@ use portcullis_client::pb::v1::UserPassword;
 use portcullis_client::pb::v1::batch_update_users_request::Edit;
 use portcullis_model::auth::UserOwner;
 use portcullis_server::admin::{
-    AdminError, BulkAction, BulkChange, Call, PasswordColumns, PasswordSeed, SelectedUsers, op,
+    AdminError, BulkAction, BulkChange, Call, PasswordColumns, PasswordLength, PasswordSeed, SelectedUsers, op,
 };
 use sha2::{Digest as _, Sha256};
 
@@ -24,6 +24,7 @@ use crate::ui::{Button, Field, FormErrors, Tone, banner, checkbox, hidden, link,
 use crate::urls;
 use crate::urls::OwnerInUrl;
 use crate::users::list::silent_sites_banner;
+use crate::users::password_length::read_length;
 use crate::users::query::UserListQuery;
 use crate::users::twins::{TwinOffer, chosen_twins};
 use crate::web::cookies;
@@ -135,8 +136,13 @@ impl PlannedChange {
 
     /// What the cookie holds once the passwords of these users were downloaded. `None` if the change has no passwords.
     fn proof_of_download(&self) -> Option<String> {
+        let BulkAction::Rotate(rotation, seed) = &self.action else {
+            return None;
+        };
+        // A node of release 0.4.0 ignores the length. It computes another proof, and so sets no other passwords than were saved.
         let proof = Sha256::new()
-            .chain_update(self.seed()?.expose())
+            .chain_update(seed.expose())
+            .chain_update(rotation.length.letters().to_be_bytes())
             .chain_update(&self.digest);
         Some(hex::encode(proof.finalize()))
     }
@@ -263,7 +269,8 @@ pub(crate) async fn download(
 
     let namespace = change.call.target().namespace().to_owned();
     let names = change.users.names;
-    let file = tokio::task::spawn_blocking(move || password_file(&seed, &namespace, names)).await;
+    let length = read_length(&input);
+    let file = tokio::task::spawn_blocking(move || password_file(&seed, length, &namespace, names)).await;
     let file = file.map_err(|error| AdminError::Internal(format!("cannot write the passwords: {error}")))?;
     let name = format!("passwords-{}.csv", time(session.now(), "%F-%H%M%S"));
     let mut response = csv_file(&name, file.into_bytes());
@@ -271,12 +278,12 @@ pub(crate) async fn download(
     Ok(response)
 }
 
-fn password_file(seed: &PasswordSeed, namespace: &str, names: Vec<String>) -> String {
+fn password_file(seed: &PasswordSeed, length: PasswordLength, namespace: &str, names: Vec<String>) -> String {
     let columns = PasswordColumns::of_rotation_in(namespace);
     let mut file = columns.header().to_owned();
     for user_id in names {
         let user = UserPassword {
-            password: seed.password_of(namespace, &user_id).to_string(),
+            password: seed.password_of(namespace, &user_id, length).to_string(),
             user_id,
             namespace: namespace.to_owned(),
         };

@@ -1,7 +1,8 @@
 //! New passwords: plain text, a hash, or SCRAM keys. All become a record that can be replicated.
 
 use portcullis_hash::{
-    Algorithm, ScramRecord, generate_password, hash_generated, looks_generated, marked_password, prepare_scram_password,
+    Algorithm, PasswordLength, ScramRecord, generate_password, hash_generated, looks_generated, marked_password,
+    prepare_scram_password,
 };
 use portcullis_model::auth::{AuthenticatorRecord, PasswordRecord, Secret, UserOwner, namespace_error};
 use portcullis_model::fields::Violation;
@@ -27,8 +28,8 @@ pub struct NewPassword {
     pub server_key: Option<Secret>,
     /// JSON as in `password_hash_algorithm`, or a name. Empty: that of the authenticator.
     pub algorithm: String,
-    /// The node chooses the password.
-    pub generate: bool,
+    /// The node chooses a password of this length.
+    pub generate: Option<PasswordLength>,
     /// A node has suggested `password` in a form, so it needs no slow hash either.
     pub was_generated: bool,
     /// This pins a user of a certificate authenticator to one certificate. Empty: any certificate of the CA.
@@ -85,13 +86,14 @@ impl NewPassword {
                 "is for users of a certificate authenticator, and this is another: choose one such as `certificate`",
             )]);
         }
-        if (self.generate || self.was_generated)
-            && !default.is_scram()
+        let suggested = self.was_generated.then(PasswordLength::default);
+        if let Some(length) = self.generate.or(suggested)
             && let Some(password) = &self.password
         {
-            return Ok(CheckedPassword::Record(PasswordRecord::new(hash_generated(
-                password.expose(),
-            ))));
+            return Ok(match length.algorithm(default) {
+                Some(algorithm) => CheckedPassword::Plain(password.clone(), algorithm),
+                None => CheckedPassword::Record(PasswordRecord::new(hash_generated(password.expose()))),
+            });
         }
         let algorithm = choose_algorithm(&self.algorithm, default).map_err(in_password)?;
         let has_keys = !self.scram_fields().is_empty();
@@ -266,10 +268,12 @@ impl Admin {
             .as_ref()
             .and_then(|password| str::from_utf8(password.expose()).ok());
         // Release 0.1.0 cannot check the fast hash.
-        new.was_generated = new.was_generated && text.is_some_and(looks_generated) && !self.has_first_version();
-        if !new.generate {
+        new.was_generated = new.was_generated
+            && text.is_some_and(|text| looks_generated(text, PasswordLength::default()))
+            && !self.has_first_version();
+        let Some(length) = new.generate else {
             return Ok(None);
-        }
+        };
         if !new.is_missing() || !new.salt.is_empty() || !new.algorithm.is_empty() {
             return Err(AdminError::invalid(
                 "password.generate",
@@ -277,7 +281,7 @@ impl Admin {
             ));
         }
         self.require_finalised("generated passwords need").await?;
-        new.password = Some(Secret::new(generate_password()?.as_str()));
+        new.password = Some(Secret::new(generate_password(length)?.as_str()));
         Ok(new.password.clone())
     }
 

@@ -217,7 +217,8 @@ impl Admin {
         match action {
             BulkAction::Edit(edit) => self.edit_batch(&call, names.to_vec(), edit).await,
             BulkAction::Rotate(rotation, seed) => {
-                let password = |name: &String| Secret::new(seed.password_of(owner.namespace(), name).as_str());
+                let password =
+                    |name: &String| Secret::new(seed.password_of(owner.namespace(), name, rotation.length).as_str());
                 let passwords = names.iter().map(|name| (name.clone(), password(name))).collect();
                 self.rotate_batch(&call, passwords, *rotation).await
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use portcullis_client::pb::v1::{BatchUsersResponse, Claim};
-use portcullis_hash::{Algorithm, ScramRecord, hash_generated, looks_generated};
+use portcullis_hash::{Algorithm, PasswordLength, ScramRecord, hash_generated, looks_generated};
 use portcullis_model::auth::{PasswordRecord, Secret, UserKey, UserRecord};
 use portcullis_model::fields::Violation;
 use portcullis_store::command::{KeptPassword, RotateUsers};
@@ -18,7 +18,7 @@ use crate::admin::safeguards::{UserCheck, claim_for};
 use crate::admin::users::rotate::overlap_millis;
 use crate::admin::users::twins::{TwinFinder, Twins};
 
-const NOT_GENERATED: &str = "is not a generated password, which a rotation of many users needs";
+const NOT_GENERATED: &str = "is not a generated password of the chosen length, which a rotation of many users needs";
 const KEEP_NEEDED: &str = "is needed, because the overlap of its last rotation is still running";
 
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +27,7 @@ pub struct BatchRotation {
     pub overlap: Duration,
     /// `None` refuses the users whose last overlap is still running.
     pub kept: Option<KeptPassword>,
+    pub length: PasswordLength,
 }
 
 impl Admin {
@@ -75,7 +76,7 @@ impl Admin {
                 names.push(user_id);
                 continue;
             };
-            if !std::str::from_utf8(password.expose()).is_ok_and(looks_generated) {
+            if !std::str::from_utf8(password.expose()).is_ok_and(|text| looks_generated(text, rotation.length)) {
                 refuse(&mut response, &user_id, Violation::new("password", NOT_GENERATED));
                 continue;
             }
@@ -89,9 +90,8 @@ impl Admin {
             let mut hashes = Vec::new();
             let mut is_in_overlap = false;
             for (key, user) in users {
-                let hash = self
-                    .hash_beside(&user, &password, &self.algorithm_of(&key.owner())?)
-                    .await?;
+                let algorithm = rotation.length.algorithm(&self.algorithm_of(&key.owner())?);
+                let hash = self.hash_beside(&user, &password, algorithm.as_ref()).await?;
                 if hash != user.password {
                     is_in_overlap |= user.old_password_at(now).is_some();
                     hashes.push((key, hash));
@@ -131,16 +131,19 @@ impl Admin {
         &self,
         user: &UserRecord,
         password: &Secret,
-        algorithm: &Algorithm,
+        algorithm: Option<&Algorithm>,
     ) -> Result<PasswordRecord, AdminError> {
-        if !algorithm.is_scram() {
-            return Ok(PasswordRecord::new(hash_generated(password.expose())));
-        }
-        let keys = match ScramRecord::parse(user.password.expose()) {
-            Ok(present) => self.hasher.hash_like(present, password.expose()).await?,
-            Err(_) => self.hasher.hash(algorithm, password.expose()).await?,
+        let password = password.expose();
+        let Some(algorithm) = algorithm else {
+            return Ok(PasswordRecord::new(hash_generated(password)));
         };
-        Ok(PasswordRecord::new(keys))
+        let present = user.password.expose();
+        let hash = match ScramRecord::parse(present) {
+            Ok(keys) if algorithm.is_scram() => self.hasher.hash_like(keys, password).await?,
+            _ if self.hasher.is_current_hash(present, algorithm, password).await? => present.to_owned(),
+            _ => self.hasher.hash(algorithm, password).await?,
+        };
+        Ok(PasswordRecord::new(hash))
     }
 }
 

@@ -37,7 +37,6 @@ const MAX_MERGED_ROWS: usize = MAX_BYTES / (16 << 10);
 const PREVIEW_ROWS: usize = 5;
 const PREVIEW_ATTRIBUTES: usize = 8;
 const PREVIEW_VALUE_CHARS: usize = 40;
-const MAX_CHECKED_BAD_ROWS: usize = 10;
 
 /// Rows that are written in one Raft entry.
 #[derive(Default)]
@@ -149,6 +148,8 @@ struct BatchReader<'a> {
     choices: &'a ColumnChoices,
     /// The algorithm for plain passwords.
     algorithm_name: String,
+    /// The algorithm for generated passwords that need a slow hash.
+    generated_name: String,
     /// The algorithm for hashes if it is a digest, such as `sha256`. Most large files have only these.
     digest_name: Option<String>,
     is_algorithm_slow: bool,
@@ -255,9 +256,11 @@ impl<'a> BatchReader<'a> {
             options,
             choices,
             algorithm_name: algorithm_name(&algorithms.of_passwords),
+            generated_name: algorithms.of_generated.as_ref().map(algorithm_name).unwrap_or_default(),
             digest_name: matches!(algorithms.of_hashes, Algorithm::Digest(_))
                 .then(|| algorithm_name(&algorithms.of_hashes)),
-            is_algorithm_slow: !matches!(algorithms.of_passwords, Algorithm::Digest(_)),
+            is_algorithm_slow: !matches!(algorithms.of_passwords, Algorithm::Digest(_))
+                || algorithms.of_generated.is_some(),
             has_passwords: false,
             checker: RowChecker::new(options, algorithms.clone()),
             rows: 0,
@@ -384,7 +387,10 @@ impl<'a> BatchReader<'a> {
         let batch = &mut self.batch;
         let record = user.record.password.expose();
         let name = if user.plain_password.is_some() {
-            self.algorithm_name.as_str()
+            match user.source {
+                PasswordSource::Generated(_) => self.generated_name.as_str(),
+                _ => self.algorithm_name.as_str(),
+            }
         } else if let Some((scheme, _)) = record.strip_prefix('$').and_then(|rest| rest.split_once('$'))
             && self.digest_name.as_deref() == Some(scheme)
         {
@@ -429,52 +435,6 @@ fn algorithm_name(algorithm: &Algorithm) -> String {
     let settings = algorithm.to_json();
     let name = settings.get("name").and_then(Value::as_str);
     name.unwrap_or_default().to_owned()
-}
-
-/// Reads a file for the fuzz targets. Returns the number of good and bad rows; `None` if it cannot be read to its end.
-pub fn count_rows(format: super::ImportFormat, password_type: super::PasswordType, file: &[u8]) -> Option<(u64, u64)> {
-    let options = ImportOptions {
-        format,
-        password_type: Some(password_type),
-        ..ImportOptions::default()
-    };
-    let algorithms = Algorithms::new(&options, Algorithm::recommended()).ok()?;
-    // A workbook is compressed, so it can have more batches than bytes.
-    let (sender, mut batches) = mpsc::channel(1 << 24);
-    let file = Box::new(io::Cursor::new(file.to_vec()));
-    read_batches(file, &options, &algorithms, sender).ok()?;
-    let batches = std::iter::from_fn(|| batches.try_recv().ok());
-    Some(batches.fold((0, 0), |(good, bad), batch| {
-        (good + batch.users.len() as u64, bad + batch.bad_rows.len() as u64)
-    }))
-}
-
-/// Checks a file without a cluster, for a database with this algorithm. Returns the number of its rows, and the first bad ones. Blocking.
-/// `on_user` gets the namespace and the name of each valid row.
-pub fn check_user_file(
-    file: File,
-    options: &ImportOptions,
-    algorithm: Algorithm,
-    on_user: &mut dyn FnMut(String, String),
-) -> Result<(u64, Vec<BadRow>), AdminError> {
-    let algorithms = Algorithms::new(options, algorithm)?;
-    let (sender, mut batches) = mpsc::channel(1);
-    std::thread::scope(|threads| {
-        let reader = threads.spawn(|| read_batches(Box::new(file), options, &algorithms, sender));
-        let mut rows = 0;
-        let mut bad_rows = Vec::new();
-        while let Some(batch) = batches.blocking_recv() {
-            rows += batch.rows;
-            for user in batch.users {
-                on_user(user.namespace, user.user_id);
-            }
-            bad_rows.extend(batch.bad_rows.into_iter().take(MAX_CHECKED_BAD_ROWS - bad_rows.len()));
-        }
-        reader
-            .join()
-            .map_err(|_| AdminError::Internal("cannot read the file".into()))??;
-        Ok((rows, bad_rows))
-    })
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ mod estimate;
 mod handover;
 mod jobs;
 mod kept;
+mod offline;
 mod options;
 mod passwords;
 mod report;
@@ -22,8 +23,7 @@ mod writing;
 
 pub use portcullis_foreign::user_files::{ImportFormat, attribute_name};
 
-pub use self::batches::check_user_file;
-pub use self::batches::count_rows;
 pub use self::estimate::RowEstimate;
 pub use self::jobs::{ImportJobs, NodeImport, Upload};
+pub use self::offline::{check_user_file, count_rows};
 pub use self::options::{ImportOptions, PasswordType};

@@ -5,11 +5,12 @@ use std::io::Read;
 
 use portcullis_client::pb::v1::{ImportUsersHeader, import_users_header as header};
 use portcullis_foreign::user_files::{ColumnChoices, ImportFormat};
-use portcullis_hash::{Algorithm, PasswordSeed};
+use portcullis_hash::{Algorithm, PasswordLength, PasswordSeed};
 use portcullis_model::auth::{KeyScope, UserOwner};
 use portcullis_store::OnConflict;
 use tokio_util::sync::CancellationToken;
 
+use super::rows::PasswordSource;
 use super::target::ImportTarget;
 use crate::admin::Twins;
 use crate::admin::error::AdminError;
@@ -49,6 +50,7 @@ pub struct ImportOptions {
     pub guesses_columns: bool,
     /// New users without a password get a generated one.
     pub generates_passwords: bool,
+    pub password_length: PasswordLength,
     /// The generated passwords follow from it. The import sets it, unless the caller has.
     pub password_seed: Option<PasswordSeed>,
     /// The import sets it to the scope of its caller.
@@ -110,7 +112,9 @@ impl From<ImportUsersHeader> for ImportOptions {
             prefixes: None,
             columns: header.columns,
             guesses_columns: header.guess_columns,
-            generates_passwords: header.generate_passwords,
+            generates_passwords: header.generate_passwords || header.generate_length > 0,
+            // The API has refused a wrong length.
+            password_length: PasswordLength::new(header.generate_length).unwrap_or_default(),
             password_seed: PasswordSeed::from_bytes(&header.password_seed),
             scope: KeyScope::default(),
             twins: Twins::Untouched,
@@ -151,6 +155,10 @@ impl ImportOptions {
             generate_passwords: self.generates_passwords,
             ..ImportUsersHeader::default()
         };
+        if self.generates_passwords && self.password_length != PasswordLength::default() {
+            choices.generate_passwords = false;
+            choices.generate_length = self.password_length.letters();
+        }
         match self.password_type {
             Some(PasswordType::Hash) => choices.set_password_type(header::PasswordType::Hash),
             Some(PasswordType::Plain) => choices.set_password_type(header::PasswordType::Plain),
@@ -172,15 +180,25 @@ pub(super) struct Algorithms {
     pub(super) of_hashes: Algorithm,
     /// This algorithm hashes the plain passwords.
     pub(super) of_passwords: Algorithm,
+    /// `None` if generated passwords get the fast hash.
+    pub(super) of_generated: Option<Algorithm>,
 }
 
 impl Algorithms {
+    pub(super) const fn of_plain(&self, source: &PasswordSource) -> &Algorithm {
+        match (source, &self.of_generated) {
+            (PasswordSource::Generated(_), Some(algorithm)) => algorithm,
+            _ => &self.of_passwords,
+        }
+    }
+
     /// `default` is the authenticator's. The algorithm of old hashes must not weaken the passwords in the same file.
     pub(super) fn new(options: &ImportOptions, default: Algorithm) -> Result<Self, AdminError> {
         let of_hashes = choose_algorithm(&options.algorithm, &default).map_err(AdminError::Invalid)?;
         let is_plain = options.password_type == Some(PasswordType::Plain);
         let of_passwords = if is_plain { of_hashes.clone() } else { default };
         Ok(Self {
+            of_generated: options.password_length.algorithm(&of_passwords),
             of_hashes,
             of_passwords,
         })

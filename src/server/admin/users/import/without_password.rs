@@ -2,9 +2,10 @@
 //!
 //! Such a row does not state the password. So it replaces none, even if its user is created just before the row is written.
 
-use portcullis_hash::{PasswordSeed, ScramRecord, hash_generated, unusable_hash};
+use portcullis_hash::{Algorithm, PasswordLength, PasswordSeed, ScramRecord, hash_generated, unusable_hash};
 use portcullis_model::auth::{PasswordRecord, Secret, UserField, UserRecord};
 use portcullis_model::fields::Violation;
+use tokio::runtime::Handle;
 
 use super::options::{Algorithms, ImportOptions};
 use super::rows::{ImportedUser, PasswordSource};
@@ -14,7 +15,9 @@ pub(super) struct MissingPasswords {
     seed: Option<PasswordSeed>,
     target: Option<ImportTarget>,
     namespace: String,
-    is_scram: bool,
+    length: PasswordLength,
+    /// `None` stands for the fast hash.
+    algorithm: Option<Algorithm>,
 }
 
 impl MissingPasswords {
@@ -27,7 +30,8 @@ impl MissingPasswords {
             seed: options.password_seed.clone().filter(|_| options.generates_passwords),
             target: options.target.clone(),
             namespace: options.owner.namespace().to_owned(),
-            is_scram: algorithms.of_passwords.is_scram(),
+            length: options.password_length,
+            algorithm: algorithms.of_generated.clone(),
         })
     }
 
@@ -54,12 +58,14 @@ impl MissingPasswords {
         } else {
             &user.namespace
         };
-        let password = Secret::new(seed.password_of(namespace, &user.user_id).as_str());
+        let password = Secret::new(seed.password_of(namespace, &user.user_id, self.length).as_str());
         // An earlier attempt of this import can have created the user without reporting its password.
-        if stored.is_some_and(|stored| !has_password(&stored, &password)) {
+        if let Some(stored) = stored
+            && !self.has_password(target, &stored, &password)?
+        {
             return Ok(());
         }
-        if self.is_scram {
+        if self.algorithm.is_some() {
             user.plain_password = Some(password.clone());
         } else {
             user.record.password = PasswordRecord::new(hash_generated(password.expose()));
@@ -67,15 +73,18 @@ impl MissingPasswords {
         user.source = PasswordSource::Generated(password);
         Ok(())
     }
-}
 
-/// Blocking.
-fn has_password(user: &UserRecord, generated: &Secret) -> bool {
-    let stored = user.password.expose();
-    match ScramRecord::parse(stored) {
-        Ok(keys) => keys
-            .with_password(generated.expose())
-            .is_ok_and(|keys| keys.encode() == stored),
-        Err(_) => hash_generated(generated.expose()) == stored,
+    /// Blocking.
+    fn has_password(&self, target: &ImportTarget, user: &UserRecord, generated: &Secret) -> Result<bool, Violation> {
+        let stored = user.password.expose();
+        let generated = generated.expose();
+        if let Ok(keys) = ScramRecord::parse(stored) {
+            return Ok(keys.with_password(generated).is_ok_and(|keys| keys.encode() == stored));
+        }
+        let Some(algorithm) = &self.algorithm else {
+            return Ok(hash_generated(generated) == stored);
+        };
+        let compared = Handle::current().block_on(target.admin.hasher.is_current_hash(stored, algorithm, generated));
+        compared.map_err(|error| Violation::new("password", format!("cannot be compared with the stored one: {error}")))
     }
 }

@@ -258,7 +258,7 @@ impl ImportTask {
             && let Some(password) = &user.plain_password
         {
             record.password = self
-                .hash_when_free(password, &self.algorithms.of_passwords, Some(stored))
+                .hash_when_free(password, self.algorithms.of_plain(&user.source), Some(stored))
                 .await?;
             self.hashed.fetch_add(1, Ordering::Relaxed);
         }
@@ -275,7 +275,7 @@ impl ImportTask {
                 OnConflict::Skip => None,
             };
             user.record.password = self
-                .hash_when_free(password, &self.algorithms.of_passwords, replaced.as_deref())
+                .hash_when_free(password, self.algorithms.of_plain(&user.source), replaced.as_deref())
                 .await?;
             self.hashed.fetch_add(1, Ordering::Relaxed);
         }
