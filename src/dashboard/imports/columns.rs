@@ -19,7 +19,7 @@ const MEANINGS: [(&str, &str); 13] = [
     ("ignore", "Nothing"),
     ("password_hash", "Password hash or pin"),
     ("salt", "Salt"),
-    ("enabled", "Enabled (yes or no)"),
+    ("enabled", "Enabled (yes, no or a state)"),
     ("disabled", "Disabled (yes or no)"),
     ("is_superuser", "Superuser (yes or no)"),
     ("namespace", "Namespace"),
@@ -55,7 +55,8 @@ pub(super) fn lack_passwords(columns: &[ImportColumn]) -> bool {
 pub(super) fn fields(columns: &[ImportColumn], options: &ImportOptions) -> Markup {
     html! {
         @for (at, column) in columns.iter().enumerate() {
-            (field(at, column, options.columns.get(&column.name).unwrap_or(&column.meaning)))
+            @let read_as = if column.may_restrict { "" } else { &column.meaning };
+            (field(at, column, options.columns.get(&column.name).map_or(read_as, String::as_str)))
         }
     }
 }
@@ -70,13 +71,14 @@ fn field(at: usize, column: &ImportColumn, meaning: &str) -> Markup {
             label for=(id) { (column.name) }
             div {
                 (hidden("column", &column.name))
-                select id=(id) name="meaning" {
+                select id=(id) name="meaning" required {
+                    @if chosen.is_empty() { option value="" selected { "Choose one" } }
                     @for (value, label) in MEANINGS { option value=(value) selected[value == chosen] { (label) } }
-                    @if MEANINGS.iter().all(|(value, _)| *value != chosen) { option value=(chosen) selected { (chosen) } }
+                    @if !chosen.is_empty() && MEANINGS.iter().all(|(value, _)| *value != chosen) { option value=(chosen) selected { (chosen) } }
                 }
                 input type="text" name="attribute" value=(attribute) aria-label={ "Name of the attribute in " (column.name) } autocomplete="off" spellcheck="false";
             }
-            @if column.may_restrict && chosen == "ignore" {
+            @if column.may_restrict {
                 div.help { "This column may say which users are blocked. As “Nothing”, it blocks none." }
             }
         }

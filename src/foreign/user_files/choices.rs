@@ -62,6 +62,8 @@ pub struct ColumnChoices {
     pub guesses: bool,
     /// The file needs no column for passwords.
     pub passwords_are_optional: bool,
+    /// No column is guessed to have the passwords.
+    pub generates_passwords: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -85,7 +87,7 @@ impl ColumnChoices {
             let Some(meaning) = meaning.filter(|_| text.len() <= MAX_MEANING_BYTES) else {
                 let why = format!(
                     "has an unknown meaning for {}. Write `user_id`, `password`, `groups`, `client_id`, `expires_at`, \
-                     `attribute`, `attribute:NAME` or `ignore`",
+                     `enabled`, `disabled`, `attribute`, `attribute:NAME` or `ignore`",
                     shown(name)
                 );
                 violations.push(Violation::new("columns", why));
@@ -111,13 +113,5 @@ impl ColumnChoices {
     pub(super) fn missing_in<'a>(&'a self, header: &'a [String]) -> impl Iterator<Item = &'a str> {
         let missing = self.chosen.iter().filter(|(simple, _)| !header.contains(simple));
         missing.map(|(_, column)| column.name.as_str())
-    }
-
-    /// A guess must not make a header of a row.
-    pub(super) fn without_guesses(&self) -> Self {
-        Self {
-            guesses: false,
-            ..self.clone()
-        }
     }
 }

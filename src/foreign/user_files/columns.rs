@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::sink::FileRow;
 
 /// Characters of a column's name that are compared and shown.
-const MAX_NAME_CHARS: usize = 64;
+pub(super) const MAX_NAME_CHARS: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Column {
@@ -74,7 +74,7 @@ const RESTRICTING: &str = "disab enabl activ expir lock bann suspen revok delet 
     denied deny allow permi restrict topic acl algo enddate endsat notafter notbefore lifetime terminat mountpoint \
     aktiv sperr ablauf gültig";
 /// What templates write after the name of a column. Other text in brackets can change its meaning.
-const HINTS: [&str; 6] = ["(required)", "(optional)", "(yes/no)", "(y/n)", "(true/false)", "(utc)"];
+pub(super) const HINTS: [&str; 6] = ["(required)", "(optional)", "(yes/no)", "(y/n)", "(true/false)", "(utc)"];
 
 impl Column {
     pub(super) fn name(self) -> &'static str {
@@ -121,8 +121,9 @@ impl Column {
             Self::ServerKey => &mut row.server_key,
             Self::Password => &mut row.password,
             Self::IsSuperuser => &mut row.is_superuser,
-            Self::Disabled => &mut row.disabled,
-            Self::Enabled => row.enabled.insert(Value::Null),
+            Self::Disabled if row.disabled.is_null() => &mut row.disabled,
+            Self::Disabled => return row.also_disabled.push(value),
+            Self::Enabled => return row.enabled.push(value),
             Self::ExpiresAt => &mut row.expires_at,
             Self::Attributes => &mut row.attributes,
             Self::Acl => &mut row.acl,

@@ -14,6 +14,7 @@ use super::header::{
 };
 use super::lines::LineReader;
 use super::marks::is_comment;
+use super::sample::Sample;
 use super::sink::{RowSink, bad_file, bad_row};
 use super::table::{SEPARATORS, Table};
 
@@ -46,7 +47,6 @@ fn candidates(start: &str) -> impl Iterator<Item = (CsvHeader, Vec<Cell>)> {
 
 /// Finds the header in the first whole lines of a file. One that is commented out counts if a user follows it.
 pub(super) fn find_header(start: &str, choices: &ColumnChoices) -> Option<CsvHeader> {
-    let choices = &choices.without_guesses();
     let mut commented: Option<CsvHeader> = None;
     for (header, cells) in candidates(start).filter(|(_, cells)| cells.len() > 1) {
         let is_commented = cells.first().is_some_and(|first| is_comment(&first.text));
@@ -107,9 +107,25 @@ pub(super) fn read_csv(file: &mut dyn BufRead, header: CsvHeader, sink: &mut dyn
         check_title(line, &title.cells, sink.warnings());
     }
     let names = CsvRow::read(&mut reader, dialect)?.unwrap_or_default();
-    let mut table = Table::new(header.line, &names.cells, Some(dialect.separator), sink)?;
-    while let Some(row) = CsvRow::read(&mut reader, dialect)? {
-        let line = reader.row_line;
+    let mut rows = std::iter::from_fn(|| {
+        let row = CsvRow::read(&mut reader, dialect).transpose()?;
+        Some(row.map(|row| (reader.row_line, row)))
+    });
+
+    let mut sample = Sample::default();
+    let mut first_rows = Vec::new();
+    let mut reads_ahead = layout_of(&names.cells, sink.choices()).needs_sample();
+    while reads_ahead && let Some(next) = rows.next() {
+        if let Ok((_, row)) = &next {
+            sample.add_cells(&row.cells);
+        }
+        reads_ahead = next.is_ok() && !sample.is_full();
+        first_rows.push(next);
+    }
+
+    let mut table = Table::new(header.line, &names.cells, Some(dialect.separator), Some(&sample), sink)?;
+    for next in first_rows.into_iter().chain(rows) {
+        let (line, row) = next?;
         if row.has_misplaced_quote && !row.is_comment {
             let fault = Violation::new("", "has a quote in the wrong place");
             sink.row(line, Err(bad_row(line, "", &[fault])))?;

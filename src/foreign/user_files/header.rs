@@ -6,6 +6,7 @@ use super::columns::Column;
 use super::error::UserFileError;
 use super::layout::Layout;
 use super::marks::is_comment;
+use super::sample::Sample;
 use super::sink::{Warnings, bad_file};
 
 /// Rows at the beginning of a table in which the header is looked for.
@@ -13,8 +14,12 @@ pub(super) const HEADER_ROWS: usize = 50;
 
 /// What the cells mean if they are a header.
 pub(super) fn layout_of(cells: &[Cell], choices: &ColumnChoices) -> Layout {
+    sampled_layout(cells, choices, None)
+}
+
+pub(super) fn sampled_layout(cells: &[Cell], choices: &ColumnChoices, sample: Option<&Sample>) -> Layout {
     let mut names: Vec<_> = cells.iter().map(|cell| cell.text.as_str()).collect();
-    let layout = Layout::new(&names, choices);
+    let layout = Layout::new(&names, choices, sample);
     if layout.is_complete() {
         return layout;
     }
@@ -23,7 +28,7 @@ pub(super) fn layout_of(cells: &[Cell], choices: &ColumnChoices) -> Layout {
         return layout;
     };
     *first = first.trim_start_matches('#');
-    Layout::new(&names, choices)
+    Layout::new(&names, choices, sample)
 }
 
 /// The row that is the header of a table in which no row is a complete one.
@@ -48,7 +53,7 @@ impl LikelyHeader {
         let (line, cells) = rows
             .iter()
             .find(|(_, cells)| values(cells) >= needed && !is_commented(cells))?;
-        let has_name = layout_of(cells, &choices.without_guesses()).name_position().is_some();
+        let has_name = layout_of(cells, choices).name_position().is_some();
         let needs_no_password = choices.passwords_are_optional || !choices.is_empty();
         let is_usable = choices.guesses || (has_name && needs_no_password);
         is_usable.then(|| Self {
@@ -89,7 +94,7 @@ pub(super) fn incomplete_header(line: u64, cells: &[Cell], choices: &ColumnChoic
 pub(super) fn unseparated_header(line: u64, text: &str) -> Option<UserFileError> {
     let words = text.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
     let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
-    let layout = Layout::new(&words, &ColumnChoices::default());
+    let layout = Layout::new(&words, &ColumnChoices::default(), None);
     // A title can have such words too, among others.
     let are_most_known = layout.known_columns() * 3 > words.len() * 2;
     if !layout.is_complete() || !are_most_known {

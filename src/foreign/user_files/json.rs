@@ -14,6 +14,7 @@ use super::error::UserFileError;
 use super::layout::Layout;
 use super::lines::{LineReader, check_row_size, read_error};
 use super::marks::is_comment;
+use super::sample::Sample;
 use super::sink::{FileRow, RowSink, bad_file, bad_row};
 
 /// What surrounds the objects of a file that is not read line by line.
@@ -63,15 +64,15 @@ fn members(text: &[u8]) -> (Members<'_>, serde_json::Result<()>) {
     (members, result.and_then(|()| parser.end()))
 }
 
-fn layout_of(members: &Members<'_>, choices: &ColumnChoices) -> Layout {
+fn layout_of(members: &Members<'_>, choices: &ColumnChoices, sample: Option<&Sample>) -> Layout {
     let names: Vec<&str> = members.iter().map(|(name, _)| name.as_str()).collect();
-    Layout::new(&names, choices)
+    Layout::new(&names, choices, sample)
 }
 
 /// Whether a text begins with an object that has a user's name and password. It may end within the object.
 pub(super) fn begins_with_user(start: &str) -> bool {
     let (members, _) = members(start.as_bytes());
-    layout_of(&members, &ColumnChoices::default()).is_complete()
+    layout_of(&members, &ColumnChoices::default(), None).is_complete()
 }
 
 /// Turns objects into rows. Most have the same names as the one before.
@@ -90,12 +91,16 @@ impl ObjectReader {
         }
         self.names = names.map(str::to_owned).collect();
         // The operator sees only the guesses for the first object.
+        let is_first = self.first_names.is_none();
         let first_names = self.first_names.get_or_insert_with(|| self.names.clone());
-        self.layout = if sink.choices().guesses && self.names.iter().any(|name| !first_names.contains(name)) {
-            layout_of(members, &sink.choices().without_guesses())
-        } else {
-            layout_of(members, sink.choices())
-        };
+        let mut sample = None;
+        if is_first || (sink.choices().guesses && self.names.iter().all(|name| first_names.contains(name))) {
+            let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            sample
+                .insert(Sample::default())
+                .add(members.iter().map(|(_, value)| text(value)).collect());
+        }
+        self.layout = layout_of(members, sink.choices(), sample.as_ref());
         sink.set_columns(&self.layout.listed);
         let is_whole = self.layout.is_complete() || sink.choices().passwords_are_optional;
         if self.layout.faults.is_empty() && is_whole {

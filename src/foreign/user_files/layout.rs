@@ -5,7 +5,8 @@ use portcullis_model::text::first_chars;
 
 use super::choices::{ColumnChoices, MAX_CHOSEN_COLUMNS, Meaning};
 use super::columns::{Column, may_restrict, shown, simplified};
-use super::guess::{guess, may_be_secret};
+use super::guess::{Guess, can_block, guess, may_be_secret};
+use super::sample::Sample;
 use super::sink::ListedColumn;
 
 /// Faults or unknown columns of a header that are named. A line that is no header can have thousands.
@@ -42,11 +43,15 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    pub(super) fn new(names: &[&str], choices: &ColumnChoices) -> Self {
+    /// Without a sample of the rows, nothing is guessed.
+    pub(super) fn new(names: &[&str], choices: &ColumnChoices, sample: Option<&Sample>) -> Self {
         let simple: Vec<_> = names.iter().map(|name| simplified(name)).collect();
         let mut layout = Self::default();
         let known = layout.known_meanings(names, &simple, choices);
-        let guesses = guess(names, &simple, &known);
+        let guesses = match sample {
+            Some(sample) => guesses_of(names, &known, sample, choices),
+            None => vec![None; names.len()],
+        };
         let has_passwords = known
             .iter()
             .flatten()
@@ -55,18 +60,33 @@ impl Layout {
         let mut taken = Vec::<(Meaning, &str)>::new();
         let mut unknown = Vec::new();
         for (((name, simple), known), guess) in names.iter().zip(&simple).zip(known).zip(guesses) {
+            let position = layout.columns.len();
+            let blocks_users = || sample.is_some_and(|sample| can_block(name, position, sample));
+            let is_chosen = choices.of(simple).is_some();
             let meaning = match (known, &guess) {
+                (_, Some(Guess::Means(guess))) if choices.guesses => guess.clone(),
                 (Some(meaning), _) => meaning,
-                (None, Some(guess)) if choices.guesses => guess.clone(),
+                (None, Some(Guess::Undecided)) if choices.guesses => Meaning::Ignored,
                 (None, _) => {
-                    layout.check_unknown(name, simple, has_passwords);
+                    layout.check_unknown(name, has_passwords, may_restrict(simple) || blocks_users());
                     unknown.push(*name);
                     Meaning::Ignored
                 }
             };
-            // Groups can stand in several columns if the operator says so.
-            let may_repeat = meaning == Meaning::Ignored
-                || (meaning == Meaning::Field(Column::Groups) && choices.of(simple).is_some());
+            let is_undecided = guess == Some(Guess::Undecided);
+            let is_dropped = is_chosen && !matches!(meaning, Meaning::Field(_)) && blocks_users();
+            if is_undecided || is_dropped {
+                layout.warn(format!(
+                    "{} may say which users are blocked, but it blocks none",
+                    shown(name)
+                ));
+            }
+            // Groups and blocks can stand in several columns if the operator says so, or has seen that guess.
+            let adds_up = matches!(
+                meaning,
+                Meaning::Field(Column::Groups | Column::Disabled | Column::Enabled)
+            );
+            let may_repeat = meaning == Meaning::Ignored || (adds_up && (is_chosen || guess.is_some()));
             if !may_repeat && layout.faults.len() < MAX_NAMED {
                 match taken.iter().find(|(other, _)| *other == meaning) {
                     Some((_, earlier)) => layout.faults.push(conflict(&meaning, earlier, name)),
@@ -77,8 +97,11 @@ impl Layout {
                 layout.listed.push(ListedColumn {
                     name: first_chars(name.trim(), MAX_LISTED_CHARS),
                     meaning: meaning.to_string(),
-                    may_restrict: meaning == Meaning::Ignored && may_restrict(simple),
-                    guess: guess.as_ref().map(Meaning::to_string).unwrap_or_default(),
+                    may_restrict: is_undecided,
+                    guess: match &guess {
+                        Some(Guess::Means(guess)) => guess.to_string(),
+                        Some(Guess::Undecided) | None => String::new(),
+                    },
                 });
             }
             layout.push(meaning);
@@ -108,8 +131,7 @@ impl Layout {
                 Some(Meaning::Attribute(attribute.to_owned()))
             } else if has_username && simple == CLIENT_ID {
                 Some(Meaning::Field(Column::ClientId))
-            } else if is_other_name && !has_name && !(choices.guesses && meanings.contains(&Some(name_meaning.clone())))
-            {
+            } else if is_other_name && !has_name {
                 if !choices.guesses {
                     self.warn(format!("the user names are taken from the column {}", shown(name)));
                 }
@@ -157,15 +179,16 @@ impl Layout {
         }
     }
 
-    fn check_unknown(&mut self, name: &str, simple: &str, has_passwords: bool) {
+    fn check_unknown(&mut self, name: &str, has_passwords: bool, restricts: bool) {
         if self.faults.len() >= MAX_NAMED {
             return;
         }
+        let simple = &*simplified(name);
         let name = shown(name);
         if let Some(meant) = misspelt(simple) {
             let fault = format!("{name} is unknown; did you mean `{}`? {WAY_OUT}", meant.name());
             self.faults.push(fault);
-        } else if may_restrict(simple) {
+        } else if restricts {
             self.faults.push(format!(
                 "{name} is unknown, and may restrict users as `disabled`, `expires_at` and `acl` do. {WAY_OUT}"
             ));
@@ -199,6 +222,11 @@ impl Layout {
         self.columns.iter().flatten().count()
     }
 
+    /// The values matter only for columns that are no fields, and the rows of other files need not wait for them.
+    pub(super) fn needs_sample(&self) -> bool {
+        self.known_columns() < self.listed.len() || !self.faults.is_empty()
+    }
+
     pub(super) fn name_position(&self) -> Option<usize> {
         self.position(|column| column == Column::UserId)
     }
@@ -206,6 +234,40 @@ impl Layout {
     /// Whether the header has what every user needs: a name and a password.
     pub(super) fn is_complete(&self) -> bool {
         self.name_position().is_some() && self.position(Column::is_password).is_some()
+    }
+}
+
+/// A column such as `Name` has the user names only for lack of a better one, so a guess can replace it. So it can if two columns
+/// claim the names.
+fn guesses_of(
+    names: &[&str],
+    known: &[Option<Meaning>],
+    sample: &Sample,
+    choices: &ColumnChoices,
+) -> Vec<Option<Guess>> {
+    let name_meaning = Meaning::Field(Column::UserId);
+    let has_rivals = known
+        .iter()
+        .flatten()
+        .filter(|meaning| **meaning == name_meaning)
+        .count()
+        > 1;
+    let mut certain = known.to_vec();
+    let mut makeshifts = Vec::new();
+    for (position, (name, meaning)) in names.iter().zip(&mut certain).enumerate() {
+        let simple = simplified(name);
+        let is_doubtful = has_rivals || OTHER_NAMES.contains(&simple.as_str());
+        if is_doubtful && choices.of(&simple).is_none() && meaning.as_ref() == Some(&name_meaning) {
+            *meaning = None;
+            makeshifts.push(position);
+        }
+    }
+    let guesses = guess(names, &certain, sample, choices);
+    let name_guess = Some(Guess::Means(name_meaning));
+    let guessed_name = guesses.iter().position(|guess| *guess == name_guess);
+    match makeshifts.as_slice() {
+        [only] if guessed_name.is_none_or(|position| position == *only) => guess(names, known, sample, choices),
+        _ => guesses,
     }
 }
 

@@ -174,7 +174,10 @@ impl FileStart {
         {
             return Ok(TextFormat::Csv(*header));
         }
-        if let Some(format) = foreign::recognise(&self.text)? {
+        // Excel's line with the separator would look like a setting.
+        if !content.starts_with("sep=")
+            && let Some(format) = foreign::recognise(&self.text)?
+        {
             return Ok(TextFormat::Foreign(format));
         }
         let is_on_line = self.is_object_on_line() == Some(true);

@@ -43,7 +43,7 @@ pub struct RefusedRow {
 pub struct ListedColumn {
     pub name: String,
     pub meaning: String,
-    /// The column is ignored, although its name suggests that it restricts users.
+    /// The column could restrict users, and has neither a meaning nor a guess.
     pub may_restrict: bool,
     /// The guessed meaning of an unknown column, or empty.
     pub guess: String,
@@ -61,8 +61,9 @@ pub struct FileRow {
     pub password: Value,
     pub is_superuser: Value,
     pub disabled: Value,
-    /// `None`: the row has no such column.
-    pub enabled: Option<Value>,
+    /// Several columns can block a user. Most files have one, which then needs no allocation.
+    pub also_disabled: Vec<Value>,
+    pub enabled: Vec<Value>,
     pub expires_at: Value,
     pub attributes: Value,
     /// The names and cells of the columns that have one attribute each.

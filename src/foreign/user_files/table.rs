@@ -6,9 +6,10 @@ use serde_json::Value;
 use super::cell::{Cell, CellKind};
 use super::columns::{Column, names_password_column, shown, simplified};
 use super::error::UserFileError;
-use super::header::layout_of;
+use super::header::{layout_of, sampled_layout};
 use super::layout::Layout;
 use super::marks::{ESCAPED_NAME, EXPORT_HEADER, is_comment, is_formula};
+use super::sample::Sample;
 use super::sink::{FileRow, RefusedRow, RowSink, Warnings, bad_row};
 use super::suspects::{is_formula_error, is_null, is_total, may_be_comment};
 
@@ -51,9 +52,10 @@ impl Table {
         line: u64,
         header: &[Cell],
         separator: Option<char>,
+        sample: Option<&Sample>,
         sink: &mut dyn RowSink,
     ) -> Result<Self, UserFileError> {
-        let mut layout = layout_of(header, sink.choices());
+        let mut layout = sampled_layout(header, sink.choices(), sample);
         sink.set_columns(&layout.listed);
         let names = simplified_names(header);
         let as_written: Vec<_> = header
@@ -178,7 +180,7 @@ impl Table {
             self.is_past_comment_signs = false;
             return Ok(RowKind::NoUser);
         }
-        let other = layout_of(cells, &sink.choices().without_guesses());
+        let other = layout_of(cells, sink.choices());
         if !other.is_complete() {
             return Ok(RowKind::User);
         }
@@ -195,7 +197,7 @@ impl Table {
                 RowKind::Unclear(why)
             });
         }
-        *self = Self::new(line, cells, self.separator, sink)?;
+        *self = Self::new(line, cells, self.separator, None, sink)?;
         sink.warnings()
             .add(line, "another header begins here, and holds for the rows below it");
         Ok(RowKind::NoUser)

@@ -14,6 +14,7 @@ use super::header::{
     HEADER_ROWS, LikelyHeader, check_title, incomplete_header, layout_of, no_header, unseparated_header,
 };
 use super::lines::{check_row_size, read_error};
+use super::sample::Sample;
 use super::sink::{RowSink, Warnings, bad_file};
 use super::table::Table;
 
@@ -69,6 +70,14 @@ pub(super) fn read_workbook(file: impl Read, sink: &mut dyn RowSink) -> Result<(
     check_merged_cells(&mut workbook, &sheet, header_line, sink.warnings())?;
     check_formulas(&mut workbook, &sheet, header_line, sink.warnings())?;
 
+    let mut sample = Sample::default();
+    read_sheet(&mut workbook, &sheet, &mut |line, cells| {
+        if line > header_line {
+            sample.add_cells(&cells);
+        }
+        Ok(!sample.is_full())
+    })?;
+
     let counts_from_1904 = workbook.has_1904_epoch();
     let mut table: Option<Table> = None;
     read_sheet(&mut workbook, &sheet, &mut |line, cells| {
@@ -76,7 +85,7 @@ pub(super) fn read_workbook(file: impl Read, sink: &mut dyn RowSink) -> Result<(
             Some(table) if counts_from_1904 => table.push(line, with_days_from_1900(table, cells), sink)?,
             Some(table) => table.push(line, cells, sink)?,
             None if line < header_line => check_title(line, &cells, sink.warnings()),
-            None => table = Some(Table::new(line, &cells, None, sink)?),
+            None => table = Some(Table::new(line, &cells, None, Some(&sample), sink)?),
         }
         Ok(true)
     })
@@ -176,7 +185,7 @@ fn find_sheet(workbook: &mut Workbook<'_>, sink: &mut dyn RowSink) -> Result<Use
     let mut others = Vec::new();
     let mut limit = None;
     let mut likely = Vec::new();
-    let choices = sink.choices().without_guesses();
+    let choices = sink.choices().clone();
     for sheet in sheets.into_iter().filter(|sheet| sheet.typ == SheetType::WorkSheet) {
         let mut header_line = None;
         let mut rows = 0;

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, ensure};
 use portcullis_client::pb::v1::ImportPreview;
-use portcullis_model::text::printable;
+use portcullis_model::text::{non_empty, printable};
 use portcullis_server::admin::attribute_name;
 
 /// Reads `COLUMN=MEANING`. The name of a column can have an equals sign.
@@ -17,7 +17,12 @@ pub(super) fn column(text: &str) -> anyhow::Result<(String, String)> {
 /// The flags that would use the unknown columns of a file, one on each line. `None` if it has no such column.
 pub(super) fn suggestion(preview: &ImportPreview) -> Option<String> {
     let mut lines = Vec::new();
-    for column in preview.columns.iter().filter(|column| !column.guess.is_empty()) {
+    // A node of release 0.4.0 guesses `ignore` for a column that could block users.
+    for column in preview
+        .columns
+        .iter()
+        .filter(|column| !column.guess.is_empty() && !column.may_restrict)
+    {
         let has_own_name = column.guess == format!("attribute:{}", attribute_name(&column.name));
         let meaning = if has_own_name { "attribute" } else { &column.guess };
         lines.push(format!(
@@ -25,13 +30,25 @@ pub(super) fn suggestion(preview: &ImportPreview) -> Option<String> {
             for_shell(&format!("{}={meaning}", column.name))
         ));
     }
-    if lines.is_empty() {
-        return None;
+    let mut paragraphs = Vec::new();
+    if !lines.is_empty() {
+        paragraphs.push(format!(
+            "These options would fit the unknown columns:\n{}",
+            lines.join(" \\\n")
+        ));
     }
-    Some(format!(
-        "These options would fit the unknown columns:\n{}",
-        lines.join(" \\\n")
-    ))
+    let undecided = preview.columns.iter().filter(|column| column.may_restrict);
+    let undecided: Vec<_> = undecided
+        .map(|column| format!("  {}", printable(&column.name)))
+        .collect();
+    if !undecided.is_empty() {
+        paragraphs.push(format!(
+            "warning: these columns could block users, so they have no guess. Give each\n\
+             the meaning enabled, disabled or expires_at, or ignore if it blocks no user:\n{}",
+            undecided.join("\n")
+        ));
+    }
+    non_empty(paragraphs.join("\n"))
 }
 
 fn for_shell(word: &str) -> String {

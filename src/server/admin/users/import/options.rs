@@ -141,6 +141,7 @@ impl ImportOptions {
         let mut choices = ColumnChoices::new(&self.columns)?;
         choices.guesses = self.guesses_columns && self.dry_run;
         choices.passwords_are_optional = has_certificates || self.merges || self.generates_passwords;
+        choices.generates_passwords = self.generates_passwords;
         Ok(choices)
     }
 

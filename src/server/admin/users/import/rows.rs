@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::options::{Algorithms, ImportOptions};
 use super::passwords::{PasswordFault, PasswordReader, RowPassword};
 use super::target::ImportTarget;
-use super::values::{attribute, attributes, enabled, flag, groups, is_missing, or_fault, rules, text, time};
+use super::values::{attribute, attributes, disabled, enabled, flag, groups, is_missing, or_fault, rules, text, time};
 use super::without_password::MissingPasswords;
 use crate::admin::error::AdminError;
 use crate::admin::handle::FINALISED;
@@ -32,6 +32,8 @@ const MAX_USER_BYTES: usize = 15 << 10;
 const HASH_BYTES: usize = 192;
 /// Users that are remembered to find duplicates. They take about 150 MB.
 const MAX_REMEMBERED_USERS: usize = 5_000_000;
+const COUNTED_PASSWORDS: usize = 10_000;
+const MANY_EQUAL_PASSWORDS: u64 = 3;
 
 /// A valid row.
 pub(super) struct ImportedUser {
@@ -109,6 +111,8 @@ pub(super) struct RowChecker {
     cluster_version: u32,
     /// The last row of each user, by the hash of its name: the names would take too much memory.
     seen: HashMap<u64, SeenRow>,
+    /// The number of users for the hash of each of the first passwords.
+    password_counts: HashMap<u64, u64>,
     hasher: RandomState,
     pub(super) warnings: Warnings,
 }
@@ -125,6 +129,7 @@ impl RowChecker {
             merges: options.merges,
             passwords: PasswordReader::new(options, algorithms),
             seen: HashMap::new(),
+            password_counts: HashMap::new(),
             hasher: RandomState::new(),
             warnings: Warnings::default(),
         }
@@ -188,7 +193,26 @@ impl RowChecker {
             return Err(refuse(&[Violation::new("", why)]));
         }
         user.earlier = self.remember(line, &user);
+        if user.earlier.is_none()
+            && let Some(password) = &user.plain_password
+        {
+            self.count_password(line, password);
+        }
         Ok(user)
+    }
+
+    /// Equal passwords suggest that the column has something else, such as the type of a key.
+    fn count_password(&mut self, line: u64, password: &Secret) {
+        let hash = self.hasher.hash_one(password.expose());
+        if self.password_counts.len() >= COUNTED_PASSWORDS && !self.password_counts.contains_key(&hash) {
+            return;
+        }
+        let count = self.password_counts.entry(hash).or_default();
+        *count += 1;
+        if *count >= MANY_EQUAL_PASSWORDS {
+            let why = "several users have the same password, so each can log in as the others. Check the column of the passwords";
+            self.warnings.add(line, why);
+        }
     }
 
     fn read_password(
@@ -263,11 +287,12 @@ impl RowChecker {
         self.read_attributes(line, row, user, faults);
         let record = &mut user.record;
         record.is_superuser = or_fault("is_superuser", flag(&row.is_superuser), faults);
-        let is_enabled = match &row.enabled {
-            Some(value) => or_fault("enabled", enabled(value), faults),
-            None => true,
-        };
-        record.disabled = or_fault("disabled", flag(&row.disabled), faults) || !is_enabled;
+        for value in &row.enabled {
+            record.disabled |= !or_fault("enabled", enabled(value), faults);
+        }
+        for value in [&row.disabled].into_iter().chain(&row.also_disabled) {
+            record.disabled |= or_fault("disabled", disabled(value), faults);
+        }
         record.expires_at = or_fault("expires_at", time(&row.expires_at), faults);
 
         record.acl = or_fault("acl", rules(row.acl.take()), faults);

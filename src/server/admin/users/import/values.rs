@@ -4,14 +4,11 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use portcullis_backends::read_rules;
-use portcullis_foreign::user_files::is_null;
+use portcullis_foreign::user_files::{UserState, is_null, means_never};
 use portcullis_model::auth::{AclRule, Timestamp};
 use portcullis_model::fields::Violation;
 use portcullis_model::text::{TimeError, lines, non_empty, parse_time, parse_yes_no};
 use serde_json::Value;
-
-/// What people and databases write for a user who does not expire.
-const NEVER: [&str; 5] = ["never", "none", "infinity", "0000-00-00", "0000-00-00 00:00:00"];
 
 /// The value of a column, or the default and a violation.
 pub(super) fn or_fault<T: Default>(column: &str, value: Result<T, impl ToString>, faults: &mut Vec<Violation>) -> T {
@@ -79,7 +76,23 @@ pub(super) fn enabled(value: &Value) -> Result<bool, &'static str> {
     if is_blank(value) {
         return Err("is empty, which can mean yes or no: write one of them");
     }
-    flag(value)
+    match value.as_str().and_then(UserState::of) {
+        Some(state) => Ok(state == UserState::Active),
+        None => {
+            flag(value).map_err(|_| "must be true or false, yes or no, 1 or 0, or a state such as active or disabled")
+        }
+    }
+}
+
+/// `Active` is refused, because it can describe the user or its lock.
+pub(super) fn disabled(value: &Value) -> Result<bool, &'static str> {
+    flag(value).or_else(|why| match value.as_str().and_then(UserState::of) {
+        Some(UserState::Blocked) => Ok(true),
+        Some(UserState::Active) => {
+            Err("can describe the user or its lock: a column of states needs the meaning `enabled`")
+        }
+        None => Err(why),
+    })
 }
 
 pub(super) fn number(value: &Value) -> Result<Option<u32>, &'static str> {
@@ -94,7 +107,7 @@ pub(super) fn number(value: &Value) -> Result<Option<u32>, &'static str> {
 
 pub(super) fn time(value: &Value) -> Result<Option<Timestamp>, TimeError> {
     let text = scalar(value).ok_or(TimeError::Unknown)?;
-    if text.is_empty() || NEVER.iter().any(|never| never.eq_ignore_ascii_case(&text)) {
+    if text.is_empty() || means_never(&text) {
         return Ok(None);
     }
     // Windows PowerShell writes `/Date(MILLISECONDS)/`.

@@ -68,6 +68,7 @@ fn batches_after(skip_rows: u64) -> Result<Vec<(u64, u64, usize)>, String> {
     );
     Ok(batches
         .iter()
+        .filter(|batch| batch.rows > 0)
         .map(|batch| (batch.first_row, batch.rows, batch.duplicates.len()))
         .collect())
 }
