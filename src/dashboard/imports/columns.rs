@@ -9,12 +9,14 @@ use portcullis_server::admin::{ImportOptions, attribute_name};
 use crate::form::FormData;
 use crate::ui::{FormErrors, hidden};
 
-const MEANINGS: [(&str, &str); 13] = [
+const MEANINGS: [(&str, &str); 15] = [
     ("user_id", "Username"),
     ("password", "Password"),
     ("groups", "Groups"),
     ("client_id", "Client ID"),
     ("expires_at", "Expiry"),
+    ("expires_at:day-first", "Expiry, day first"),
+    ("expires_at:month-first", "Expiry, month first"),
     ("attribute", "An attribute"),
     ("ignore", "Nothing"),
     ("password_hash", "Password hash or pin"),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use portcullis_model::fields::Violation;
+use portcullis_model::text::DateOrder;
 
 use super::columns::{Column, shown, simplified};
 use super::error::UserFileError;
@@ -25,6 +26,9 @@ impl Meaning {
         if let Some(name) = text.strip_prefix("attribute:").map(str::trim) {
             return (!name.is_empty()).then(|| Self::Attribute(name.to_owned()));
         }
+        if date_order(text).is_some() {
+            return Some(Self::Field(Column::ExpiresAt));
+        }
         Some(match simplified(text).as_str() {
             "attribute" => Self::Attribute(attribute_name(column)),
             "ignore" | "nothing" => Self::Ignored,
@@ -34,6 +38,14 @@ impl Meaning {
             "tenant" => Self::Field(Column::Namespace),
             other => Self::Field(Column::of(other)?),
         })
+    }
+}
+
+fn date_order(meaning: &str) -> Option<DateOrder> {
+    match simplified(meaning).as_str() {
+        "expiresat:dayfirst" => Some(DateOrder::DayFirst),
+        "expiresat:monthfirst" => Some(DateOrder::MonthFirst),
+        _ => None,
     }
 }
 
@@ -64,6 +76,7 @@ pub struct ColumnChoices {
     pub passwords_are_optional: bool,
     /// No column is guessed to have the passwords.
     pub generates_passwords: bool,
+    pub(super) date_order: Option<DateOrder>,
 }
 
 #[derive(Clone, Debug)]
@@ -93,6 +106,7 @@ impl ColumnChoices {
                 violations.push(Violation::new("columns", why));
                 continue;
             };
+            choices.date_order = choices.date_order.or(date_order(text));
             let name = name.clone();
             choices.chosen.insert(simplified(&name), ChosenColumn { name, meaning });
         }

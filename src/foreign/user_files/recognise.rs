@@ -9,6 +9,7 @@ use portcullis_model::text::{Encoding, TextReader};
 use serde::de::IgnoredAny;
 
 use super::choices::ColumnChoices;
+use super::dates::DateReader;
 use super::delimited::{CsvHeader, find_header, find_likely_header, missing_header, read_csv};
 use super::error::UserFileError;
 use super::format::ImportFormat;
@@ -34,6 +35,12 @@ enum TextFormat {
 
 /// Reads a whole file. `hint` decides only where the content does not. Blocking.
 pub fn read_file(file: impl Read, hint: ImportFormat, sink: &mut dyn RowSink) -> Result<(), UserFileError> {
+    let mut dates = DateReader::new(sink);
+    read_rows(file, hint, &mut dates)?;
+    dates.flush()
+}
+
+fn read_rows(file: impl Read, hint: ImportFormat, sink: &mut dyn RowSink) -> Result<(), UserFileError> {
     let mut file = LimitedFile::new(file);
     let mut signature = Vec::new();
     let read = file.by_ref().take(SIGNATURE_BYTES).read_to_end(&mut signature);

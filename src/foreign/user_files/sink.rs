@@ -50,7 +50,7 @@ pub struct ListedColumn {
 }
 
 /// A row as it is in the file. The cells of a table are text; JSON can have any type.
-#[derive(Default)]
+#[derive(Default, serde::Serialize)]
 pub struct FileRow {
     pub user_id: Value,
     pub password_hash: Value,

@@ -28,6 +28,6 @@ pub use self::pem_error::pem_error;
 pub use self::printable::{first_chars, is_direction_control, non_empty, printable, printable_lines};
 pub use self::redact::{shown_address, shown_path, without_value};
 pub use self::secret::{ascii_key, decode_base64, key, password, read_key_file, secret_readings, without_line_end};
-pub use self::time::{TimeError, parse_time};
+pub use self::time::{DateOrder, TimeError, parse_time, parse_time_in};
 pub use self::unfilled::{has_double_braces, has_unfilled, is_unfilled};
 pub use self::yes_no::parse_yes_no;

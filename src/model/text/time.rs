@@ -46,6 +46,18 @@ pub enum TimeError {
 /// A number is a day of a spreadsheet, `yyyymmdd`, or seconds or milliseconds since 1970, by its length.
 /// With dots the day comes first, as in every country that writes them. `3/4/2031` is refused.
 pub fn parse_time(text: &str) -> Result<Timestamp, TimeError> {
+    parse_time_in(text, None)
+}
+
+/// Which number comes first in a date that has only numbers, and ends with its year.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DateOrder {
+    DayFirst,
+    MonthFirst,
+}
+
+/// Works like [`parse_time`]. With an order, a date that does not fit it is refused.
+pub fn parse_time_in(text: &str, order: Option<DateOrder>) -> Result<Timestamp, TimeError> {
     let text = text.trim();
     let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, "0"));
     let millis = if is_digits(whole) && is_digits(fraction) {
@@ -56,7 +68,7 @@ pub fn parse_time(text: &str) -> Result<Timestamp, TimeError> {
         }
         return Ok(time);
     } else {
-        from_words(&text.to_lowercase())?
+        from_words(&text.to_lowercase(), order)?
     };
     if !(0..=LAST_MILLIS).contains(&millis) {
         return Err(TimeError::Range);
@@ -108,9 +120,9 @@ fn millis_of(date: Date, time: Time) -> i64 {
     date.to_datetime(time).duration_since(epoch).as_secs() * 1000
 }
 
-fn from_words(text: &str) -> Result<i64, TimeError> {
+fn from_words(text: &str, order: Option<DateOrder>) -> Result<i64, TimeError> {
     let Some((before, _)) = text.split_once(':') else {
-        return Ok(millis_of(parse_date(text)?, Time::midnight()));
+        return Ok(millis_of(parse_date(text, order)?, Time::midnight()));
     };
     let date = before.trim_end_matches(|letter: char| letter.is_ascii_digit());
     let (_, rest) = text.split_at(date.len());
@@ -140,7 +152,7 @@ fn from_words(text: &str) -> Result<i64, TimeError> {
     let (clock, fraction) = clock.split_once('.').unwrap_or((clock, "0"));
     let time = parse_clock(clock, is_afternoon).ok_or(TimeError::Unknown)?;
     let fraction = part_of(1000, fraction).ok_or(TimeError::Unknown)?;
-    Ok(millis_of(parse_date(&date)?, time) + fraction.min(999) - offset * 1000)
+    Ok(millis_of(parse_date(&date, order)?, time) + fraction.min(999) - offset * 1000)
 }
 
 fn parse_clock(clock: &str, is_afternoon: Option<bool>) -> Option<Time> {
@@ -196,7 +208,7 @@ fn date_of(year: &str, month: &str, day: &str) -> Option<Date> {
 }
 
 /// Tries each order of day, month and year that people use. Exactly one date must result.
-fn parse_date(text: &str) -> Result<Date, TimeError> {
+fn parse_date(text: &str, order: Option<DateOrder>) -> Result<Date, TimeError> {
     let is_among = |word: &str, names: &str| word.len() >= 3 && names.split(' ').any(|name| name.starts_with(word));
     let mut numbers = Vec::new();
     let mut named_month = None;
@@ -215,6 +227,8 @@ fn parse_date(text: &str) -> Result<Date, TimeError> {
     }
     let orders = match (named_month.as_deref(), numbers.as_slice()) {
         (Some(month), &[first, last]) => vec![date_of(last, month, first), date_of(first, month, last)],
+        (None, &[a, b, c]) if a.len() <= 2 && order == Some(DateOrder::DayFirst) => vec![date_of(c, b, a)],
+        (None, &[a, b, c]) if a.len() <= 2 && order == Some(DateOrder::MonthFirst) => vec![date_of(c, a, b)],
         (None, &[a, b, c]) if text.contains('.') => vec![date_of(a, b, c), date_of(c, b, a)],
         (None, &[a, b, c]) => vec![date_of(a, b, c), date_of(c, b, a), date_of(c, a, b)],
         _ => return Err(TimeError::Unknown),

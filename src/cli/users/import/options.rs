@@ -49,7 +49,7 @@ pub(in crate::cli) struct ImportArgs {
     /// What to do if a user exists. If the file has several rows for a user, the last one counts
     #[arg(long, value_name = "ACTION", value_parser = on_conflict_parser(), default_value = "replace")]
     pub(super) on_conflict: OnConflict,
-    /// What a column means: user_id, password, groups, client_id, enabled, disabled, expires_at, attribute[:NAME] or ignore
+    /// What a column means, such as user_id, password, groups, enabled, expires_at, attribute[:NAME] or ignore
     #[arg(long = "column", value_name = "COLUMN=MEANING", value_parser = column)]
     pub(super) columns: Vec<(String, String)>,
     /// Generate passwords for new users that have none, and write them to this new CSV file
