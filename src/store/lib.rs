@@ -84,6 +84,7 @@ pub use self::typed_reply::{
 };
 pub use self::user_list::{UserPage, UserQuery};
 pub use self::validity::{AuthenticatorState, NamespaceDeletion};
+pub use self::value::exceeded_user_limit;
 pub use self::version::{NEWEST_VERSION, check_version};
 pub use self::version_1_changes::Version1Change;
 pub use self::view::AppliedState;

@@ -1,7 +1,7 @@
 //! Values of the database, in the formats of [`portcullis_model::auth::encoding`].
 
-use portcullis_model::auth::encoding;
 use portcullis_model::auth::encoding::EncodingError;
+use portcullis_model::auth::{NewUser, encoding};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -23,6 +23,12 @@ pub(super) const fn max_bytes(version: u32) -> usize {
 /// The size limit of a user in a cluster of this version.
 pub(super) const fn max_user_bytes(version: u32) -> usize {
     if version < 2 { MAX_OLD_VALUE } else { MAX_USER }
+}
+
+/// The limit in bytes, if a cluster of this version certainly refuses the user. Encrypting its password adds a few more bytes.
+pub fn exceeded_user_limit(version: u32, user: &NewUser) -> Option<usize> {
+    let limit = max_user_bytes(version);
+    (encode_for(version, user).ok()?.len() > limit).then_some(limit)
 }
 
 /// Encodes in format 1, for what every release must read and what never grows.

@@ -9,7 +9,8 @@ use super::error::UserFileError;
 use super::sink::bad_file;
 
 pub const MAX_FILE_BYTES: usize = 2 << 30;
-const MAX_ROW_BYTES: usize = 128 << 10;
+/// An export writes up to six bytes for each of the 64 KiB of a user.
+const MAX_ROW_BYTES: usize = 512 << 10;
 /// Bytes that are searched for a line end at once, so that a file without line feeds is not searched again for each line.
 const SEARCH_BYTES: usize = 1 << 10;
 

@@ -8,7 +8,7 @@ use csv::{QuoteStyle, Terminator, WriterBuilder};
 use portcullis_backends::rules_to_json;
 use portcullis_client::pb::v1::ImportTemplate;
 use portcullis_foreign::user_files::{ESCAPED_NAME, EXPORT_HEADER, is_comment, is_formula};
-use portcullis_hash::Algorithm;
+use portcullis_hash::{Algorithm, PasswordLength, generate_password};
 use portcullis_model::auth::{NewUser, PasswordRecord, Timestamp, UserName, UserOwner, UserRecord};
 use portcullis_model::text::non_empty;
 use serde::Serialize;
@@ -20,7 +20,6 @@ use crate::admin::users::import::{ImportFormat, PasswordType};
 
 /// The users of a template.
 const SAMPLE_NAMES: [&str; 2] = ["user-1", "user-2"];
-const SAMPLE_PASSWORDS: [&str; 2] = ["the password of user-1", "the password of user-2"];
 /// Hashes that name their algorithm, so that every password database accepts them. Their passwords are unknown.
 const SAMPLE_HASHES: [&str; 2] = [
     "$argon2id$v=19$m=19456,t=2,p=1$2H/fYmNITcqjDtysLhL1cA$I+peanC7MjE/692njsSF/X/0n8G8rsL4RDmajGEA8YA",
@@ -264,9 +263,11 @@ impl Admin {
         password_type: PasswordType,
     ) -> Result<ImportTemplate, AdminError> {
         let algorithm = owner.map(|owner| self.algorithm_of(owner)).transpose()?;
+        let random_password = || generate_password(PasswordLength::default()).map(|password| password.to_string());
         let passwords = match (password_type, algorithm) {
             (PasswordType::Hash, Some(Algorithm::Certificate)) => ["0", "f"].map(|digit| digit.repeat(64)),
-            (PasswordType::Plain, _) => SAMPLE_PASSWORDS.map(str::to_owned),
+            // A sample row that stays in the file must not have a password that others know.
+            (PasswordType::Plain, _) => [random_password()?, random_password()?],
             (PasswordType::Hash, Some(Algorithm::Scram(scram))) => {
                 SAMPLE_NAMES.map(|name| scram.decoy(b"template", name).encode())
             }
@@ -404,7 +405,7 @@ mod tests {
     #[test]
     fn the_header_of_a_template_names_the_columns_of_its_rows() {
         for password_type in [PasswordType::Hash, PasswordType::Plain] {
-            let template = |format| template(format, password_type, SAMPLE_PASSWORDS.map(str::to_owned)).unwrap();
+            let template = |format| template(format, password_type, ["first", "second"].map(str::to_owned)).unwrap();
             let csv = template(ImportFormat::Csv).data;
             let header = csv::Reader::from_reader(&*csv).headers().unwrap().clone();
             let ndjson = template(ImportFormat::Ndjson);

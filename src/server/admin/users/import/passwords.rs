@@ -14,6 +14,9 @@ use crate::admin::users::passwords::{CheckedPassword, NewPassword};
 const SAMPLE_HASH: &str = "b6c743545a7817ae8c8f624371d5f5f0373234bb0ff36b8ffbf19bce0e06ab75";
 const SAMPLE_SALT: &str = "de1024f462fb83910fd13151bd4bd235";
 
+/// Operators still have the templates of releases up to 0.4.0.
+const PUBLISHED: [&str; 2] = ["the password of user-1", "the password of user-2"];
+
 const PLACEHOLDER_REFUSED: &str = "looks like the mark of a missing or hidden password: enter the password, \
     or choose the type `plain` if it is one";
 const PLACEHOLDER_TAKEN: &str = "a password looks like the mark of a missing or hidden one, and is taken as a password. \
@@ -113,6 +116,12 @@ impl PasswordReader {
         // A doubtful password is refused, unless the operator has said that the column holds passwords.
         let is_declared_plain = wanted == Some(PasswordType::Plain);
         match likeness {
+            _ if PUBLISHED.iter().any(|published| row.password == *published) => {
+                faults.push(Violation::new(
+                    "password",
+                    "is the published sample of a template: delete the row, or enter a password",
+                ));
+            }
             HashLikeness::Certain => faults.push(Violation::new("password", HASH_REFUSED)),
             HashLikeness::Possible if is_declared_plain => warnings.add(line, POSSIBLE_HASH_TAKEN),
             HashLikeness::Possible => faults.push(Violation::new("password", POSSIBLE_HASH_REFUSED)),

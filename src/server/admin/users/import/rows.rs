@@ -10,7 +10,7 @@ use portcullis_model::auth::{
 };
 use portcullis_model::fields::Violation;
 use portcullis_model::rule_limits::{check_rules, rule_bytes};
-use portcullis_store::NewUser;
+use portcullis_store::{NewUser, exceeded_user_limit};
 use serde_json::Value;
 
 use super::options::{Algorithms, ImportOptions};
@@ -26,8 +26,8 @@ use crate::admin::users::names::stored_name;
 use crate::admin::users::passwords::CheckedPassword;
 use crate::admin::users::prefixes::PrefixReader;
 
-/// Bytes of a stored user with its name. The store takes a little more.
-const MAX_USER_BYTES: usize = 15 << 10;
+/// A user whose estimate is below this size fits into every store, so its row need not be encoded.
+const SMALL_USER_BYTES: usize = 15 << 10;
 /// Estimated size of the hash of a plain password.
 const HASH_BYTES: usize = 192;
 /// Users that are remembered to find duplicates. They take about 150 MB.
@@ -188,8 +188,10 @@ impl RowChecker {
             Err(PasswordFault::AlgorithmNeeded) => return Err(RowError::EndsImport(AdminError::algorithm_needed())),
         }
         // The store would refuse the whole batch.
-        if user.size() > MAX_USER_BYTES {
-            let why = format!("makes a user of more than {MAX_USER_BYTES} bytes");
+        if user.size() > SMALL_USER_BYTES
+            && let Some(limit) = exceeded_user_limit(self.cluster_version, &user.record)
+        {
+            let why = format!("makes a user of more than {limit} bytes");
             return Err(refuse(&[Violation::new("", why)]));
         }
         user.earlier = self.remember(line, &user);

@@ -206,7 +206,7 @@ fn a_file_without_a_header_is_refused_without_quoting_a_password() {
 
 #[test]
 fn a_row_that_is_too_large_ends_the_import() {
-    let long = "x".repeat(128 << 10);
+    let long = "x".repeat(512 << 10);
     for (format, text, line) in [
         (CSV, format!("user_id,password\nann,x\nbob,{long}\n"), 3),
         (CSV, format!("user_id,password\nann,\"x\n{long}\n"), 2),
@@ -215,7 +215,7 @@ fn a_row_that_is_too_large_ends_the_import() {
     ] {
         let error = error_of(format, text);
         assert!(
-            error.contains(&format!("line {line} has more than 131072 bytes")),
+            error.contains(&format!("line {line} has more than 524288 bytes")),
             "{error}"
         );
     }
