@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use portcullis_foreign::migrate;
 use portcullis_foreign::migrate::{
-    BROKER_FILE, EmqxFiles, LOSSES_FILE, MigrationOutput, MigrationReport, RabbitMqFiles,
+    BROKER_FILE, EmqxFiles, LOSSES_FILE, MigrationOutput, MigrationReport, RabbitMqFiles, SecurityProfile,
 };
 use portcullis_model::auth::GLOBAL_CHAIN;
 use portcullis_model::text::{printable, shown_path};
@@ -42,6 +42,9 @@ Example:
         /// Admit every client if the settings have no enabled authenticator
         #[arg(long)]
         anonymous: bool,
+        /// The value of EMQX_SECURITY_PROFILE; with `hardened`, a failed backend denies the login
+        #[arg(long, value_name = "PROFILE", value_parser = ["legacy", "hardened"])]
+        security_profile: Option<String>,
         #[command(flatten)]
         out: Destination,
     },
@@ -114,6 +117,7 @@ pub(super) fn run(command: MigrateCommand, global: &GlobalOptions) -> anyhow::Re
             acl,
             emqx_version,
             anonymous,
+            security_profile,
             ..
         } => {
             let files = EmqxFiles {
@@ -122,6 +126,10 @@ pub(super) fn run(command: MigrateCommand, global: &GlobalOptions) -> anyhow::Re
                 acl,
                 version: emqx_version,
                 admits_anonymous: anonymous,
+                profile: security_profile.map(|name| match name.as_str() {
+                    "legacy" => SecurityProfile::Legacy,
+                    _ => SecurityProfile::Hardened,
+                }),
             };
             emqx_with_progress(&files, &mut output)?;
         }

@@ -9,7 +9,7 @@ mod output;
 mod rabbitmq;
 
 pub use self::emqx::read_every_format;
-pub use self::emqx::{EmqxFiles, emqx};
+pub use self::emqx::{EmqxFiles, SecurityProfile, emqx};
 pub use self::mosquitto::mosquitto;
 pub use self::output::{BROKER_FILE, LOSSES_FILE, MigrationOutput, MigrationReport};
 pub use self::rabbitmq::{RabbitMqFiles, rabbitmq};

@@ -17,6 +17,7 @@ use super::export::{Progress, Survey};
 use super::external_sources::use_sent_names;
 use super::listeners::EmqxListener;
 use super::permissions::BuiltInRules;
+use super::profile::{SecurityProfile, apply_profile};
 use super::remains::Remains;
 use super::rule_table::RuleRow;
 use super::settings::{Layer, MAX_SETTINGS_BYTES, is_acl_conf, list, read_settings};
@@ -35,6 +36,7 @@ pub struct EmqxFiles {
     pub version: Option<String>,
     /// The operator says that EMQX has no authenticator that the input lacks.
     pub admits_anonymous: bool,
+    pub profile: Option<SecurityProfile>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,6 +63,8 @@ pub fn emqx(files: &EmqxFiles, output: &mut MigrationOutput, progress: Progress<
     // From version 6 on, a security profile in the environment can close a broker without authenticators.
     let first_with_profiles = EmqxVersion::parse("6.0.0")?;
     let is_open_by_default = known_version.is_some_and(|version| version < first_with_profiles);
+    let profile = files.profile.or(is_open_by_default.then_some(SecurityProfile::Legacy));
+    apply_profile(profile, &settings, &mut authenticators, output)?;
     let has_all_authenticators = is_complete(&settings) && settings.get("authentication").is_some();
     authenticators.open_empty_chains(
         files.admits_anonymous || is_open_by_default && has_all_authenticators,

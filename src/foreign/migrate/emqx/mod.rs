@@ -19,6 +19,7 @@ mod hocon;
 mod listeners;
 mod mnesia;
 mod permissions;
+mod profile;
 mod remains;
 mod rule_table;
 mod settings;
@@ -30,3 +31,4 @@ mod version;
 
 pub use self::convert::{EmqxFiles, emqx};
 pub use self::fuzzing::read_every_format;
+pub use self::profile::SecurityProfile;

@@ -10,7 +10,7 @@ use crate::migrate::output::{BROKER_FILE, MigrationOutput};
 const ROOT_KEYS: [&str; 3] = ["authentication", "authentication_settings", "authorization"];
 /// These keys of `authorization` are converted, or EMQX applies them to the new lines as it did to the old ones.
 const AUTHORIZATION_KEYS: [&str; 5] = ["sources", "no_match", "deny_action", "cache", "include_mountpoint"];
-/// These keys of `authorization` and of `authentication_settings` restrict no client.
+/// These keys of `authorization` and of `authentication_settings` restrict no client, or `profile.rs` reads them.
 const TUNING_KEYS: [&str; 4] = [
     "node_cache",
     "ignore_backend_failures",

@@ -253,6 +253,7 @@ fn a_listener_without_authentication_makes_both_bodies_require_tickets() {
             acl: None,
             version: None,
             admits_anonymous: false,
+            profile: None,
         };
         emqx(&files, &mut output, &|_, _| ()).unwrap();
         output.finish().unwrap();
@@ -277,6 +278,7 @@ fn a_timeout_without_a_unit_is_carried_over_as_milliseconds() {
         acl: None,
         version: None,
         admits_anonymous: false,
+        profile: None,
     };
     emqx(&files, &mut output, &|_, _| ()).unwrap();
     output.finish().unwrap();

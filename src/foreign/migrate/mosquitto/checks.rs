@@ -7,12 +7,20 @@ use anyhow::{Context as _, bail, ensure};
 use super::config::{Setting, Settings};
 use crate::migrate::output::MigrationOutput;
 
+/// go-auth has none of these options.
+const AUTH_PLUG_OPTIONS: &str = "\
+    acl_cacheseconds acl_file aclquery anonusername auth_cacheseconds binddn cacheseconds cdbname dbpath http_hostname \
+    http_ip ldap_uri memcached_host mongo_uri mongo_user_coll password_file redis_aclquery redis_pass redis_userquery \
+    sqliteuserquery superquery superusers userquery";
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum CheckKind {
     PasswordFile,
     AclFile,
     DynamicSecurity,
     GoAuth,
+    /// mosquitto-auth-plug, from which go-auth has the option `backends`.
+    AuthPlug,
     /// A plugin of Mosquitto itself that checks no logins or topics.
     Unrelated,
     Unknown,
@@ -61,9 +69,18 @@ impl AccessCheck {
             "mosquitto_acl_file" => CheckKind::AclFile,
             "mosquitto_persist_sqlite" | "mosquitto_sparkplug_aware" => CheckKind::Unrelated,
             stem if stem.contains("dynamic_security") => CheckKind::DynamicSecurity,
+            stem if self.is_auth_plug(stem) => CheckKind::AuthPlug,
             _ if self.options.option("backends").is_some() => CheckKind::GoAuth,
             _ => CheckKind::Unknown,
         }
+    }
+
+    /// A configuration of go-auth can still have options of the older plugin, so the name of the file counts first.
+    fn is_auth_plug(&self, stem: &str) -> bool {
+        let stem = stem.replace('_', "-");
+        let has = |name| self.options.option(name).is_some();
+        let has_its_options = has("backends") && AUTH_PLUG_OPTIONS.split(' ').any(has);
+        stem.ends_with("auth-plug") || (has_its_options && !stem.contains("go-auth"))
     }
 
     /// The file with its users or rules, which a plugin names in `option`. Fails if the plugin has an unknown option.
@@ -165,6 +182,13 @@ impl<'a> DecidingChecks<'a> {
 
 /// Fails unless one chain can stand for these checks of a listener.
 fn ensure_convertible(checks: &[&AccessCheck]) -> anyhow::Result<()> {
+    if let Some(plugin) = checks.iter().find(|check| check.kind() == CheckKind::AuthPlug) {
+        bail!(
+            "{}: this is mosquitto-auth-plug, which cannot be converted: it reads its options and rules differently than \
+             go-auth. Create its authenticators and rule sources by hand",
+            plugin.line.place
+        );
+    }
     if let Some(unknown) = checks.iter().find(|check| check.kind() == CheckKind::Unknown) {
         bail!(
             "{}: what this plugin denies is not known. If it checks no logins or topics, remove it and its options \

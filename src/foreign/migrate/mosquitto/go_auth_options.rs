@@ -23,8 +23,15 @@ const OF_HASHERS: &str = "\
     hasher hasher_algorithm hasher_cost hasher_iterations hasher_keylen hasher_memory hasher_parallelism \
     hasher_salt_encoding hasher_salt_size";
 
+const OF_REDIS: &str = "cluster_addresses db disable_superuser host mode password port register";
+const OF_MONGODB: &str = "\
+    acls authsource dbname disable_superuser host insecure_skip_verify password port register use_tls username users";
+const OF_HTTP: &str = "\
+    aclcheck_uri getuser_uri host method params_mode port register response_mode superuser_uri timeout user_agent \
+    verify_peer with_tls";
+
 /// Each of these backends is converted or listed as a whole.
-const OTHER_BACKENDS: &str = "grpc http js jwt ldap mongo plugin redis sqlite";
+const OTHER_BACKENDS: &str = "grpc js jwt ldap plugin sqlite";
 
 /// Fails at an option that changes who a client is, and lists those that are not converted.
 pub(super) fn review(settings: &Settings, output: &mut MigrationOutput) -> anyhow::Result<()> {
@@ -62,6 +69,9 @@ fn is_known(name: &str) -> bool {
     match name.split_once('_') {
         Some(("files", rest)) => is_among(rest, OF_HASHERS),
         Some(("pg" | "mysql", rest)) => is_among(rest, OF_DATABASES) || is_among(rest, OF_HASHERS),
+        Some(("redis", rest)) => is_among(rest, OF_REDIS) || is_among(rest, OF_HASHERS),
+        Some(("mongo", rest)) => is_among(rest, OF_MONGODB) || is_among(rest, OF_HASHERS),
+        Some(("http", rest)) => is_among(rest, OF_HTTP),
         Some((backend, _)) => is_among(backend, OTHER_BACKENDS),
         None => false,
     }

@@ -36,6 +36,7 @@ impl Move {
                 acl: None,
                 version: None,
                 admits_anonymous: false,
+                profile: None,
             },
             chain: "global",
         }

@@ -59,3 +59,19 @@ fn the_timeout_of_a_service_reaches_its_entries_and_the_plugin() {
     );
     assert_parts(&with_config(GO_AUTH), &["was read"], &["timeout"]);
 }
+
+#[test]
+fn the_older_plugin_is_refused_and_its_options_are_listed() {
+    let redis = "auth_opt_backends redis\nauth_opt_redis_aclquery GET %s-%s";
+    for config in [
+        "plugin /lib/auth-plug.so\nauth_opt_backends redis".to_owned(),
+        format!("plugin renamed.so\n{redis}"),
+    ] {
+        assert_parts(&with_config(&config), &["this is mosquitto-auth-plug"], &[]);
+    }
+    assert_parts(
+        &with_config(&format!("plugin go-auth.so\n{redis}")),
+        &["redis_aclquery` is not understood"],
+        &["auth-plug"],
+    );
+}
