@@ -61,6 +61,18 @@ impl RightsChanges {
 }
 
 impl Store {
+    /// Works like [`Self::rights_changed_after`] for one client, whose names are in these buckets.
+    pub fn has_rights_change(&self, buckets: &[u16], after: u64) -> bool {
+        let view = self.view();
+        let changes = &view.rights_changes;
+        let of_names = buckets
+            .iter()
+            .filter_map(|bucket| changes.by_bucket.get(usize::from(*bucket)));
+        of_names
+            .chain([&changes.of_all])
+            .any(|changed_at| changed_at.load(Ordering::Acquire) > after)
+    }
+
     /// The clients whose rights can have changed after a revision. The result can include changes that are being applied.
     pub fn rights_changed_after(&self, revision: u64) -> ChangedRights {
         let view = self.view();

@@ -74,7 +74,8 @@ impl AclFile {
     }
 
     /// The row of each rule is its line.
-    pub(crate) fn answer(&self, client: &Credentials) -> SourceAnswer {
+    /// `aliases` has the client under other user names, for which denials count too.
+    pub(crate) fn answer(&self, client: &Credentials, aliases: &[Credentials]) -> SourceAnswer {
         let mut found = Vec::new();
         for FileRule {
             line,
@@ -87,7 +88,7 @@ impl AclFile {
                 // A tenant chooses the names of its users, so they must not earn it a right.
                 truth == Truth::Yes && (condition.is_for_all_clients() || client.namespace.name.is_empty())
             } else {
-                truth != Truth::No
+                truth != Truth::No || aliases.iter().any(|alias| condition.holds(alias) != Truth::No)
             };
             if !applies {
                 continue;
@@ -116,7 +117,7 @@ mod tests {
             peer_host: address.to_owned(),
             ..Credentials::default()
         };
-        let answer = AclFile::read(text, "acl.conf").unwrap().answer(&client);
+        let answer = AclFile::read(text, "acl.conf").unwrap().answer(&client, &[]);
         let mut lines: Vec<_> = answer.rules().iter().map(|found| found.row).collect();
         lines.dedup();
         lines

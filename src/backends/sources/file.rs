@@ -105,7 +105,7 @@ impl Provider for FileSource {
 
     fn ask_for_rules(&self, request: SourceRequest) -> BoxFuture<'_, Result<SourceReply, ProviderError>> {
         Box::pin(ready(Ok(SourceReply::ForClient {
-            answer: self.file.answer(&request.client),
+            answer: self.file.answer(&request.client, &request.under_whole_names()),
             valid_for: None,
         })))
     }

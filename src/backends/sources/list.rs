@@ -102,17 +102,28 @@ struct RuleList {
 
 impl RuleList {
     /// All conditions together have the budget of one precondition.
-    fn reply(&self, client: &Credentials) -> Result<SourceReply, ProviderError> {
+    fn reply(&self, request: &SourceRequest) -> Result<SourceReply, ProviderError> {
+        let client = &request.client;
+        let aliases = request.under_whole_names();
         let budget = WorkBudget::new();
         let mut rules = Vec::new();
         for (row, block) in (1..).zip(&self.blocks) {
             if let Some(condition) = &block.condition {
-                let applies = condition.holds_within(client, &budget).map_err(|error| {
-                    ProviderError::new(
-                        Reason::PreconditionError,
-                        format!("the condition of block {row} has no value: {error}"),
-                    )
-                })?;
+                let holds_for = |client: &Credentials| {
+                    condition.holds_within(client, &budget).map_err(|error| {
+                        ProviderError::new(
+                            Reason::PreconditionError,
+                            format!("the condition of block {row} has no value: {error}"),
+                        )
+                    })
+                };
+                let mut applies = holds_for(client)?;
+                // A condition such as `username != 'pump'` is about the short name, and would hold for every whole one.
+                if block.when.contains(&client.namespace.name) {
+                    for alias in &aliases {
+                        applies = applies || holds_for(alias)?;
+                    }
+                }
                 if !applies {
                     continue;
                 }
@@ -141,7 +152,7 @@ impl Provider for RuleList {
     }
 
     fn ask_for_rules(&self, request: SourceRequest) -> BoxFuture<'_, Result<SourceReply, ProviderError>> {
-        Box::pin(ready(self.reply(&request.client)))
+        Box::pin(ready(self.reply(&request)))
     }
 
     fn health(&self) -> Health {

@@ -29,6 +29,7 @@ fn open(server: &AuthServer, mut settings: Value) -> Arc<dyn Provider> {
 fn question(topic: &str, wait: Duration) -> SourceRequest {
     SourceRequest {
         is_check: false,
+        whole_usernames: Vec::new(),
         client: Credentials {
             username: "ada".to_owned(),
             access: Some(Box::new(Access::new(Action::Publish, topic))),

@@ -90,6 +90,8 @@ pub struct ClientRules {
     pub shared: Vec<(RuleSetKey, Vec<AclRule>)>,
     /// A source that was not asked leaves every access undecided that reaches it.
     pub sources: Vec<SourceStep>,
+    /// For the sources: the user name of a tenant's client with its namespace.
+    pub whole_usernames: Vec<String>,
     /// Only the sources read these values.
     pub connection: ConnectionValues,
     pub chain: Arc<ChainRules>,

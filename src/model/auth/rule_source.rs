@@ -52,6 +52,19 @@ pub struct SourceRequest {
     pub patience: Patience,
     /// An operator asks, often without all values of a real client. So the answer says nothing about the health of the source.
     pub is_check: bool,
+    /// The user name of a tenant's client with its namespace, such as `acme:pump`. It can only cause denials.
+    pub whole_usernames: Vec<String>,
+}
+
+impl SourceRequest {
+    /// The client under each of its whole names.
+    pub fn under_whole_names(&self) -> Vec<Credentials> {
+        let renamed = |name: &String| Credentials {
+            username: name.clone(),
+            ..self.client.clone()
+        };
+        self.whole_usernames.iter().map(renamed).collect()
+    }
 }
 
 /// What the answer of a source is needed for.

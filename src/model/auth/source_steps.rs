@@ -219,6 +219,7 @@ impl ClientRules {
             client,
             purpose,
             patience: call.patience,
+            whole_usernames: self.whole_usernames.clone(),
             is_check: sent.trace.is_recording(),
         }
     }

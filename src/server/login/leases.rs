@@ -66,12 +66,16 @@ impl LoginService {
         fresh.map(drop).map_err(|_| Reason::Stale)
     }
 
-    /// Checks the ticket of a login against all revocations since. It asks no backend.
+    /// Checks that a new login would end like the one with this ticket. It asks no backend.
+    ///
+    /// Revocations are not enough for that: the end of an overlap, for example, refuses new logins and cuts off no client.
     pub(crate) async fn confirm_login(&self, mut request: LoginRequest) -> Option<ConfirmedLogin> {
         let answer = self.answer(&mut request, BrokerChecks::default()).await.ok()?;
         let client = answer.client;
         let is_known_here = client.login_revision <= answer.freshness.revision;
-        (client.basis == Basis::Ticket && is_known_here && client.cut_off().is_none()).then(|| ConfirmedLogin {
+        let holds =
+            client.cut_off().is_none() && client.is_unchanged_since_login(self.decider().view(&request.credentials));
+        (client.basis == Basis::Ticket && is_known_here && holds).then(|| ConfirmedLogin {
             ends_at: client.login_ends_at(),
         })
     }

@@ -81,6 +81,16 @@ impl ClientPermissions {
         }
     }
 
+    /// Whether nothing has changed that would end a lease from the moment of the login.
+    pub(crate) fn is_unchanged_since_login(&self, view: StoreView<'_>) -> bool {
+        let chain = self.clients.first().and_then(|client| view.chains.named(&client.chain));
+        chain.is_some_and(|chain| {
+            !view
+                .store
+                .has_rights_change(&self.buckets(&chain, view), self.login_revision)
+        })
+    }
+
     pub(crate) fn missing_source(&self) -> Option<MissingSource> {
         self.rules.iter().find_map(MissingSource::of)
     }

@@ -33,6 +33,15 @@ pub(super) fn shared_rules(
     finder.found
 }
 
+/// The spellings of a user name that have the client's namespace in them.
+pub(super) fn whole_usernames(client: &Client, view: StoreView<'_>) -> Vec<String> {
+    let name = client.rule_name.as_deref().unwrap_or(&view.sent.username);
+    if client.namespace.is_empty() || name.is_empty() {
+        return Vec::new();
+    }
+    NameForms::of(name, client, &separators_of(client, view)).whole
+}
+
 impl SetFinder<'_> {
     /// An operator can name a tenant's client by its whole ID, without `--namespace`.
     fn add_client_ids(&mut self, chain: &ChainRules, separators: &[char]) {

@@ -9,7 +9,7 @@ use portcullis_model::auth::{
 
 use super::client::{AllowedLogin, Client, Source, StoreView};
 use super::facts::KeptLogin;
-use super::rule_sets::shared_rules;
+use super::rule_sets::{shared_rules, whole_usernames};
 
 /// `user` is the result of [`Client::user`]. The result does not say whether the client is cut off.
 pub(super) fn rules_of(client: &Client, user: Option<UserRecord>, view: StoreView<'_>) -> ClientRules {
@@ -26,6 +26,7 @@ pub(super) fn rules_of(client: &Client, user: Option<UserRecord>, view: StoreVie
         !client.namespace.is_empty() && !rules.chain.shares_tenant_topics && view.store.has(Feature::TenantTopics);
     if !rules.sources.is_empty() {
         rules.connection = connection_of(client, view);
+        rules.whole_usernames = whole_usernames(client, view);
     }
     let mut groups = Vec::new();
     if let Some(user) = user {

@@ -134,3 +134,24 @@ async fn a_late_answer_admits_no_revoked_client_and_no_other_password() -> Resul
     is_never_admitted("second", PASSWORD).await?;
     test.passed().await
 }
+
+/// This test sends the plugin's requests itself, because a built-in login is seldom late.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_late_answer_is_not_confirmed_if_a_new_login_would_fail() -> Result<()> {
+    let test = BrokerTest::with("").await?;
+    let http = reqwest::Client::builder().no_proxy().build()?;
+    let log_in = async |name: &str, earlier: &Value| {
+        let login = json!({"username": name, "client_id": "c1", "password": PASSWORD, "earlier_session": earlier});
+        let request = http.post(test.test.url("/mosquitto/login")).bearer_auth(&test.test.key);
+        anyhow::Ok(request.body(login.to_string()).send().await?.json::<Value>().await?)
+    };
+    test.shell.text("user rotate meter --generate --overlap 1h").await?;
+    for (name, change) in [("meter", "--end-overlap"), ("app", "--client-id c2")] {
+        let session = log_in(name, &json!("")).await?["session"].take();
+        test.shell.text("user update other --add-attribute site=east").await?;
+        assert_eq!(log_in(name, &session).await?["is_confirmation"], true);
+        test.shell.text(&format!("user update {name} {change}")).await?;
+        assert_eq!(log_in(name, &session).await?["result"], "deny", "{change}");
+    }
+    test.passed().await
+}
