@@ -267,6 +267,12 @@ impl Reconciler {
         }
         let error = match timeout_at(deadline, instance.test()).await {
             Ok(Ok(())) => return health,
+            Ok(Err(warning)) if warning.is_health_check => {
+                return Health {
+                    error: warning.detail,
+                    ..health
+                };
+            }
             Ok(Err(error)) => error.detail,
             Err(_) => format!("the test did not end within {limit:?}"),
         };

@@ -1,9 +1,6 @@
 //! Asks an HTTP server about clients.
 
-use portcullis_model::auth::{
-    Access, Action, AuthenticatorKey, Credentials, Feature, ProviderError, Reason, Rejection, RequestedNamespace,
-    Secret, Verdict,
-};
+use portcullis_model::auth::{AuthenticatorKey, Credentials, Feature, ProviderError, Reason, Rejection, Verdict};
 use serde_json::{Map, Value};
 
 use super::go_auth::ResponseMode;
@@ -14,11 +11,8 @@ use super::template::UnsendableValue;
 use crate::account::{bad_response, identity};
 use crate::backend::{BackendSettings, Context, Opened, VersionedSetting};
 use crate::remote::{LookupResult, RemoteProvider, note_unread_groups};
-use crate::resilience::Lookup;
+use crate::resilience::{Lookup, TEST_CLIENT, look_up_test_client};
 use crate::template::Placeholder;
-
-/// The names of the made-up client in a test of the settings.
-const TEST_CLIENT: &str = "portcullis-test";
 
 impl BackendSettings for HttpBackendSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
@@ -98,7 +92,15 @@ impl Lookup for HttpLookup {
     }
 
     async fn test(&self) -> Result<(), ProviderError> {
-        look_up_test_client(self).await
+        if matches!(
+            look_up_test_client(self).await?,
+            LookupResult::Decided(Verdict::Allow(_))
+        ) {
+            return Err(ProviderError::health_check(format!(
+                "the service has admitted the made-up client `{TEST_CLIENT}` with a random password, so it may let every client in"
+            )));
+        }
+        Ok(())
     }
 }
 
@@ -120,42 +122,6 @@ fn describe_response(fields: &Map<String, Value>) -> String {
     }
     let before_names = if result.is_some() { "with" } else { "only" };
     format!("{text}, {before_names} {}", others.join(", "))
-}
-
-/// Asks the server about a client that it cannot know. Any decision passes.
-pub(crate) async fn look_up_test_client(lookup: &impl Lookup) -> Result<(), ProviderError> {
-    let name = || TEST_CLIENT.to_owned();
-    let attributes = lookup.inputs().into_iter().filter_map(|input| match input {
-        Placeholder::ClientAttr(attribute) => Some((attribute, name())),
-        _ => None,
-    });
-    let credentials = Credentials {
-        listener: name(),
-        client_id: name(),
-        username: name(),
-        password: Some(Secret::new(uuid::Uuid::new_v4().to_string())),
-        peer_host: "127.0.0.1".to_owned(),
-        peer_port: 49152,
-        cert_common_name: name(),
-        cert_subject: format!("CN={TEST_CLIENT}"),
-        zone: name(),
-        namespace: RequestedNamespace {
-            name: name(),
-            is_from_key: false,
-        },
-        client_attrs: attributes.collect(),
-        access: Some(Box::new(Access {
-            qos: Some(0),
-            retain: Some(false),
-            ..Access::new(Action::Publish, TEST_CLIENT)
-        })),
-        ..Credentials::default()
-    };
-    if let Err(error) = lookup.look_up(&credentials).await {
-        let why = format!("looking up the made-up client `{TEST_CLIENT}` failed: {}", error.detail);
-        return Err(ProviderError::new(error.reason, why));
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -17,7 +17,6 @@ pub(super) mod token_request;
 mod tokens;
 
 pub(super) use self::headers::{HeaderSources, check_headers, headers_schema, resolve_headers};
-pub(super) use self::lookup::look_up_test_client;
 pub(super) use self::proxy::ProxySettings;
 pub(super) use self::requests::{HttpRequests, RequestOutcome};
 pub(super) use self::response::read_fields;

@@ -12,11 +12,11 @@ use super::client::JSON;
 use super::go_auth::ResponseMode;
 use super::settings::FORM;
 use super::template::UnsendableValue;
-use super::{HttpBackendSettings, HttpRequests, RequestOutcome, look_up_test_client, read_fields};
+use super::{HttpBackendSettings, HttpRequests, RequestOutcome, read_fields};
 use crate::account::bad_response;
 use crate::backend::{BackendSettings, Context, Opened, VersionedSetting};
 use crate::expected;
-use crate::resilience::Lookup;
+use crate::resilience::{Lookup, TEST_CLIENT, look_up_test_client};
 use crate::sources::{
     RuleProvider, SOURCES_SINCE, SourceSettings, StaleSettings, check_inputs, for_rules, unusable_value,
 };
@@ -147,7 +147,12 @@ impl Lookup for HttpRules {
     }
 
     async fn test(&self) -> Result<(), ProviderError> {
-        look_up_test_client(self).await
+        if look_up_test_client(self).await?.allows_rest() == Some(true) {
+            return Err(ProviderError::health_check(format!(
+                "the service has allowed the made-up client `{TEST_CLIENT}` a made-up topic, so it may allow every topic"
+            )));
+        }
+        Ok(())
     }
 }
 

@@ -328,7 +328,21 @@ pub(super) fn provider_error(error: &Error) -> ProviderError {
         kind @ (ErrorKind::InvalidResponse { .. } | ErrorKind::Bson(_)) => {
             (Reason::BackendBadResponse, kind.to_string())
         }
+        ErrorKind::ServerSelection { message, .. } if let Some(advice) = selection_advice(message) => {
+            (Reason::BackendUnavailable, format!("{advice} ({message})"))
+        }
         kind => (Reason::BackendUnavailable, explain_tls_error(kind.to_string())),
     };
     ProviderError::new(reason, why)
+}
+
+/// The driver describes the servers only in its message. It drops a server of another replica set from that list.
+fn selection_advice(message: &str) -> Option<&'static str> {
+    if message.contains("Set Name") && !message.contains("Address") {
+        return Some("no server belongs to this replica set: check `replica_set_name` and `mongo_type`");
+    }
+    let is_closed = ["unexpected end of file", "early eof", "reset by peer"]
+        .iter()
+        .any(|sign| message.contains(sign));
+    is_closed.then_some("the server closes the connection: check that `ssl.enable` matches its use of TLS")
 }

@@ -155,6 +155,10 @@ impl Lookup for RedisRules {
     async fn probe(&self) -> Result<(), ProviderError> {
         self.servers.probe().await
     }
+
+    async fn test(&self) -> Result<(), ProviderError> {
+        self.servers.test().await
+    }
 }
 
 fn texts(reply: Reply) -> Result<Vec<String>, ProviderError> {

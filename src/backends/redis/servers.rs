@@ -22,9 +22,11 @@ use crate::backend::{BackendSettings, Context, Opened, unavailable};
 use crate::placeholders::{constant_warning, foreign_warning};
 use crate::pool::ConnectionPool;
 use crate::remote::{LookupResult, RemoteProvider};
-use crate::resilience::{Lookup, RemoteSettings};
+use crate::resilience::{Lookup, RemoteSettings, TEST_CLIENT, made_up_client};
 use crate::template::Placeholder;
 
+/// A server with half of the slots has all of these keys in one of 65,536 cases.
+const TESTED_KEYS: usize = 16;
 /// Maximum number of servers that a command is sent to.
 const MAX_ATTEMPTS: usize = 6;
 /// Number of cluster servers that are asked for the slots, unless more are configured.
@@ -125,6 +127,22 @@ impl Lookup for RedisServers {
             error.reason = Reason::BackendBadResponse;
         }
         Err(error)
+    }
+
+    /// A server of a cluster answers for its own keys, so one key does not show that it is none. A reader may lack the right to `INFO`.
+    async fn test(&self) -> Result<(), ProviderError> {
+        if self.is_cluster() {
+            return Ok(());
+        }
+        for number in 0..TESTED_KEYS {
+            let client = made_up_client(self, &format!("{TEST_CLIENT}-{number}"));
+            if let Reply::ServerError(error) = self.send(&client).await?
+                && matches!(error.code(), "MOVED" | "ASK")
+            {
+                return Err(provider_error(&error));
+            }
+        }
+        Ok(())
     }
 }
 

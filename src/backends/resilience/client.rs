@@ -54,7 +54,8 @@ pub(crate) trait Lookup: Send + Sync + 'static {
     /// `BackendBadResponse` is shown as the status, but lookups continue. The error of an optional health check is only shown.
     fn probe(&self) -> impl Future<Output = Result<(), ProviderError>> + Send + '_;
 
-    /// Looks a made-up client up, unless [`Self::probe`] does. Runs only when an operator tests the settings.
+    /// Looks a made-up client up, unless [`Self::probe`] does. Runs only when an operator asks for a test or a diagnosis.
+    /// The error of a health check is only a warning.
     fn test(&self) -> impl Future<Output = Result<(), ProviderError>> + Send + '_ {
         async { Ok(()) }
     }

@@ -6,9 +6,9 @@ use serde_json::{Map, Value};
 
 use super::exchange::ScramUser;
 use crate::account::{bad_response, identity};
-use crate::http::{HttpRequests, RequestOutcome, look_up_test_client, read_fields};
+use crate::http::{HttpRequests, RequestOutcome, read_fields};
 use crate::remote::note_found;
-use crate::resilience::{Lookup, LookupOutput};
+use crate::resilience::{Lookup, LookupOutput, look_up_test_client};
 use crate::template::Placeholder;
 
 const KEY_FIELDS: [&str; 3] = ["salt", "stored_key", "server_key"];
@@ -52,7 +52,7 @@ impl Lookup for KeyLookup {
     }
 
     async fn test(&self) -> Result<(), ProviderError> {
-        look_up_test_client(self).await
+        look_up_test_client(self).await.map(drop)
     }
 }
 

@@ -106,8 +106,9 @@ pub(super) async fn test_errors(client: &Client, authenticator: &Authenticator) 
         error => format!("\n  node {}: {error}", node.node),
     });
     let errors: String = errors.collect();
-    // After a successful test, the warnings are shown with the new authenticator.
-    if !errors.is_empty() {
+    if errors.is_empty() {
+        warn_of_test(&response);
+    } else {
         warn(&response.warnings);
     }
     Ok(errors)
@@ -134,4 +135,10 @@ pub(super) async fn request_test(
 
 fn is_connected(node: &NodeTest) -> bool {
     node.answered && node.status() == Status::Connected
+}
+
+/// Shows the warnings that only the test could find. Those about the settings come with the stored authenticator.
+pub(in crate::cli) fn warn_of_test(response: &TestAuthenticatorResponse) {
+    let is_of_node = |warning: &&String| response.nodes.iter().any(|node| node.error == **warning);
+    warn(response.warnings.iter().filter(is_of_node));
 }

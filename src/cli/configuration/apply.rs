@@ -21,6 +21,7 @@ use super::mistakes::Mistakes;
 use super::outcome::{ApplyOutcome, objects_not_in_files};
 use super::place::Place;
 use super::shared_chains;
+use crate::cli::authenticators::warn_of_test;
 use crate::cli::confirmation::Confirmation;
 use crate::cli::error::Hint;
 use crate::cli::options::GlobalOptions;
@@ -368,7 +369,9 @@ async fn test_backend(
         authenticator: Some(authenticator.clone()),
         warnings_only: false,
     };
-    for node in client.authenticators().test(request).await?.into_inner().nodes {
+    let response = client.authenticators().test(request).await?.into_inner();
+    warn_of_test(&response);
+    for node in response.nodes {
         if !node.answered {
             note(&format!(
                 "warning: node {} has not tested {}: {}",

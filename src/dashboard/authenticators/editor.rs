@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 use portcullis_backends::BackendInfo;
 use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord};
-use portcullis_server::admin::{AdminError, AuthenticatorDraft, Call, NodeTest, Policy, op};
+use portcullis_server::admin::{AdminError, AuthenticatorDraft, Call, NodeTest, Policy, op, test_warnings};
 use portcullis_server::words;
 use portcullis_store::VersionedObject;
 use serde_json::Value;
@@ -351,6 +351,7 @@ impl Editor {
         state
             .warnings
             .extend(warnings::of_tests(admin, &key, wanted, &state.tests));
+        state.warnings.extend(test_warnings(&state.tests));
         if let Some(stored) = &self.stored {
             state.warnings.extend(warnings::of_change(admin, stored, wanted));
         }

@@ -43,7 +43,9 @@ pub use self::audit::{audit_authenticator, audit_object};
 pub use self::authenticators::chains::{EffectiveChain, chain_or_global, effective_chain};
 pub use self::authenticators::create::{AuthenticatorDraft, DEFAULT_TIMEOUT};
 pub use self::authenticators::list::{AuthenticatorView, authenticator_key};
-pub use self::authenticators::status::{AuthenticatorStatus, CommonStatus, NodeAuthenticatorStatus, NodeTest};
+pub use self::authenticators::status::{
+    AuthenticatorStatus, CommonStatus, NodeAuthenticatorStatus, NodeTest, test_warnings,
+};
 pub use self::authenticators::update::AuthenticatorPatch;
 pub use self::bans::{AddedBans, BanFilter, BanKind, ban_kind, ban_subject};
 pub use self::configuration::{DeclaredChain, DeclaredState, DumpedChain};

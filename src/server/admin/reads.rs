@@ -119,8 +119,10 @@ impl Admin {
         self.node_status(id)
     }
 
-    pub fn get_findings(&self, _: &Call<op::Diagnose>) -> Vec<Finding> {
-        self.diagnose()
+    pub async fn get_findings(&self, _: &Call<op::Diagnose>) -> Vec<Finding> {
+        let mut findings = self.diagnose();
+        self.add_open_services(&mut findings).await;
+        findings
     }
 
     /// All API keys, sorted by id.

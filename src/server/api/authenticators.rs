@@ -19,7 +19,7 @@ use super::convert::{
 use super::mask::UpdateMask;
 use crate::admin::{
     Admin, AdminError, AuthenticatorDraft, AuthenticatorPatch, AuthenticatorView, ChainName, ChainRulesPatch,
-    Consequence, ListPage, NodeResult, authenticator_key, chain_or_global, op,
+    Consequence, ListPage, NodeResult, authenticator_key, chain_or_global, op, test_warnings,
 };
 
 const UPDATABLE: [&str; 5] = ["settings", "precondition", "on_failure", "timeout", "enabled"];
@@ -165,8 +165,8 @@ impl Authenticators for Admin {
             Box::pin(self.test_authenticator(&call, draft.clone())).await?
         };
         let response = pb::TestAuthenticatorResponse {
+            warnings: [self.draft_warnings(draft), test_warnings(&nodes)].concat(),
             nodes: nodes.into_iter().map(node_test).collect(),
-            warnings: self.draft_warnings(draft),
         };
         Ok(response.into())
     }

@@ -59,7 +59,7 @@ impl Nodes for Admin {
 
     async fn diagnose(&self, request: Request<pb::DiagnoseRequest>) -> RpcResult<pb::DiagnoseResponse> {
         let (caller, _) = with_caller(request)?;
-        let findings = self.get_findings(&self.call(op::Diagnose, caller, WholeCluster)?);
+        let findings = self.get_findings(&self.call(op::Diagnose, caller, WholeCluster)?).await;
         Ok(pb::DiagnoseResponse { findings }.into())
     }
 

@@ -134,6 +134,17 @@ impl Admin {
     }
 }
 
+/// What the nodes that have passed a test still warn about, each text once.
+pub fn test_warnings(tests: &[NodeTest]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (health, _) in tests.iter().flat_map(|test| &test.result) {
+        if health.status == ProviderStatus::Connected && !health.error.is_empty() && !warnings.contains(&health.error) {
+            warnings.push(health.error.clone());
+        }
+    }
+    warnings
+}
+
 impl AuthenticatorStatus {
     pub(crate) fn new(nodes: Vec<NodeAuthenticatorStatus>) -> Self {
         let total = nodes.iter().fold(MetricsSnapshot::default(), add_metrics);

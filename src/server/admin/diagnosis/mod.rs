@@ -12,6 +12,7 @@ mod group_order;
 mod links;
 pub(crate) mod login_test;
 pub(crate) mod nodes;
+mod open_services;
 mod quarantines;
 mod refused_keys;
 mod resources;

@@ -67,8 +67,10 @@ fn check_quorum(quorum: Quorum) -> Finding {
     let Quorum { voters, answering } = quorum;
     let found = format!("{answering} of {voters} voters answer, {} are needed", quorum.needed());
     if !quorum.is_reached() {
-        let advice =
-            format!("Start the silent nodes. Without a quorum nothing can be changed. {LOST_MAJORITY_ADVICE}.");
+        let advice = format!(
+            "Start the silent nodes. Without a quorum nothing can be changed. If they run at new peer addresses, \
+             follow “Recover from a lost majority” in docs/backup.md. {LOST_MAJORITY_ADVICE}."
+        );
         return Finding::new(Severity::Failure, "quorum", CLUSTER, found, advice);
     }
     let spare = quorum.can_lose();

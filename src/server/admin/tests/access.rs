@@ -294,7 +294,7 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
 
         "yyy yyy yyy yyy yyy" Change InitCluster => done(call);
         "--- y-- y-- yyy yyy" Read ListNodes => admin.get_node(call, 0);
-        "--- y-- y-- yyy yyy" Read Diagnose => done(admin.get_findings(call));
+        "--- y-- y-- yyy yyy" Read Diagnose => done(admin.get_findings(call).await);
         "--- --- --- y-- --y" Change CreateJoinToken => admin.create_join_token(call, portcullis_cluster::TokenUse::AnyNode, None).await;
         "--- --- --- yyy --y" Change AddNode => done(call);
         "--- --- --- yyy --y" Change RotateIdentity => admin.rotate_identity(call, 9).await;
