@@ -12,6 +12,7 @@ use portcullis_model::auth::{Clock as _, GLOBAL_CHAIN, SystemClock, Timestamp};
 use portcullis_model::text::{TimeError, parse_time};
 use portcullis_server::words;
 use portcullis_server::words::changes::{ValueChange, describe_call, sentence, summary, value_changes};
+use portcullis_store::{ChangeAction, ChangedObject};
 
 use super::history::changed_fields;
 use super::layout::{hanging, screen};
@@ -76,7 +77,7 @@ fn detail(event: &AuditEvent) -> String {
         String::new()
     };
     // The detail of a user names its fields already.
-    if event.action.ends_with(" user") {
+    if ChangedObject::of(&event.action) == ChangedObject::User {
         return event.detail.clone();
     }
     join(", ", &[&count, &event.detail, &changed_fields(&event.differences)])
@@ -101,7 +102,7 @@ fn change_list(events: &[AuditEvent]) -> String {
     let mut lines = Vec::new();
     for event in events {
         let name = match event.detail.rsplit_once(", role ") {
-            Some((key_name, _)) if event.action == "created API key" => key_name,
+            Some((key_name, _)) if ChangeAction::CreatedApiKey.is(&event.action) => key_name,
             _ => &event.name,
         };
         let text = printable(&format!("{} {}", event.actor, sentence(event, name)));

@@ -10,6 +10,7 @@ use portcullis_model::auth::{GLOBAL_CHAIN, ProviderStatus};
 use portcullis_server::admin::{ClusterHealth, op};
 use portcullis_server::audit::AuditEvent;
 use portcullis_server::words;
+use portcullis_store::ChangedObject;
 
 use crate::app_state::AppState;
 use crate::authenticators::backend_status::{AuthenticatorDetails, BackendState};
@@ -310,7 +311,7 @@ fn last_changes(app: &AppState) -> Markup {
 }
 
 fn is_same_series(one: &AuditEvent, next: &AuditEvent) -> bool {
-    one.action.ends_with(" user")
+    ChangedObject::of(&one.action) == ChangedObject::User
         && one.action == next.action
         && one.detail == next.detail
         && one.actor == next.actor

@@ -5,6 +5,7 @@ use portcullis_model::auth::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::action::ChangeAction;
 use super::changed_values::ChangedValue;
 use super::entry::Origin;
 use super::handle::Store;
@@ -36,7 +37,7 @@ pub struct ChangeRecord {
 /// What a command changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeSummary {
-    /// The kind of change, such as `created user`.
+    /// The text of a [`ChangeAction`], such as `created user`.
     pub action: String,
     /// The chain and authenticator, as far as the change is about one.
     pub owner: UserOwner,
@@ -47,22 +48,22 @@ pub struct ChangeSummary {
 }
 
 impl ChangeSummary {
-    pub(super) fn new(action: &str, owner: impl Into<UserOwner>, name: &str) -> Self {
+    pub(super) fn new(action: ChangeAction, owner: impl Into<UserOwner>, name: &str) -> Self {
         Self {
-            action: action.to_owned(),
+            action: action.text().to_owned(),
             owner: owner.into(),
             name: shortened(name),
             detail: String::new(),
         }
     }
 
-    pub(super) fn of_chain(action: &str, chain: &str) -> Self {
+    pub(super) fn of_chain(action: ChangeAction, chain: &str) -> Self {
         let chain = chain.to_owned();
         let id = String::new();
         Self::new(action, AuthenticatorKey { chain, id }, "")
     }
 
-    pub(super) fn of_cluster(action: &str, name: &str) -> Self {
+    pub(super) fn of_cluster(action: ChangeAction, name: &str) -> Self {
         Self::new(action, UserOwner::default(), name)
     }
 

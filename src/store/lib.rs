@@ -1,5 +1,6 @@
 //! The applied state: users, authenticators, operators, settings. In memory, and kept on disk by sled. Also the journal.
 
+mod action;
 mod actor;
 mod applied;
 mod apply;
@@ -51,6 +52,7 @@ mod writer;
 
 pub use portcullis_model::auth::{NewUser, UserChange};
 
+pub use self::action::{ChangeAction, ChangedObject};
 pub use self::actor::Actor;
 pub use self::bans::BannedNames;
 pub use self::changed_values::ChangedValue;

@@ -5,7 +5,7 @@
 use portcullis_model::auth::{AuthenticatorKey, Feature, Moment, RuleSet, Since, Timestamp, UserRecord, is_unset};
 use serde::{Deserialize, Serialize};
 
-use super::command::RetireNode;
+use super::action::ChangeAction;
 use super::error::StoreError;
 use super::handle::Store;
 use super::key;
@@ -86,8 +86,10 @@ impl Store {
             return None;
         }
         let name = node.to_string();
-        let mut changes = self.changes_containing(&[RetireNode::ACTION]);
-        let removal = changes.find(|change| change.summary.action == RetireNode::ACTION && change.summary.name == name);
+        let texts = [ChangeAction::RemovedNode.text()];
+        let mut changes = self.changes_containing(&texts);
+        let removal =
+            changes.find(|change| ChangeAction::RemovedNode.is(&change.summary.action) && change.summary.name == name);
         removal.map(|change| change.revision)
     }
 

@@ -7,6 +7,7 @@ use std::ops::RangeInclusive;
 
 use portcullis_model::auth::{AuthenticatorKey, Moment, UserKey};
 
+use super::action::ChangeAction;
 use super::handle::Store;
 use super::history::{ChangeRecord, ChangeSummary};
 use super::{key, value};
@@ -53,14 +54,14 @@ fn changes_in(record: ChangeRecord) -> Vec<Version1Change> {
         detail,
     } = record.summary;
     let has = |part| detail.split(", ").any(|changed| changed == part);
-    match action.as_str() {
-        "deleted authenticator" => vec![Version1Change::AuthenticatorDeleted(owner.authenticator())],
-        "changed user" if has("disabled") => vec![Version1Change::UserDisabled(owner.user(&name))],
-        "changed user" if has("enabled") => vec![Version1Change::UserEnabled(owner.user(&name))],
-        "created user" => vec![Version1Change::UserEnabled(owner.user(&name))],
-        "deleted user" => vec![Version1Change::UserDeleted(owner.user(&name))],
+    match ChangeAction::of(&action) {
+        Some(ChangeAction::DeletedAuthenticator) => vec![Version1Change::AuthenticatorDeleted(owner.authenticator())],
+        Some(ChangeAction::ChangedUser) if has("disabled") => vec![Version1Change::UserDisabled(owner.user(&name))],
+        Some(ChangeAction::ChangedUser) if has("enabled") => vec![Version1Change::UserEnabled(owner.user(&name))],
+        Some(ChangeAction::CreatedUser) => vec![Version1Change::UserEnabled(owner.user(&name))],
+        Some(ChangeAction::DeletedUser) => vec![Version1Change::UserDeleted(owner.user(&name))],
         // The record has the first names of the request, and only the number of those that existed.
-        "deleted users" if record.users > 0 => {
+        Some(ChangeAction::DeletedUsers) if record.users > 0 => {
             let names = detail.split(", ");
             names
                 .map(|name| Version1Change::UserDeleted(owner.user(name)))

@@ -8,6 +8,7 @@ use portcullis_server::admin::{Call, ClusterView, WholeCluster, op};
 use portcullis_server::audit::{AuditEvent, AuditFilter, AuditOutcome};
 use portcullis_server::words::changes::{describe, detail_lines, object_name};
 use portcullis_server::{audit, words};
+use portcullis_store::{ChangeAction, ChangedObject};
 use serde::Deserialize;
 
 use crate::ui::navigation::Section;
@@ -59,7 +60,7 @@ impl ChangeQuery {
         ];
         names.extend(event.objects.iter().map(|id| words::authenticator(id)));
         let has_names_in_detail =
-            ["created API key", "deleted users", "changed users", "rotated users"].contains(&event.action.as_str());
+            ChangeAction::CreatedApiKey.is(&event.action) || ChangedObject::of(&event.action) == ChangedObject::Users;
         if has_names_in_detail {
             names.push(&event.detail);
         }
@@ -188,12 +189,12 @@ impl<'a> ImportsOfUser<'a> {
     /// The caller must pass every change, newest first.
     fn includes(&mut self, event: &AuditEvent) -> bool {
         let is_about = |key: &AuthenticatorKey| key.chain == event.chain && key.id == event.authenticator;
-        let created_the_user = event.action == "created user" && event.name == self.name;
-        if created_the_user || event.action == "created authenticator" {
+        let created_the_user = ChangeAction::CreatedUser.is(&event.action) && event.name == self.name;
+        if created_the_user || ChangeAction::CreatedAuthenticator.is(&event.action) {
             // No earlier import can have stored this user.
             self.databases.retain(|database| !is_about(&database.key));
         }
-        event.action == "imported users"
+        ChangeAction::ImportedUsers.is(&event.action)
             && self
                 .databases
                 .iter()

@@ -5,7 +5,7 @@ use portcullis_model::auth::{RuleSetKind, UserOwner};
 use portcullis_server::admin::{Call, WholeCluster, op};
 use portcullis_server::audit::AuditEvent;
 use portcullis_server::words::changes::{ValueChange, credential, is_switch, summary, value_changes};
-use portcullis_store::ChangedValue;
+use portcullis_store::{ChangeAction, ChangedValue};
 
 use crate::ui::{format, section_head};
 use crate::urls;
@@ -14,7 +14,6 @@ use crate::web::request::Session;
 const MAX_ROWS: usize = 5;
 /// Members that one operator adds or removes within this time share a row.
 const SERIES_MS: u64 = 10 * 60_000;
-const IMPORT: &str = "imported users";
 
 struct ChangeRow {
     event: AuditEvent,
@@ -109,15 +108,15 @@ pub(crate) fn of_user(session: &Session, owner: &UserOwner, user_id: &str) -> Ma
     let user_revision = admin.local_user(owner, user_id).map_or(0, |user| user.revision);
     let mut rows = Vec::new();
     let mut import = None;
-    for event in admin.changes_containing(&call, &[user_id, IMPORT]) {
-        if event.action == IMPORT {
+    for event in admin.changes_containing(&call, &[user_id, ChangeAction::ImportedUsers.text()]) {
+        if ChangeAction::ImportedUsers.is(&event.action) {
             if import.is_none() && event.revision <= user_revision && can_include(&event, owner) {
                 import = Some(event);
             }
         } else if event.name == user_id
             && let Some(row) = user_row(event, owner)
         {
-            let is_creation = row.event.action == "created user";
+            let is_creation = ChangeAction::CreatedUser.is(&row.event.action);
             rows.push(row);
             if is_creation || rows.len() == MAX_ROWS {
                 break;
@@ -126,7 +125,7 @@ pub(crate) fn of_user(session: &Session, owner: &UserOwner, user_id: &str) -> Ma
     }
 
     // Imports record no names, so one is shown only if the other changes do not explain the user.
-    let has_creation = rows.iter().any(|row| row.event.action == "created user");
+    let has_creation = rows.iter().any(|row| ChangeAction::CreatedUser.is(&row.event.action));
     let has_last_change = rows.iter().any(|row| row.event.revision == user_revision);
     if let Some(event) = import
         && !(has_creation && has_last_change)
@@ -162,17 +161,19 @@ fn user_row(event: AuditEvent, owner: &UserOwner) -> Option<ChangeRow> {
     let covers_namespace = ["", owner.namespace()].contains(&changed.namespace());
     let also_here = format!("also in {}", owner.stored_id());
     let is_also_here = changed.chain() == owner.chain() && event.detail.split(", ").any(|part| part == also_here);
-    let sentence = match event.action.split_once(' ')? {
-        ("banned", "user name") if covers_namespace => "banned the name".to_owned(),
-        ("unbanned", "user name") if covers_namespace => "lifted the ban".to_owned(),
+    let sentence = match ChangeAction::of(&event.action)? {
+        ChangeAction::BannedUserName if covers_namespace => "banned the name".to_owned(),
+        ChangeAction::UnbannedUserName if covers_namespace => "lifted the ban".to_owned(),
         _ if changed != *owner && !is_also_here => return None,
-        ("changed", "user") if is_switch(&event) => format!("{} the user", event.detail),
-        ("changed", "user") => match value_changes(&event.differences).as_slice() {
+        ChangeAction::ChangedUser if is_switch(&event) => format!("{} the user", event.detail),
+        ChangeAction::ChangedUser => match value_changes(&event.differences).as_slice() {
             [value] => return Some(ChangeRow::of_value(event, value)),
             _ => "changed the user".to_owned(),
         },
-        ("rotated", "user") => format!("rotated the {}", credential(&event)),
-        (verb, "user") => format!("{verb} the user"),
+        ChangeAction::RotatedUser => format!("rotated the {}", credential(&event)),
+        ChangeAction::CreatedUser => "created the user".to_owned(),
+        ChangeAction::DeletedUser => "deleted the user".to_owned(),
+        ChangeAction::RestoredUser => "restored the user".to_owned(),
         _ => return None,
     };
     Some(ChangeRow::new(event, &sentence))
@@ -242,8 +243,9 @@ impl GroupName<'_> {
 
     /// Returns `None` unless the event has changed the rules of this group.
     fn rules_row(&self, mut event: AuditEvent) -> Option<ChangeRow> {
-        let is_named =
-            event.action == "changed permissions of group" && event.name == self.name && self.shares_scope_with(&event);
+        let is_named = ChangeAction::ChangedPermissionsOfGroup.is(&event.action)
+            && event.name == self.name
+            && self.shares_scope_with(&event);
         let object = ChangedValue::rule_set_name(self.chain, self.namespace, RuleSetKind::Group, self.name);
         event
             .differences

@@ -117,7 +117,7 @@ pub(crate) async fn test(session: Session, input: FormData) -> Result<Response, 
         Ok(warnings) => {
             let mut flash = Flash::new("The provider answers, and has not refused the client.");
             // The page of the draft shows the other warnings itself.
-            for warning in warnings.iter().filter(|warning| !warning.starts_with('`')) {
+            for warning in &warnings {
                 flash.add_warning(&words::capitalized(&warning.replace('`', "")));
             }
             return Ok(flash.redirect(DRAFT));

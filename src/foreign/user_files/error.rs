@@ -8,6 +8,8 @@ use crate::users::ForeignFileError;
 pub enum UserFileError {
     /// The file, or the choice of its columns, is wrong.
     Invalid(Vec<Violation>),
+    /// The header is missing or has faults. Choosing the meanings of its columns can help.
+    Header(Vec<Violation>),
     /// `limit` is in bytes.
     TooLarge { what: String, limit: usize },
     /// The sink takes no more rows, and knows why.

@@ -1,5 +1,7 @@
 //! Recognises the header of a table, and explains why a table has none.
 
+use portcullis_model::fields::Violation;
+
 use super::cell::Cell;
 use super::choices::ColumnChoices;
 use super::columns::Column;
@@ -7,7 +9,7 @@ use super::error::UserFileError;
 use super::layout::Layout;
 use super::marks::is_comment;
 use super::sample::Sample;
-use super::sink::{Warnings, bad_file};
+use super::sink::Warnings;
 
 /// Rows at the beginning of a table in which the header is looked for.
 pub(super) const HEADER_ROWS: usize = 50;
@@ -67,7 +69,7 @@ impl LikelyHeader {
 /// The error for a table without a header. `limit` is set if the search has ended before the table did, such as "50 rows".
 pub(super) fn no_header(limit: Option<String>) -> UserFileError {
     let advice = "add a first line that names the columns, such as `user_id,password`, or choose the meanings of its own columns";
-    bad_file(match limit {
+    bad_header(match limit {
         Some(limit) => format!(
             "has no header with known names in its first {limit}: delete the rows above the header, or {advice}"
         ),
@@ -85,7 +87,7 @@ pub(super) fn incomplete_header(line: u64, cells: &[Cell], choices: &ColumnChoic
         (None, Some(_)) => "user names: name it `user_id`, or choose it",
         _ => return None,
     };
-    Some(bad_file(format!(
+    Some(bad_header(format!(
         "has a header in line {line} without a column for {why}"
     )))
 }
@@ -100,7 +102,7 @@ pub(super) fn unseparated_header(line: u64, text: &str) -> Option<UserFileError>
     if !layout.is_complete() || !are_most_known {
         return None;
     }
-    Some(bad_file(format!(
+    Some(bad_header(format!(
         "has a header in line {line} whose names are not in separate cells. Save it as CSV: \
             only commas, only semicolons or only tabs between the values, and no quotes around a whole line"
     )))
@@ -112,4 +114,8 @@ pub(super) fn check_title(line: u64, cells: &[Cell], warnings: &mut Warnings) {
     if !is_commented && cells.iter().filter(|cell| !cell.is_blank()).count() > 1 {
         warnings.add(line, "rows above the header are left out");
     }
+}
+
+fn bad_header(why: String) -> UserFileError {
+    UserFileError::Header(vec![Violation::new("data", why)])
 }

@@ -70,7 +70,9 @@ impl Table {
             ));
         }
         let in_header = |why| Violation::new("data", format!("has a fault in its header (line {line}): {why}"));
-        UserFileError::unless_empty(layout.faults.iter().map(in_header).collect())?;
+        if !layout.faults.is_empty() {
+            return Err(UserFileError::Header(layout.faults.iter().map(in_header).collect()));
+        }
         layout.warnings.iter().for_each(|warning| sink.warnings().note(warning));
         let texts = header.iter().map(|cell| cell.text.as_str());
         let exported = EXPORT_HEADER

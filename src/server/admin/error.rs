@@ -220,7 +220,7 @@ impl From<Refusal> for AdminError {
 impl From<UserFileError> for AdminError {
     fn from(error: UserFileError) -> Self {
         match error {
-            UserFileError::Invalid(violations) => Self::Invalid(violations),
+            UserFileError::Invalid(violations) | UserFileError::Header(violations) => Self::Invalid(violations),
             UserFileError::TooLarge { what, limit } => Self::TooLarge { what, limit },
             UserFileError::Stopped => Self::Internal("the reading of the file was stopped".to_owned()),
         }

@@ -8,7 +8,7 @@ use portcullis_client::pb::v1::ObjectVersion;
 use portcullis_model::auth::{AuthenticatorKey, ChainRules, ClusterSettings, Timestamp, UserOwner};
 use portcullis_model::fields::is_empty;
 use portcullis_store::{
-    ChangeRecord, ChangedValue, Role, SignInRecord, Version, VersionContent, VersionedObject, command,
+    ChangeAction, ChangeRecord, ChangedValue, Role, SignInRecord, Version, VersionContent, VersionedObject,
 };
 use serde_json::{Value, json};
 
@@ -96,7 +96,7 @@ impl Admin {
             mut objects,
             values,
         } = change;
-        if objects.is_empty() && summary.action == command::ApplyConfiguration::ACTION {
+        if objects.is_empty() && ChangeAction::AppliedConfiguration.is(&summary.action) {
             objects = self.names_before_version_3(revision, &summary.detail);
         }
         let key = self.store.operator(&by);

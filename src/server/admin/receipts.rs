@@ -6,7 +6,7 @@ use portcullis_client::pb::v1::{FastClock, GetReceiptRequest, Receipt, SilentNod
 use portcullis_client::pb::{millis, timestamp};
 use portcullis_cluster::request;
 use portcullis_model::auth::Timestamp;
-use portcullis_store::{Revoked, Version, VersionContent, VersionedObject};
+use portcullis_store::{ChangedObject, Revoked, Version, VersionContent, VersionedObject};
 
 use super::access::{Call, op};
 use super::diagnosis::nodes::CLOCK_WARNING;
@@ -185,7 +185,10 @@ impl Admin {
         }
         let change = self.store.changes().find(|change| change.revision <= revision);
         match change {
-            Some(change) if change.revision == revision && change.summary.action.starts_with("banned") => {
+            Some(change)
+                if change.revision == revision
+                    && ChangedObject::of(&change.summary.action) == ChangedObject::NewBan =>
+            {
                 ChangeEnd::Unknown
             }
             _ => ChangeEnd::Never,

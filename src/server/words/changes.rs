@@ -3,7 +3,7 @@
 mod values;
 
 use portcullis_model::auth::{GLOBAL_CHAIN, UserOwner};
-use portcullis_store::VersionedObject;
+use portcullis_store::{ChangeAction, ChangedObject, VersionedObject};
 
 pub use self::values::{ValueChange, value_changes};
 use crate::admin::ClusterView;
@@ -266,7 +266,7 @@ fn matches_pattern(method: &str, pattern: &str) -> bool {
 
 /// The user, operator or node of an event. An API key has its name while it exists.
 pub fn object_name(view: &ClusterView, event: &AuditEvent) -> String {
-    if event.action.ends_with("API key") {
+    if ChangedObject::of(&event.action) == ChangedObject::ApiKey {
         view.event_by(&event.name).actor
     } else {
         event.name.clone()
@@ -283,23 +283,28 @@ pub fn sentence(event: &AuditEvent, name: &str) -> String {
     let owner = UserOwner::from_stored(&event.chain, &event.authenticator);
     let authenticator = words::authenticator(owner.authenticator_id());
     let mut namespace = owner.namespace();
-    let text = match event.action.split_once(' ') {
-        Some(("changed", "permissions")) => return format!("changed permissions of chain {}", event.chain),
-        Some(("reordered", "chain")) => return format!("reordered chain {}", event.chain),
-        Some(("changed", "permissions of namespace")) => format!("{} {}", event.action, std::mem::take(&mut namespace)),
-        Some((verb, "authenticator")) if event.authenticator.starts_with("rules:") => {
+    let (verb, noun) = event.action.split_once(' ').unwrap_or_default();
+    let text = match (ChangeAction::of(&event.action), ChangedObject::of(&event.action)) {
+        (Some(ChangeAction::ChangedPermissions), _) => return format!("changed permissions of chain {}", event.chain),
+        (Some(ChangeAction::ReorderedChain), _) => return format!("reordered chain {}", event.chain),
+        (Some(ChangeAction::ChangedPermissionsOfNamespace), _) => {
+            format!("{} {}", event.action, std::mem::take(&mut namespace))
+        }
+        (_, ChangedObject::Authenticator) if event.authenticator.starts_with("rules:") => {
             format!("{verb} rule source {authenticator}")
         }
-        Some((verb, "authenticator")) => format!("{verb} authenticator {authenticator}"),
-        Some(("changed", "users")) if let Some((verb @ ("enabled" | "disabled"), _)) = event.detail.split_once(':') => {
+        (_, ChangedObject::Authenticator) => format!("{verb} authenticator {authenticator}"),
+        (Some(ChangeAction::ChangedUsers), _)
+            if let Some((verb @ ("enabled" | "disabled"), _)) = event.detail.split_once(':') =>
+        {
             format!("{verb} {}", words::count_of(event.count, "user"))
         }
-        Some((verb, "users")) if event.count > 0 => format!("{verb} {}", words::count_of(event.count, "user")),
-        Some(("changed", "user")) if is_switch(event) => format!("{} user {name}", event.detail),
-        Some(("rotated", "user")) => format!("rotated the {} of user {name}", credential(event)),
-        Some(("unbanned", kind)) => format!("lifted the ban of {kind} {name}"),
-        Some(_) => format!("{} {name}", event.action),
-        None => {
+        (_, ChangedObject::Users) if event.count > 0 => format!("{verb} {}", words::count_of(event.count, "user")),
+        _ if is_switch(event) => format!("{} user {name}", event.detail),
+        (Some(ChangeAction::RotatedUser), _) => format!("rotated the {} of user {name}", credential(event)),
+        (_, ChangedObject::LiftedBan) => format!("lifted the ban of {noun} {name}"),
+        _ if !event.action.is_empty() => format!("{} {name}", event.action),
+        _ => {
             let call = describe_call(&event.method);
             let mut parts = vec![call.as_str(), authenticator, event.name.as_str()];
             parts.retain(|part| !part.is_empty());
@@ -318,7 +323,7 @@ pub fn sentence(event: &AuditEvent, name: &str) -> String {
 
 /// Whether the change has only enabled or disabled a user. Its detail is then the verb.
 pub fn is_switch(event: &AuditEvent) -> bool {
-    event.action == "changed user" && ["enabled", "disabled"].contains(&event.detail.as_str())
+    ChangeAction::ChangedUser.is(&event.action) && ["enabled", "disabled"].contains(&event.detail.as_str())
 }
 
 /// What a rotation has replaced. Only events with values tell a password from a certificate.
@@ -338,7 +343,12 @@ pub fn detail_lines(view: &ClusterView, event: &AuditEvent) -> Vec<String> {
         event.differences.extend(view.differences_at(event.revision));
     }
     let lines = summary(&event, &object_name(view, &event));
-    if lines.is_empty() && matches!(event.action.split_once(' '), Some((_, "user" | "users"))) {
+    if lines.is_empty()
+        && matches!(
+            ChangedObject::of(&event.action),
+            ChangedObject::User | ChangedObject::Users
+        )
+    {
         let owner = UserOwner::from_stored(&event.chain, &event.authenticator);
         return vec![words::authenticator(owner.authenticator_id()).to_owned()];
     }
@@ -347,8 +357,9 @@ pub fn detail_lines(view: &ClusterView, event: &AuditEvent) -> Vec<String> {
 
 /// The values are left out where the sentence says everything.
 fn shows_values(event: &AuditEvent) -> bool {
-    match event.action.split_once(' ') {
-        Some((verb, "authenticator")) => ["changed", "moved"].contains(&verb),
+    match ChangeAction::of(&event.action) {
+        Some(ChangeAction::ChangedAuthenticator | ChangeAction::MovedAuthenticator) => true,
+        Some(action) if action.object() == ChangedObject::Authenticator => false,
         _ => !is_switch(event),
     }
 }
@@ -361,16 +372,16 @@ pub fn summary(event: &AuditEvent, name: &str) -> Vec<String> {
         return Vec::new();
     }
     let mut values = value_changes(&event.differences);
-    if event.action == "rotated user" {
+    if ChangeAction::RotatedUser.is(&event.action) {
         values.retain(|value| value.field == "overlap");
     }
     let mut lines = Vec::new();
     // The detail of a changed user only lists its fields.
-    if !event.detail.is_empty() && (event.action != "changed user" || values.is_empty()) {
+    if !event.detail.is_empty() && (!ChangeAction::ChangedUser.is(&event.action) || values.is_empty()) {
         lines.push(stored_detail(event, name));
     }
     for value in values.iter().take(MAX_VALUES) {
-        if event.action == "created user" {
+        if ChangeAction::CreatedUser.is(&event.action) {
             lines.push(value.new_value());
         } else {
             lines.push(value.line());
@@ -389,13 +400,13 @@ pub fn summary(event: &AuditEvent, name: &str) -> Vec<String> {
 
 /// The text that was stored with a change, with the names that pages use.
 pub fn stored_detail(event: &AuditEvent, name: &str) -> String {
-    match event.action.split_once(' ') {
+    match ChangeAction::of(&event.action) {
         // These details begin with a name, which keeps its letter case.
-        Some(("created", "API key") | ("deleted", "users")) => {
+        Some(ChangeAction::CreatedApiKey | ChangeAction::DeletedUsers) => {
             let rest = event.detail.strip_prefix(&format!("{name}, "));
             rest.map_or_else(|| event.detail.clone(), words::capitalized)
         }
-        Some(("applied", "configuration")) => words::capitalized(&values::without_backticks(&event.detail)),
+        Some(ChangeAction::AppliedConfiguration) => words::capitalized(&values::without_backticks(&event.detail)),
         _ => words::capitalized(&event.detail),
     }
 }

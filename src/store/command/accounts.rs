@@ -4,6 +4,7 @@ use portcullis_model::auth::{PasswordRecord, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, operators, sessions};
+use crate::action::ChangeAction;
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, named, role_detail};
 use crate::operators::{
@@ -33,7 +34,7 @@ impl Definition for InitializeCluster {
     const SECRETS: Secrets<Self> = None;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster("created cluster", ""))
+        Some(ChangeSummary::of_cluster(ChangeAction::CreatedCluster, ""))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -64,7 +65,7 @@ impl Definition for IssueSetupToken {
     const SECRETS: Secrets<Self> = None;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster("created setup token", ""))
+        Some(ChangeSummary::of_cluster(ChangeAction::CreatedSetupToken, ""))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -149,7 +150,8 @@ fn password_of(account: &mut NewAccount) -> SecretField<'_> {
 }
 
 fn creation(account: &NewAccount) -> ChangeSummary {
-    ChangeSummary::of_cluster("created account", &account.name).with_detail([Some(role_detail(account.role))])
+    ChangeSummary::of_cluster(ChangeAction::CreatedAccount, &account.name)
+        .with_detail([Some(role_detail(account.role))])
 }
 
 fn create(tx: &mut Transaction<'_>, account: &NewAccount) -> ApplyResult {
@@ -267,7 +269,7 @@ impl Definition for UpdateAccount {
             change.role.map(role_detail),
             named(change.password.is_some(), "password"),
         ];
-        Some(ChangeSummary::of_cluster("changed account", name).with_detail(detail))
+        Some(ChangeSummary::of_cluster(ChangeAction::ChangedAccount, name).with_detail(detail))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -317,7 +319,7 @@ impl Definition for DeleteAccount {
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster("deleted account", &self.name))
+        Some(ChangeSummary::of_cluster(ChangeAction::DeletedAccount, &self.name))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -348,7 +350,7 @@ impl Definition for DeleteAccountAndKeys {
 
     fn summary(&self) -> Option<ChangeSummary> {
         let keys = format!("with the API keys {}", self.key_ids.join(", "));
-        Some(ChangeSummary::of_cluster("deleted account", &self.name).with_detail([Some(keys)]))
+        Some(ChangeSummary::of_cluster(ChangeAction::DeletedAccount, &self.name).with_detail([Some(keys)]))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {

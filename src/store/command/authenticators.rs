@@ -10,6 +10,7 @@ use portcullis_model::auth::{
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_name};
+use crate::action::ChangeAction;
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, VersionedObject};
 use crate::operators::Role;
@@ -63,7 +64,11 @@ impl Definition for CreateAuthenticator {
     const SECRETS: Secrets<Self> = Some(|command| vec![secrets::settings(&mut command.0)]);
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::new("created authenticator", self.0.key.clone(), ""))
+        Some(ChangeSummary::new(
+            ChangeAction::CreatedAuthenticator,
+            self.0.key.clone(),
+            "",
+        ))
     }
 
     fn versioned_objects(&self) -> Vec<VersionedObject> {
@@ -110,9 +115,9 @@ impl Definition for UpdateAuthenticator {
 
     fn summary(&self) -> Option<ChangeSummary> {
         let action = match (&self.change.settings, self.change.enabled) {
-            (None, Some(true)) => "enabled authenticator",
-            (None, Some(false)) => "disabled authenticator",
-            _ => "changed authenticator",
+            (None, Some(true)) => ChangeAction::EnabledAuthenticator,
+            (None, Some(false)) => ChangeAction::DisabledAuthenticator,
+            _ => ChangeAction::ChangedAuthenticator,
         };
         Some(ChangeSummary::new(action, self.key.clone(), ""))
     }
@@ -176,7 +181,11 @@ impl Definition for DeleteAuthenticator {
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::new("deleted authenticator", self.key.clone(), ""))
+        Some(ChangeSummary::new(
+            ChangeAction::DeletedAuthenticator,
+            self.key.clone(),
+            "",
+        ))
     }
 
     fn versioned_objects(&self) -> Vec<VersionedObject> {
@@ -237,7 +246,11 @@ impl Definition for MoveAuthenticator {
     const SECRETS: Secrets<Self> = None;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::new("moved authenticator", self.key.clone(), ""))
+        Some(ChangeSummary::new(
+            ChangeAction::MovedAuthenticator,
+            self.key.clone(),
+            "",
+        ))
     }
 
     fn versioned_objects(&self) -> Vec<VersionedObject> {
@@ -282,7 +295,7 @@ impl Definition for ReorderAuthenticators {
     const SECRETS: Secrets<Self> = None;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_chain("reordered chain", &self.chain))
+        Some(ChangeSummary::of_chain(ChangeAction::ReorderedChain, &self.chain))
     }
 
     fn versioned_objects(&self) -> Vec<VersionedObject> {

@@ -5,6 +5,7 @@ use portcullis_model::auth::{Ban, ClientSelector, Timestamp, UserOwner, is_unset
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::{ApplyResult, Definition, Secrets, check_name, check_namespace, check_note};
+use crate::action::ChangeAction;
 use crate::history::ChangeSummary;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
@@ -83,7 +84,12 @@ impl Definition for AddBans {
 
     fn summary(&self) -> Option<ChangeSummary> {
         let NewBan { subject, reason, .. } = self.bans.first()?;
-        Some(summary("banned", &self.namespace, subject, self.bans.len(), reason))
+        let action = match subject {
+            ClientSelector::Username(_) => ChangeAction::BannedUserName,
+            ClientSelector::ClientId(_) => ChangeAction::BannedClientId,
+            ClientSelector::Network(_) => ChangeAction::BannedAddress,
+        };
+        Some(summary(action, &self.namespace, subject, self.bans.len(), reason))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -174,7 +180,12 @@ impl Definition for RemoveBans {
             return None;
         }
         let BanKey { namespace, subject } = self.bans.first()?;
-        Some(summary("unbanned", namespace, subject, self.bans.len(), ""))
+        let action = match subject {
+            ClientSelector::Username(_) => ChangeAction::UnbannedUserName,
+            ClientSelector::ClientId(_) => ChangeAction::UnbannedClientId,
+            ClientSelector::Network(_) => ChangeAction::UnbannedAddress,
+        };
+        Some(summary(action, namespace, subject, self.bans.len(), ""))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -203,11 +214,11 @@ impl Definition for RemoveBans {
     }
 }
 
-fn summary(verb: &str, namespace: &str, first: &ClientSelector, count: usize, reason: &str) -> ChangeSummary {
+fn summary(action: ChangeAction, namespace: &str, first: &ClientSelector, count: usize, reason: &str) -> ChangeSummary {
     let detail = [
         (count > 1).then(|| format!("and {} more", count - 1)),
         (!reason.is_empty()).then(|| reason.to_owned()),
     ];
     let owner = UserOwner::whole_namespace(namespace);
-    ChangeSummary::new(&format!("{verb} {}", first.kind()), owner, &first.to_string()).with_detail(detail)
+    ChangeSummary::new(action, owner, &first.to_string()).with_detail(detail)
 }

@@ -7,6 +7,7 @@ use portcullis_model::auth::{ClusterSettings, Feature, GuessLimitChange, NoAuthe
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
+use crate::action::ChangeAction;
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, VersionedObject};
 use crate::operators::Role;
@@ -86,7 +87,7 @@ impl Definition for UpdateSettings {
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster("changed cluster settings", ""))
+        Some(ChangeSummary::of_cluster(ChangeAction::ChangedClusterSettings, ""))
     }
 
     fn versioned_objects(&self) -> Vec<VersionedObject> {
@@ -128,17 +129,16 @@ impl Definition for UpdateSettings {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetClusterVersion(pub u32);
 
-impl SetClusterVersion {
-    pub const ACTION: &str = "finalised version";
-}
-
 impl Definition for SetClusterVersion {
     const SINCE: u32 = 1;
     const ROLE: Option<Role> = Some(Role::Admin);
     const SECRETS: Secrets<Self> = None;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster(Self::ACTION, &self.0.to_string()))
+        Some(ChangeSummary::of_cluster(
+            ChangeAction::FinalisedVersion,
+            &self.0.to_string(),
+        ))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -170,7 +170,7 @@ impl Definition for RecordRestore {
     const SECRETS: Secrets<Self> = None;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster("restored cluster", &self.0))
+        Some(ChangeSummary::of_cluster(ChangeAction::RestoredCluster, &self.0))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -189,7 +189,7 @@ impl Definition for NextVersionProbe {
     const SECRETS: Secrets<Self> = None;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster("tested version", ""))
+        Some(ChangeSummary::of_cluster(ChangeAction::TestedVersion, ""))
     }
 
     fn apply(&self, _: &mut Transaction<'_>) -> ApplyResult {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::{ApplyResult, Command, CreateSite, Definition, Secrets, UpdateSite};
+use crate::action::ChangeAction;
 use crate::history::{ChangeSummary, VersionedObject};
 use crate::transaction::Transaction;
 use crate::{Refusal, Reply, Role, key};
@@ -38,8 +39,6 @@ pub struct ApplyConfiguration {
 }
 
 impl ApplyConfiguration {
-    pub const ACTION: &str = "applied configuration";
-
     /// The names by which a filter finds this change, with those of authenticators first. Nodes before version 3 cannot read them.
     pub fn recorded_names(&self, cluster_version: u32) -> Vec<String> {
         if cluster_version < 3 {
@@ -88,7 +87,10 @@ impl Definition for ApplyConfiguration {
     }
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster(Self::ACTION, "").with_detail(self.objects.iter().cloned().map(Some)))
+        Some(
+            ChangeSummary::of_cluster(ChangeAction::AppliedConfiguration, "")
+                .with_detail(self.objects.iter().cloned().map(Some)),
+        )
     }
 
     fn versioned_objects(&self) -> Vec<VersionedObject> {

@@ -6,6 +6,7 @@ use portcullis_model::auth::{Moment, Timestamp, UserKey, UserRecord};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, users};
+use crate::action::ChangeAction;
 use crate::apply::history;
 use crate::error::StoreError;
 use crate::history::ChangeSummary;
@@ -78,7 +79,11 @@ impl Definition for RestoreUser {
     const SECRETS: Secrets<Self> = None;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::new("restored user", self.key.owner(), &self.key.user_id))
+        Some(ChangeSummary::new(
+            ChangeAction::RestoredUser,
+            self.key.owner(),
+            &self.key.user_id,
+        ))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {

@@ -4,6 +4,7 @@ use portcullis_model::auth::{Feature, NoAuthenticator};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, SettingsChange, UpdateSettings, switch};
+use crate::action::ChangeAction;
 use crate::history::ChangeSummary;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
@@ -29,7 +30,7 @@ impl Definition for Follow {
 
     fn summary(&self) -> Option<ChangeSummary> {
         let endpoints = self.endpoints.iter().cloned().map(Some);
-        Some(ChangeSummary::of_cluster("followed centre as site", &self.site).with_detail(endpoints))
+        Some(ChangeSummary::of_cluster(ChangeAction::FollowedCentreAsSite, &self.site).with_detail(endpoints))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -80,7 +81,7 @@ impl Definition for Unfollow {
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster("unfollowed centre", ""))
+        Some(ChangeSummary::of_cluster(ChangeAction::UnfollowedCentre, ""))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -124,9 +125,9 @@ impl Definition for UpdateCopy {
             CopyStep::Keep => None,
             CopyStep::Switch => {
                 let revision = format!("revision {} of the centre", self.state.centre_revision);
-                Some(ChangeSummary::of_cluster("copied from the centre", "").with_detail([Some(revision)]))
+                Some(ChangeSummary::of_cluster(ChangeAction::CopiedFromCentre, "").with_detail([Some(revision)]))
             }
-            CopyStep::Erase => Some(ChangeSummary::of_cluster("erased copy of the centre", "")),
+            CopyStep::Erase => Some(ChangeSummary::of_cluster(ChangeAction::ErasedCopyOfCentre, "")),
         }
     }
 

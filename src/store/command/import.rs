@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::users::{check_authenticator, digest, record};
 use super::{ApplyResult, Definition, Secrets, check_name, check_namespace};
+use crate::action::ChangeAction;
 use crate::error::StoreError;
 use crate::history::ChangeSummary;
 use crate::operators::Role;
@@ -104,7 +105,7 @@ impl Definition for ImportUsers {
         Some(|command| passwords(RowOwners::new(&command.owner, &command.namespaces), &mut command.rows));
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::new("imported users", self.owner.clone(), ""))
+        Some(ChangeSummary::new(ChangeAction::ImportedUsers, self.owner.clone(), ""))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -284,7 +285,7 @@ impl Definition for BootstrapUsers {
         if self.rows.is_empty() {
             return None;
         }
-        Some(ChangeSummary::new("imported users", self.owner.clone(), ""))
+        Some(ChangeSummary::new(ChangeAction::ImportedUsers, self.owner.clone(), ""))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {

@@ -4,6 +4,7 @@ use portcullis_model::auth::{PasswordRecord, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, accounts};
+use crate::action::ChangeAction;
 use crate::actor::Actor;
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, role_detail};
@@ -30,7 +31,10 @@ impl Definition for InviteAccount {
     const SECRETS: Secrets<Self> = None;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster("invited account", &self.name).with_detail([self.role.map(role_detail)]))
+        Some(
+            ChangeSummary::of_cluster(ChangeAction::InvitedAccount, &self.name)
+                .with_detail([self.role.map(role_detail)]),
+        )
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -80,7 +84,7 @@ impl Definition for AcceptInvitation {
 
     fn summary(&self) -> Option<ChangeSummary> {
         let detail = [Some("password, by invitation".to_owned())];
-        Some(ChangeSummary::of_cluster("changed account", &self.name).with_detail(detail))
+        Some(ChangeSummary::of_cluster(ChangeAction::ChangedAccount, &self.name).with_detail(detail))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {

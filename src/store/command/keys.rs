@@ -4,6 +4,7 @@ use portcullis_model::auth::{ClusterKey, SealingKey, SharedKeys};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
+use crate::action::ChangeAction;
 use crate::cipher::WrappedKeys;
 use crate::history::ChangeSummary;
 use crate::operators::Role;
@@ -87,7 +88,7 @@ impl Definition for SetKeyRing {
         if !keys.has_old_records {
             return None;
         }
-        Some(ChangeSummary::of_cluster("rotated encryption keys", ""))
+        Some(ChangeSummary::of_cluster(ChangeAction::RotatedEncryptionKeys, ""))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {

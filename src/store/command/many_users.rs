@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::rotation::{Overlap, rotate};
 use super::users::{check_authenticator, to_key, update};
 use super::{ApplyResult, Definition, Secrets};
+use crate::action::ChangeAction;
 use crate::history::ChangeSummary;
 use crate::operators::Role;
 use crate::reply::Reply;
@@ -100,7 +101,7 @@ impl Definition for EditUsers {
 
     fn summary(&self) -> Option<ChangeSummary> {
         let detail = format!("{}: {}", self.edit.detail(), self.user_ids.join(", "));
-        Some(ChangeSummary::new("changed users", self.owner.clone(), "").with_detail([Some(detail)]))
+        Some(ChangeSummary::new(ChangeAction::ChangedUsers, self.owner.clone(), "").with_detail([Some(detail)]))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -158,7 +159,7 @@ impl Definition for RotateUsers {
         let overlap = exact_duration(Duration::from_millis(self.overlap_ms));
         let names: Vec<_> = self.users.iter().map(|(name, _)| name.as_str()).collect();
         let detail = format!("overlap {overlap}: {}", names.join(", "));
-        Some(ChangeSummary::new("rotated users", self.owner.clone(), "").with_detail([Some(detail)]))
+        Some(ChangeSummary::new(ChangeAction::RotatedUsers, self.owner.clone(), "").with_detail([Some(detail)]))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {

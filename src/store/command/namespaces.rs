@@ -4,6 +4,7 @@ use portcullis_model::auth::{AuthenticatorRecord, Feature, UserOwner};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_name, check_namespace, deleted_users, rule_sets, sessions, users};
+use crate::action::ChangeAction;
 use crate::error::StoreError;
 use crate::history::ChangeSummary;
 use crate::operators::{AccountRecord, OperatorRecord, Role};
@@ -22,7 +23,7 @@ impl Definition for DeleteNamespace {
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster("deleted namespace", &self.0))
+        Some(ChangeSummary::of_cluster(ChangeAction::DeletedNamespace, &self.0))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -46,7 +47,7 @@ impl Definition for DeleteNamespaceOfTokens {
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster("deleted namespace", &self.0))
+        Some(ChangeSummary::of_cluster(ChangeAction::DeletedNamespace, &self.0))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {

@@ -4,6 +4,7 @@ use portcullis_model::auth::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
+use crate::action::ChangeAction;
 use crate::history::ChangeSummary;
 use crate::key;
 use crate::operators::Role;
@@ -26,7 +27,7 @@ impl Definition for AdmitNode {
 
     fn summary(&self) -> Option<ChangeSummary> {
         let role = if self.may_vote { "as a voter" } else { "as a learner" };
-        let summary = ChangeSummary::of_cluster("admitted node", &self.id.to_string());
+        let summary = ChangeSummary::of_cluster(ChangeAction::AdmittedNode, &self.id.to_string());
         Some(summary.with_detail([Some(role.to_owned())]))
     }
 
@@ -46,10 +47,6 @@ pub struct RetireNode {
     pub incarnation: u64,
 }
 
-impl RetireNode {
-    pub(crate) const ACTION: &str = "removed node";
-}
-
 impl Definition for RetireNode {
     const SINCE: u32 = 1;
     const ROLE: Option<Role> = Some(Role::Admin);
@@ -57,7 +54,10 @@ impl Definition for RetireNode {
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster(Self::ACTION, &self.id.to_string()))
+        Some(ChangeSummary::of_cluster(
+            ChangeAction::RemovedNode,
+            &self.id.to_string(),
+        ))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -105,7 +105,7 @@ impl Definition for RevokeJoinSecret {
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster("revoked shared secret", ""))
+        Some(ChangeSummary::of_cluster(ChangeAction::RevokedSharedSecret, ""))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {

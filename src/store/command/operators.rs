@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::rules::check_chain;
 use super::{ApplyResult, Definition, Secrets, check_name};
+use crate::action::ChangeAction;
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, role_detail};
 use crate::operators::{AccountRecord, KeyHandover, OperatorRecord, Role, SecretHash};
@@ -23,7 +24,7 @@ impl Definition for CreateOperator {
 
     fn summary(&self) -> Option<ChangeSummary> {
         let detail = [Some(self.0.name.clone()), Some(role_detail(self.0.role))];
-        Some(ChangeSummary::of_cluster("created API key", &self.0.id).with_detail(detail))
+        Some(ChangeSummary::of_cluster(ChangeAction::CreatedApiKey, &self.0.id).with_detail(detail))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -85,7 +86,7 @@ impl Definition for RotateOperator {
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster("rotated API key", &self.id))
+        Some(ChangeSummary::of_cluster(ChangeAction::RotatedApiKey, &self.id))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -135,7 +136,7 @@ impl Definition for DeleteOperator {
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster("deleted API key", &self.id))
+        Some(ChangeSummary::of_cluster(ChangeAction::DeletedApiKey, &self.id))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, accounts, check_name, check_namespace, sessions, sign_in};
+use crate::action::ChangeAction;
 use crate::history::{ChangeSummary, role_detail};
 use crate::key;
 use crate::operators::{AccountRecord, NewSession, Role, SecretHash};
@@ -66,7 +67,7 @@ impl Definition for SetProviderAccount {
     fn summary(&self) -> Option<ChangeSummary> {
         let Some(AccountRights { role, namespace }) = &self.rights else {
             let detail = [Some("its claims give no role any more".to_owned())];
-            return Some(ChangeSummary::of_cluster("lost account", &self.name).with_detail(detail));
+            return Some(ChangeSummary::of_cluster(ChangeAction::LostAccount, &self.name).with_detail(detail));
         };
         let detail = [
             Some(role_detail(*role)),
@@ -74,9 +75,9 @@ impl Definition for SetProviderAccount {
             Some("from its claims".to_owned()),
         ];
         let action = if self.is_first {
-            "created account"
+            ChangeAction::CreatedAccount
         } else {
-            "updated account"
+            ChangeAction::UpdatedAccount
         };
         Some(ChangeSummary::of_cluster(action, &self.name).with_detail(detail))
     }

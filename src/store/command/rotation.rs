@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::users::{stored, to_key};
 use super::{ApplyResult, Definition, Secrets};
+use crate::action::ChangeAction;
 use crate::error::StoreError;
 use crate::history::ChangeSummary;
 use crate::operators::Role;
@@ -104,7 +105,7 @@ impl Definition for RotatePasswords {
         let others = others
             .iter()
             .map(|other| Some(format!("also in {}", other.key.authenticator)));
-        Some(ChangeSummary::new("rotated user", first.key.owner(), &first.key.user_id).with_detail(others))
+        Some(ChangeSummary::new(ChangeAction::RotatedUser, first.key.owner(), &first.key.user_id).with_detail(others))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::rules::check_chain;
 use super::{ApplyResult, Definition, Secrets, check_namespace, check_note};
+use crate::action::ChangeAction;
 use crate::history::ChangeSummary;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
@@ -47,7 +48,13 @@ impl Definition for SetRuleSets {
         let (NewRuleSet { kind, name, .. }, others) = self.sets.split_first()?;
         let owner = UserOwner::from_stored(&self.chain, "").in_namespace(&self.namespace);
         let more = (!others.is_empty()).then(|| format!("and {} more", others.len()));
-        Some(ChangeSummary::new(&format!("changed permissions of {}", kind.noun()), owner, name).with_detail([more]))
+        let action = match kind {
+            RuleSetKind::Username => ChangeAction::ChangedPermissionsOfUserName,
+            RuleSetKind::ClientId => ChangeAction::ChangedPermissionsOfClientId,
+            RuleSetKind::Group => ChangeAction::ChangedPermissionsOfGroup,
+            RuleSetKind::Namespace => ChangeAction::ChangedPermissionsOfNamespace,
+        };
+        Some(ChangeSummary::new(action, owner, name).with_detail([more]))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {

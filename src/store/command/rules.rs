@@ -6,6 +6,7 @@ use portcullis_model::auth::{AclRule, AuthenticatorRecord, ChainRules, Feature, 
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
+use crate::action::ChangeAction;
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, VersionedObject};
 use crate::operators::Role;
@@ -56,7 +57,7 @@ impl Definition for UpdateChainRules {
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_chain("changed permissions", &self.chain))
+        Some(ChangeSummary::of_chain(ChangeAction::ChangedPermissions, &self.chain))
     }
 
     fn versioned_objects(&self) -> Vec<VersionedObject> {

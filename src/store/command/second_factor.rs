@@ -4,6 +4,7 @@ use portcullis_model::auth::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, accounts, sessions};
+use crate::action::ChangeAction;
 use crate::error::StoreError;
 use crate::history::ChangeSummary;
 use crate::key;
@@ -187,5 +188,5 @@ fn put(tx: &mut Transaction<'_>, account: &AccountRecord) -> ApplyResult {
 }
 
 fn change_of(account: &str, detail: &str) -> ChangeSummary {
-    ChangeSummary::of_cluster("changed account", account).with_detail([Some(detail.to_owned())])
+    ChangeSummary::of_cluster(ChangeAction::ChangedAccount, account).with_detail([Some(detail.to_owned())])
 }

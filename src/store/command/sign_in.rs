@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, sessions};
+use crate::action::ChangeAction;
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, VersionedObject};
 use crate::key;
@@ -54,7 +55,7 @@ impl Definition for UpdateSignIn {
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster("changed sign-in settings", ""))
+        Some(ChangeSummary::of_cluster(ChangeAction::ChangedSignInSettings, ""))
     }
 
     fn versioned_objects(&self) -> Vec<VersionedObject> {

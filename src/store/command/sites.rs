@@ -4,6 +4,7 @@ use portcullis_model::auth::{Feature, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_name};
+use crate::action::ChangeAction;
 use crate::history::ChangeSummary;
 use crate::key;
 use crate::operators::{Role, SecretHash};
@@ -29,7 +30,7 @@ impl Definition for CreateSite {
     const SECRETS: Secrets<Self> = None;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(with_terms("created site", &self.name, &self.terms))
+        Some(with_terms(ChangeAction::CreatedSite, &self.name, &self.terms))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -70,7 +71,7 @@ impl Definition for UpdateSite {
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(with_terms("changed site", &self.name, &self.terms))
+        Some(with_terms(ChangeAction::ChangedSite, &self.name, &self.terms))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -103,7 +104,7 @@ impl Definition for RotateSiteKey {
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster("rotated key of site", &self.name))
+        Some(ChangeSummary::of_cluster(ChangeAction::RotatedKeyOfSite, &self.name))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -132,8 +133,8 @@ impl Definition for AcceptRestore {
 
     fn summary(&self) -> Option<ChangeSummary> {
         Some(match &self.name {
-            Some(name) => ChangeSummary::of_cluster("accepted restore for site", name),
-            None => ChangeSummary::of_cluster("accepted restore for all sites", ""),
+            Some(name) => ChangeSummary::of_cluster(ChangeAction::AcceptedRestoreForSite, name),
+            None => ChangeSummary::of_cluster(ChangeAction::AcceptedRestoreForAllSites, ""),
         })
     }
 
@@ -169,7 +170,7 @@ impl Definition for DeleteSite {
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::of_cluster("deleted site", &self.name))
+        Some(ChangeSummary::of_cluster(ChangeAction::DeletedSite, &self.name))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -195,7 +196,7 @@ fn put(tx: &mut Transaction<'_>, key: Vec<u8>, mut site: SiteRecord) -> ApplyRes
     Ok(Reply::Done)
 }
 
-fn with_terms(action: &str, name: &str, terms: &SiteTerms) -> ChangeSummary {
+fn with_terms(action: ChangeAction, name: &str, terms: &SiteTerms) -> ChangeSummary {
     let scope = &terms.scope;
     let chain = [Some(format!("chain {}", scope.chain))];
     let namespace = [scope.namespace.as_ref().map(|name| format!("namespace {name}"))];

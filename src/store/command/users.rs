@@ -8,6 +8,7 @@ use portcullis_model::auth::{
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_name, check_namespace, deleted_users};
+use crate::action::ChangeAction;
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, named};
 use crate::operators::Role;
@@ -50,7 +51,10 @@ impl Definition for CreateUsers {
             .iter()
             .map(|(key, _)| Some(format!("also in {}", key.authenticator)));
         let superuser = named(self.users.iter().any(|(_, user)| user.is_superuser), "superuser");
-        Some(ChangeSummary::new("created user", first.owner(), &first.user_id).with_detail(others.chain([superuser])))
+        Some(
+            ChangeSummary::new(ChangeAction::CreatedUser, first.owner(), &first.user_id)
+                .with_detail(others.chain([superuser])),
+        )
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -107,7 +111,7 @@ impl Definition for UpdateUser {
         ];
         let added = change.added_fields().map(|name| Some(name.replace('_', " ")));
         let detail = detail.into_iter().chain(added);
-        Some(ChangeSummary::new("changed user", key.owner(), &key.user_id).with_detail(detail))
+        Some(ChangeSummary::new(ChangeAction::ChangedUser, key.owner(), &key.user_id).with_detail(detail))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -162,7 +166,11 @@ impl Definition for DeleteUser {
     const IS_ALLOWED_ON_LOW_DISK: bool = true;
 
     fn summary(&self) -> Option<ChangeSummary> {
-        Some(ChangeSummary::new("deleted user", self.key.owner(), &self.key.user_id))
+        Some(ChangeSummary::new(
+            ChangeAction::DeletedUser,
+            self.key.owner(),
+            &self.key.user_id,
+        ))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
@@ -194,7 +202,7 @@ impl Definition for DeleteUsers {
 
     fn summary(&self) -> Option<ChangeSummary> {
         let detail = self.user_ids.iter().cloned().map(Some);
-        Some(ChangeSummary::new("deleted users", self.owner.clone(), "").with_detail(detail))
+        Some(ChangeSummary::new(ChangeAction::DeletedUsers, self.owner.clone(), "").with_detail(detail))
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {

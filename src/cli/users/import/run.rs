@@ -112,7 +112,7 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
     warn(&import.summary.loss_warnings(options.dry_run, MERGE_OPTION));
     import.summary.print(&import.header, result.is_ok(), global)?;
     let has_suggestion = import.summary.total.preview.as_ref().and_then(suggestion).is_some();
-    if result.as_ref().is_err_and(lacks_columns) && !has_suggestion {
+    if import.summary.total.has_bad_header && !has_suggestion {
         import.suggest_columns(client, global).await?;
     }
     if let Some(file) = &options.generate_passwords
@@ -166,12 +166,6 @@ pub(in crate::cli) async fn import_file(
     }
     result.map_err(|error| in_words(error, file))?;
     Ok(import.summary.total)
-}
-
-/// Whether the node has refused the header of the file.
-fn lacks_columns(error: &anyhow::Error) -> bool {
-    let status = error.downcast_ref::<Status>();
-    status.is_some_and(|status| status.code() == Code::InvalidArgument && status.message().contains("header"))
 }
 
 /// Names the file and the options instead of the fields of the API.

@@ -3,8 +3,7 @@
 use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_model::auth::{AuthenticatorFeed as _, Feature, GLOBAL_CHAIN, STORED_RULES};
-use portcullis_store::VersionedObject;
-use portcullis_store::command::SetClusterVersion;
+use portcullis_store::{ChangeAction, VersionedObject};
 
 use crate::admin::handle::Admin;
 
@@ -48,9 +47,10 @@ impl Admin {
         if applied_at == 0 || !(has_denial || has_name_rules()) {
             return false;
         }
-        let mut upgrades = self.store.changes_containing(&[SetClusterVersion::ACTION]);
-        let is_finalised_since =
-            upgrades.any(|change| change.summary.action == SetClusterVersion::ACTION && change.revision > applied_at);
+        let texts = [ChangeAction::FinalisedVersion.text()];
+        let mut upgrades = self.store.changes_containing(&texts);
+        let is_finalised_since = upgrades
+            .any(|change| ChangeAction::FinalisedVersion.is(&change.summary.action) && change.revision > applied_at);
         is_finalised_since || !self.store.has(Feature::EmqxSources)
     }
 }

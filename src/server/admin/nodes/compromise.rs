@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use portcullis_client::pb::v1::MembershipResponse;
-use portcullis_store::{Actor, ChangeRecord, Role, command};
+use portcullis_store::{Actor, ChangeAction, ChangeRecord, Role, command};
 
 use super::first_admin::RECOVERED_KEY_NAME;
 use super::members::check_node_id;
@@ -11,14 +11,13 @@ use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 
-const CREATED_KEY: &str = "created API key";
 /// These changes give their author a further credential.
-const NEW_CREDENTIALS: [&str; 5] = [
-    CREATED_KEY,
-    "rotated API key",
-    "created account",
-    "invited account",
-    "changed account",
+const NEW_CREDENTIALS: [ChangeAction; 5] = [
+    ChangeAction::CreatedApiKey,
+    ChangeAction::RotatedApiKey,
+    ChangeAction::CreatedAccount,
+    ChangeAction::InvitedAccount,
+    ChangeAction::ChangedAccount,
 ];
 
 /// What the recorded changes say about a node.
@@ -40,14 +39,14 @@ impl NodeTraces {
         for change in oldest_first {
             let action = change.summary.action.as_str();
             let name = &change.summary.name;
-            if action == CREATED_KEY {
+            if ChangeAction::CreatedApiKey.is(action) {
                 traces.known_keys.insert(name.clone());
             }
-            if action == CREATED_KEY && change.by == Actor::SYSTEM_NAME && change.origin.node == node {
+            if ChangeAction::CreatedApiKey.is(action) && change.by == Actor::SYSTEM_NAME && change.origin.node == node {
                 traces.recovered_keys.push(name.clone());
                 suspects.insert(name.clone());
             } else if suspects.contains(&change.by) {
-                if NEW_CREDENTIALS.contains(&action) {
+                if NEW_CREDENTIALS.iter().any(|new| new.is(action)) {
                     suspects.insert(name.clone());
                 }
                 traces.by_recovered_keys.push(change);

@@ -186,7 +186,7 @@ impl Admin {
     }
 
     /// Tests the settings of a provider, and keeps them for a trial sign-in. Hidden secrets come from the draft `edited`, or else from
-    /// the provider in use. Returns warnings.
+    /// the provider in use. Returns the warnings that only the test can find.
     pub async fn draft_provider(
         &self,
         call: &Call<op::UpdateSignIn>,
@@ -199,7 +199,9 @@ impl Admin {
             None => in_use,
         };
         let provider = checked(sent, &base)?;
-        let warnings = self.test_provider(&provider).await?;
+        let mut warnings = self.test_provider(&provider).await?;
+        let of_settings = provider.warnings();
+        warnings.retain(|warning| !of_settings.contains(warning));
         let provider = stored_text(&provider);
         self.write(&call.options, SetProviderDraft { provider }).await?;
         Ok(warnings)

@@ -38,6 +38,8 @@ pub(super) const HELD: &str = "the centre was restored from a backup, and this s
 pub(super) enum RoundError {
     /// The next round uses another connection.
     Line(String),
+    /// As `Line`. Each node of the centre can fail in its own words.
+    Unreachable(String),
     /// As `Line`, but the line works, so the next poll tells the centre why.
     Stuck(String),
     /// The site cannot take the state with this digest, and waits for another.
@@ -48,7 +50,10 @@ pub(super) enum RoundError {
 
 impl From<LineError> for RoundError {
     fn from(error: LineError) -> Self {
-        Self::Line(error.to_string())
+        match error {
+            LineError::Unreachable { .. } => Self::Unreachable(error.to_string()),
+            _ => Self::Line(error.to_string()),
+        }
     }
 }
 
@@ -83,6 +88,8 @@ pub(super) struct Follower<'a> {
     /// How long to wait after the next failure. Each round and each page that succeeds resets it.
     pub(super) backoff: Duration,
     written_at: Instant,
+    /// The problem in the record, if there is one, is that the centre does not answer.
+    is_outage: bool,
     logins: LoginReports,
 }
 
@@ -102,6 +109,7 @@ impl<'a> Follower<'a> {
             stuck: None,
             pending: Some(following.revision),
             is_new_line: true,
+            is_outage: false,
             backoff: MIN_BACKOFF,
             written_at: admin.clock.instant(),
             logins: LoginReports::new(report_interval),
@@ -112,6 +120,7 @@ impl<'a> Follower<'a> {
             let noted = match follower.use_node(&centre).await {
                 Ok(()) => Ok(()),
                 Err(RoundError::Line(why) | RoundError::Refused { why, .. }) => follower.note_problem(why).await,
+                Err(RoundError::Unreachable(why)) => follower.note_outage(why).await,
                 Err(RoundError::Stuck(why)) => {
                     follower.stuck = Some(why.clone());
                     follower.note_problem(why).await
@@ -291,14 +300,25 @@ impl<'a> Follower<'a> {
         }
     }
 
-    /// Writes a problem when it begins, and then only as often as the age. The nodes of a centre can each fail in their own words.
+    async fn note_outage(&mut self, why: String) -> Result<(), RoundError> {
+        let goes_on = self.is_outage && self.following.state.problem.is_some();
+        self.is_outage = true;
+        self.write_problem(why, goes_on).await
+    }
+
     async fn note_problem(&mut self, why: String) -> Result<(), RoundError> {
+        let goes_on = self.following.state.problem.as_ref() == Some(&why);
+        self.is_outage = false;
+        self.write_problem(why, goes_on).await
+    }
+
+    /// Writes a problem when it begins, and then only as often as the age.
+    async fn write_problem(&mut self, why: String, goes_on: bool) -> Result<(), RoundError> {
         let known = self.following.state.problem.as_ref();
         let since_write = self.admin.clock.instant().since(self.written_at);
         let limit = self.admin.store.copied_chain().map_or(0, |copy| copy.max_offline_ms);
         let age_interval = Duration::from_millis(limit / 10).clamp(Duration::from_secs(1), AGE_INTERVAL);
-        let is_same_kind = |known: &String| known.split(" at ").next() == why.split(" at ").next();
-        if known.is_some_and(is_same_kind) {
+        if goes_on {
             if since_write < age_interval || self.following.state.digest.is_none() && known == Some(&why) {
                 return Ok(());
             }

@@ -70,6 +70,7 @@ pub(super) struct Batch {
     pub(super) generated: Vec<UserPassword>,
     pub(super) twin_authenticators: BTreeSet<String>,
     pub(super) changed_twins: u64,
+    pub(super) has_bad_header: bool,
 }
 
 #[derive(Clone)]
@@ -281,6 +282,7 @@ impl<'a> BatchReader<'a> {
     /// Reads to the end of the file. Returns whether there were bad rows.
     fn read(mut self, file: ImportFile) -> Result<bool, AdminError> {
         let parsed = read_file(file, self.options.format, &mut self);
+        self.batch.has_bad_header = matches!(parsed, Err(UserFileError::Header(_)));
         // A sound file is read again, and its warnings are sent then.
         if !self.sends_only_bad_rows || self.has_bad_rows || parsed.is_err() {
             self.batch.warnings = std::mem::take(&mut self.checker.warnings).into_texts();
@@ -420,7 +422,8 @@ impl<'a> BatchReader<'a> {
             preview.bare_hash_length = hash.length as u32;
             preview.has_salt = hash.has_salt;
         }
-        if batch.rows == 0 && batch.withheld == 0 && batch.warnings.is_empty() && batch.preview.is_none() {
+        let has_remarks = !batch.warnings.is_empty() || batch.preview.is_some() || batch.has_bad_header;
+        if batch.rows == 0 && batch.withheld == 0 && !has_remarks {
             return Ok(());
         }
         let ended = |_| AdminError::Internal("the import has ended".into());

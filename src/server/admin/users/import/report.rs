@@ -66,6 +66,7 @@ impl ProgressReporter {
         progress.total += counts.total() + batch.bad_rows.len() as u64 + batch.withheld;
         progress.warnings.extend(batch.warnings);
         progress.preview = batch.preview;
+        progress.has_bad_header |= batch.has_bad_header;
         progress.duplicates += batch.duplicates.len() as u64;
         progress.settled_rows += batch.rows;
         progress.changed_twins += batch.changed_twins;
