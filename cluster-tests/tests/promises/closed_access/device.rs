@@ -6,7 +6,7 @@ use cluster_tests::scram::Exchange;
 use portcullis::wire::pb::v1 as pb;
 use serde_json::{Value, json};
 
-use super::Fleet;
+use super::{CONNECTION, Change, Fleet};
 
 pub(super) const OLD_PASSWORD: &str = "first-secret";
 pub(super) const NEW_PASSWORD: &str = "second-secret";
@@ -69,6 +69,8 @@ pub(super) struct Device {
     pub(super) name: String,
     pub(super) namespace: &'static str,
     pub(super) database: &'static str,
+    /// The operator asks each interface to change the twins too.
+    pub(super) includes_twins: bool,
 }
 
 impl Device {
@@ -77,6 +79,7 @@ impl Device {
         let device = Self {
             kind,
             name,
+            includes_twins: false,
             namespace: if is_of_tenant { "acme" } else { "" },
             database: kind.credentials()[0].database(),
         };
@@ -95,6 +98,17 @@ impl Device {
                 .await?;
         }
         Ok(device)
+    }
+
+    /// Whether this cause of access can outlast a change with twins.
+    pub(super) fn may_remain(&self, cause: &str, change: Change) -> bool {
+        match change {
+            Change::QuarantineLast => true,
+            Change::EndOverlap => cause == CONNECTION || self.kind == Kind::OfTenantWithScramTwin,
+            // The certificates of this fleet need no user.
+            Change::Delete => cause == Credential::Certificate.word(),
+            _ => false,
+        }
     }
 
     /// The fields that name its first user in a request.

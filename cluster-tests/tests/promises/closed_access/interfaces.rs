@@ -81,6 +81,10 @@ impl Interface {
 async fn grpc(fleet: &Fleet, device: &Device, change: Change) -> Result<Response> {
     let mut users = fleet.client.users();
     let response = match change {
+        Change::Delete if device.includes_twins => {
+            let request: pb::DeleteUserRequest = message(device.key())?;
+            json!(users.delete_with_twins(request).await?.get_ref())
+        }
         Change::Delete => json!(
             users
                 .delete(message::<pb::DeleteUserRequest>(device.key())?)
@@ -111,7 +115,11 @@ async fn grpc(fleet: &Fleet, device: &Device, change: Change) -> Result<Response
             request["user"]["groups"] = json!(change.groups());
             let mut request: pb::UpdateUserRequest = message(request)?;
             request.update_mask.get_or_insert_default().paths.push(field.to_owned());
-            json!(users.update(request).await?.get_ref())
+            if device.includes_twins {
+                json!(users.update_with_twins(request).await?.get_ref())
+            } else {
+                json!(users.update(request).await?.get_ref())
+            }
         }
     };
     let request = json!({"revision": response["revision"], "claim": response["claim"]});
@@ -135,7 +143,12 @@ fn namespace_option(device: &Device) -> String {
 }
 
 fn options(device: &Device) -> String {
-    format!("--authenticator {} {}", device.database, namespace_option(device))
+    let twins = if device.includes_twins { "--twins" } else { "" };
+    format!(
+        "{twins} --authenticator {} {}",
+        device.database,
+        namespace_option(device)
+    )
 }
 
 fn single_command(device: &Device, change: Change) -> String {
@@ -208,6 +221,9 @@ fn apply_command(fleet: &Fleet, device: &Device, change: Change) -> Result<Strin
         let file = fleet.write("users.json", &rows(device, change))?;
         let on_conflict = if change == Change::Delete { "merge" } else { "replace" };
         chain["authenticators"][place]["users"] = json!([{"file": file, "on_conflict": on_conflict}]);
+        if device.includes_twins {
+            chain["authenticators"][place]["users"][0]["twins"] = json!(true);
+        }
     }
     let sync = if change == Change::Delete { "--sync" } else { "" };
     Ok(format!("apply --yes {sync} -f {}", fleet.write("chain.yaml", &chain)?))
@@ -218,8 +234,8 @@ async fn dashboard(fleet: &Fleet, device: &Device, change: Change) -> Result<Res
     let member = format!("{}/{}", device.database, device.name);
     let groups = change.groups().join(", ");
     let (path, mut fields) = match change {
-        Change::Delete => (format!("{user}/delete"), vec![("scope", "one")]),
-        Change::Disable => (format!("{user}/disabled"), vec![("disabled", "true"), ("scope", "one")]),
+        Change::Delete => (format!("{user}/delete"), vec![]),
+        Change::Disable => (format!("{user}/disabled"), vec![("disabled", "true")]),
         Change::Expire => (user, vec![("expires_at", PAST)]),
         Change::NewPassword => (user, vec![("password", NEW_PASSWORD)]),
         Change::EndOverlap => (format!("{user}/end-rotation"), vec![]),
@@ -233,6 +249,7 @@ async fn dashboard(fleet: &Fleet, device: &Device, change: Change) -> Result<Res
             vec![("value", &*device.name), ("namespace", device.namespace)],
         ),
     };
+    fields.push(("scope", if device.includes_twins { "all" } else { "one" }));
     fields.push(("groups", &groups));
     if device.kind == Kind::Superuser {
         fields.push(("is_superuser", "on"));
@@ -259,7 +276,8 @@ async fn emqx_api(fleet: &Fleet, device: &Device, change: Change) -> Result<Resp
         "" => String::new(),
         namespace => format!("ns={namespace}"),
     };
-    let user = format!("{database}/users/{}?{query}", device.name);
+    let twins = if device.includes_twins { "/with_twins" } else { "" };
+    let user = format!("{database}/users/{}{twins}?{query}", device.name);
     let http = &fleet.http;
     let request = match change {
         Change::Delete => http.delete(user),
@@ -268,7 +286,7 @@ async fn emqx_api(fleet: &Fleet, device: &Device, change: Change) -> Result<Resp
             .post(format!("{}/api/v5/banned?{query}", fleet.url))
             .body(json!({"as": "username", "who": device.name}).to_string()),
         _ => http
-            .post(format!("{database}/import_users?type=plain&{query}"))
+            .post(format!("{database}/import_users{twins}?type=plain&{query}"))
             .body(rows(device, change).to_string()),
     };
     let response = request

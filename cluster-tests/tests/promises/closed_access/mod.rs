@@ -5,6 +5,8 @@ mod consequences;
 mod device;
 mod interfaces;
 mod receipts;
+mod script;
+mod twins;
 
 use anyhow::{Context as _, Result, ensure};
 use cluster_tests::Cluster;
@@ -164,6 +166,12 @@ impl Fleet {
             }
         }
 
+        if device.includes_twins
+            && let Some(cause) = causes.iter().find(|cause| !device.may_remain(cause, change))
+        {
+            return Ok(vec![format!("the twin keeps its access by `{cause}`")]);
+        }
+
         let warnings = response.warnings.to_lowercase();
         let unnamed = causes.iter().filter(|cause| !warnings.contains(**cause));
         let mut faults: Vec<_> = unnamed.map(|cause| format!("silent about `{cause}`")).collect();
@@ -181,7 +189,7 @@ impl Fleet {
 
 const CONNECTION: &str = "connect";
 
-async fn check_cells(kinds: &[Kind]) -> Result<()> {
+async fn check_cells(kinds: &[Kind], includes_twins: bool) -> Result<()> {
     let fleet = Fleet::start().await?;
     let mut cells = 0;
     let mut failed = Vec::new();
@@ -192,7 +200,8 @@ async fn check_cells(kinds: &[Kind]) -> Result<()> {
                     continue;
                 }
                 cells += 1;
-                let device = Device::create(&fleet, kind, format!("device-{cells}")).await?;
+                let mut device = Device::create(&fleet, kind, format!("device-{cells}")).await?;
+                device.includes_twins = includes_twins;
                 let checked = fleet.check(&device, interface, change).await;
                 let faults = checked.unwrap_or_else(|error| vec![format!("{error:#}")]);
                 if !faults.is_empty() {
@@ -213,18 +222,34 @@ async fn check_cells(kinds: &[Kind]) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_interface_names_the_scram_twin_that_still_gets_in() -> Result<()> {
-    check_cells(&[Kind::WithScramTwin]).await
+    check_cells(&[Kind::WithScramTwin], false).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_other_kind_of_user_is_shut_out_or_the_response_says_why_not() -> Result<()> {
-    check_cells(&[
-        Kind::Plain,
-        Kind::Superuser,
-        Kind::Certificate,
-        Kind::WithCertificateTwin,
-        Kind::OfTenant,
-        Kind::OfTenantWithScramTwin,
-    ])
+    check_cells(
+        &[
+            Kind::Plain,
+            Kind::Superuser,
+            Kind::Certificate,
+            Kind::WithCertificateTwin,
+            Kind::OfTenant,
+            Kind::OfTenantWithScramTwin,
+        ],
+        false,
+    )
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_interface_can_shut_the_twins_out_too() -> Result<()> {
+    check_cells(
+        &[
+            Kind::WithScramTwin,
+            Kind::WithCertificateTwin,
+            Kind::OfTenantWithScramTwin,
+        ],
+        true,
+    )
     .await
 }

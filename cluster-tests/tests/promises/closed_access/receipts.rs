@@ -8,7 +8,6 @@ use tonic::Code;
 
 use super::Fleet;
 
-/// Each line has a command, and after `=>` its exit code and a part of its output. Without those, it must succeed with no warning.
 const SCRIPT: &str = r#"
 user create m --group meters --password-stdin <<< same
 user rotate m --overlap 0s --wait --password-stdin <<< same => 4 does not differ
@@ -60,26 +59,7 @@ user delete pair nobody --yes => 0 scram:built_in_database"#;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_receipt_holds_only_if_the_stored_state_has_what_it_claims() -> Result<()> {
     let fleet = Fleet::start().await?;
-    let mut wrong = Vec::new();
-    for line in SCRIPT.trim().lines() {
-        let (command, expected) = line.split_once(" => ").unwrap_or((line, "0 "));
-        let (code, part) = expected.split_at(1);
-        let command = command
-            .replace('|', "\n")
-            .replace("DIR", &fleet.folder.path().display().to_string());
-        let output = fleet.shell.run(&command).await?;
-        let text = String::from_utf8([output.stdout, output.stderr].concat())?;
-        let has_text = match part.trim() {
-            "" => !text.contains("warning"),
-            part => text.contains(part),
-        };
-        // What else `doctor` finds depends on the machine.
-        let has_code = output.status.code() == Some(code.parse()?) || command.starts_with("doctor");
-        if !has_text || !has_code {
-            wrong.push(format!("{line}\n{}: {text}", output.status));
-        }
-    }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    fleet.play(SCRIPT).await?;
     a_key_learns_only_about_its_scope(&fleet).await?;
     fleet.cluster.passed()
 }
