@@ -6,6 +6,7 @@ mod device;
 mod interfaces;
 mod receipts;
 mod script;
+mod sheets;
 mod twins;
 
 use anyhow::{Context as _, Result, ensure};
