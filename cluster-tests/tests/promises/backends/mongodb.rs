@@ -202,6 +202,7 @@ async fn mongodb_tls_is_verified() -> Result<()> {
         let step = node.step(&authenticator, "ada", PASSWORD).await?;
         let expected = if is_accepted { Verdict::Allowed } else { Verdict::Failed };
         ensure!(step.verdict() == expected, "{what}: {error}, {step:?}");
+        ensure!(what != "no TLS" || error.contains("`ssl.enable`"), "{error}");
         node.delete(authenticator).await?;
     }
     node.passed()
@@ -220,6 +221,12 @@ async fn mongodb_replica_set_failover_is_followed() -> Result<()> {
         });
         node.create_for(&primary, plain_passwords(overrides), json!({})).await
     };
+    let misnamed = json!({
+        "mongo_type": "rs", "server": null, "servers": primary.address().to_string(), "replica_set_name": "other", "query_timeout": "2s",
+    });
+    let misnamed = node.create_for(&primary, plain_passwords(misnamed), json!({})).await?;
+    let error = node.wait_for_status(&misnamed, Status::Disconnected).await?;
+    ensure!(error.contains("`replica_set_name`"), "{error}");
     let (from_primary, from_any) = (create("master").await?, create("slave_ok").await?);
     let wait_for_verdict = |authenticator, expected| node.wait_for_verdict(authenticator, ("ada", PASSWORD), expected);
     wait_for_verdict(&from_primary, Verdict::Allowed).await?;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, ensure};
+use cluster_tests::calls::message;
 use cluster_tests::conformance::{self, Expected, Row, Server as _, TestNode, User, hostile_texts, merge};
 use cluster_tests::servers::redis::{
     ADMIN, COMMAND, GROUP, PASSWORD as SERVER_PASSWORD, SENTINEL_PASSWORD, SENTINEL_USER, USER,
@@ -12,7 +13,7 @@ use cluster_tests::{TIMEOUT, node_binary, wait_for};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use portcullis::wire::pb::v1::authenticator_status::Status;
-use portcullis::wire::pb::v1::{Reason, Verdict};
+use portcullis::wire::pb::v1::{Reason, TestAuthenticatorRequest, Verdict};
 use serde_json::{Value, json};
 
 use super::plain_passwords;
@@ -341,6 +342,18 @@ async fn redis_cluster_slots_are_followed() -> Result<()> {
             "connect_timeout": "2s",
         }))
     };
+    for server in &cluster.servers {
+        let single =
+            json!({"server": server.plain.to_string(), "username": USER, "password": SERVER_PASSWORD, "cmd": COMMAND});
+        let request = json!({"authenticator": {"mechanism": "password_based", "backend": "redis", "settings": plain_passwords(single)}});
+        let tested = node
+            .client
+            .authenticators()
+            .test(message::<TestAuthenticatorRequest>(request)?)
+            .await?
+            .into_inner();
+        ensure!(tested.nodes[0].error.contains("`redis_type`"), "{tested:?}");
+    }
     // One reachable server is enough.
     let authenticator = node
         .create("redis", settings(json!(["127.0.0.1:1", first])), json!({}))

@@ -6,6 +6,7 @@ mod device;
 mod interfaces;
 mod receipts;
 mod script;
+mod services;
 mod sheets;
 mod twins;
 
