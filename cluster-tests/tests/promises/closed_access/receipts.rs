@@ -54,6 +54,8 @@ ban add --username acme:m --no-tenants --wait => 4 leaves out tenants
 ban remove --username acme:m
 user create acme:m --authenticator certificate
 user disable acme:m --wait => 4 in `certificate`
+user create r --namespace solo --generate
+user delete r --namespace solo --wait => 4 no users any more
 user delete pair nobody --yes => 0 scram:built_in_database"#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,7 +2,7 @@
 
 use portcullis_client::pb::millis;
 use portcullis_client::pb::v1::{Claim, UserWarning};
-use portcullis_model::auth::{UserKey, UserOwner, UserRecord};
+use portcullis_model::auth::{RequestedNamespace, UserKey, UserName, UserOwner, UserRecord};
 
 use super::check::UserCheck;
 use super::gap::{Gap, TwinGap};
@@ -97,6 +97,7 @@ impl UserCheck<'_> {
             Some(user) => self.verify_user(claim, key, user),
             None if !claim.deleted => self.add_unknown_names(1),
             None if self.source.is_optional => self.add(key, &Gap::CertificateNeedsNoUser),
+            None if self.falls_back(key) => self.add(key, &Gap::Fallback),
             None => {}
         }
         for twin in self.twins(key) {
@@ -104,6 +105,41 @@ impl UserCheck<'_> {
                 self.add_twin(&twin, gap);
             }
         }
+    }
+
+    /// Whether the logins of a deleted user now find one without a namespace. A tenant learns only of names with its own prefix.
+    fn falls_back(&self, key: &UserKey) -> bool {
+        let owner = key.owner();
+        let name = UserName {
+            namespace: owner.namespace(),
+            user_id: &key.user_id,
+        };
+        if name.namespace.is_empty() {
+            return false;
+        }
+        let mut sent_names = Vec::from_iter(self.source.separator.map(|separator| name.whole(separator)));
+        if self.scope.namespace.is_none() {
+            sent_names.push(key.user_id.clone());
+        }
+        let requested = RequestedNamespace {
+            name: name.namespace.to_owned(),
+            is_from_key: false,
+        };
+        sent_names.iter().any(|sent| {
+            let found = self.source.locate(
+                &self.admin.store,
+                &key.chain,
+                owner.authenticator_id(),
+                &requested,
+                sent,
+            );
+            let other = UserOwner::new(&owner.authenticator(), "").user(found.user_id);
+            found.namespace.is_empty()
+                && self
+                    .admin
+                    .user_record(&other)
+                    .is_some_and(|user| self.can_log_in(&other, &user))
+        })
     }
 
     fn verify_user(&mut self, claim: &Claim, key: &UserKey, user: &UserRecord) {

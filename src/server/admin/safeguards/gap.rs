@@ -10,6 +10,7 @@ pub(super) enum Gap {
     StillLogsIn,
     CertificateNeedsNoUser,
     OpenChain,
+    Fallback,
     SamePassword,
     OverlapGoesOn,
     StaysConnected,
@@ -65,6 +66,9 @@ impl fmt::Display for Gap {
             Self::StillLogsIn => f.write_str("the user has changed again, and can still log in. Repeat the change with a new request ID."),
             Self::CertificateNeedsNoUser => f.write_str(
                 "`require_user` is false, so the certificate can still log in. Ban its name, or keep the user and disable it.",
+            ),
+            Self::Fallback => f.write_str(
+                "the namespace has no users any more, so its logins can find the user of this name without a namespace.",
             ),
             Self::OpenChain => f.write_str("the chain has no enabled authenticator, so every client can still log in."),
             Self::SamePassword => f.write_str("the old credential still works, because the new one does not differ from it."),
