@@ -31,6 +31,8 @@ pub(super) struct Batches<'a> {
     pub(super) advice: &'a str,
     /// The lines of `--names` that have found no user.
     pub(super) unknown: &'a [ListedName],
+    /// The operator has read these with the plan, so the result does not repeat them.
+    pub(super) planned_warnings: &'a [String],
 }
 
 #[derive(Serialize)]
@@ -129,9 +131,11 @@ impl Batches<'_> {
             words::bulk::counts(counts, self.verb),
             counts.revision
         );
+        let mut new_warnings = counts.warnings.clone();
+        new_warnings.retain(|warning| !self.planned_warnings.contains(warning));
         let change = StoredChange {
             revision: counts.revision,
-            warnings: &counts.warnings,
+            warnings: &new_warnings,
             claims: &sent.claims,
         };
         let code = wait.show(global, sent, text.trim_end().to_owned(), change).await?;

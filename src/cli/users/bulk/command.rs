@@ -287,9 +287,11 @@ async fn edit(
     if matches!(edit, Edit::EndOverlap(_)) {
         words.effect += &format!(" Not yet seen with the new password: {}.", chosen.on_old_password);
     }
+    let mut planned_warnings = Vec::new();
     if common.shows_plan() {
-        warn(&checked.warnings);
+        planned_warnings = checked.warnings;
     }
+    warn(&planned_warnings);
     if !common.confirm(&words, &chosen.names, global)? {
         return Ok(ExitCode::SUCCESS);
     }
@@ -299,6 +301,7 @@ async fn edit(
         verb: "changed",
         advice: REPEAT,
         unknown: &chosen.unknown,
+        planned_warnings: &planned_warnings,
     };
     let send_batch = async |names: &[String], request_id: String| send(&edit, twins, names, request_id).await;
     let sent = batches.send(&chosen.names, send_batch, global).await?;
@@ -317,6 +320,7 @@ async fn delete(client: &Client, common: &CommonOptions, global: &GlobalOptions)
         request_id,
     };
     let twins = common.twins(client, &names, Changed::AnyField, global).await?;
+    let mut planned_warnings = Vec::new();
     if common.shows_plan()
         && let Some(first_batch) = names.chunks(BATCH_USERS).next()
     {
@@ -325,8 +329,9 @@ async fn delete(client: &Client, common: &CommonOptions, global: &GlobalOptions)
             Twins::Untouched => Change::DeleteUsers(deletion),
             Twins::Included => Change::DeleteUsersWithTwins(deletion),
         };
-        warn(&preview(client, change).await?);
+        planned_warnings = preview(client, change).await?;
     }
+    warn(&planned_warnings);
     if !common.confirm(&BulkWords::of_deletion(names.len() as u64), &names, global)? {
         return Ok(ExitCode::SUCCESS);
     }
@@ -340,6 +345,7 @@ async fn delete(client: &Client, common: &CommonOptions, global: &GlobalOptions)
         verb: "deleted",
         advice: REPEAT,
         unknown: &chosen.unknown,
+        planned_warnings: &planned_warnings,
     };
     let sent = batches.send(&names, send, global).await?;
     batches.show(&sent, "", common.wait, global).await

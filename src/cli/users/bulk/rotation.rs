@@ -101,6 +101,7 @@ pub(super) async fn run(client: &Client, options: RotationOptions, global: &Glob
         verb: "rotated",
         advice: &advice,
         unknown: &unknown,
+        planned_warnings: &[],
     };
     let send_batch = async |users: &[UserPassword], request_id: String| send(twins, users, request_id).await;
     let sent = batches.send(&users, send_batch, global).await?;
