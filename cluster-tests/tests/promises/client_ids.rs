@@ -60,8 +60,10 @@ async fn a_client_id_ties_a_user_and_survives_export_and_import() -> Result<()> 
     assert_eq!(json_of(&cluster, "user get ada", "").await?["clientId"], "pump");
 
     assert!(!has_open_rule(&cluster).await?);
+    let moved = ask(&cluster, 1, &["user", "update", "ada", "--client-id", "meter"], "").await?;
+    assert!(String::from_utf8_lossy(&moved.stderr).contains(SCRAM), "{moved:?}");
     let untied = ask(&cluster, 1, &["user", "update", "ada", "--any-client-id"], "").await?;
-    assert!(String::from_utf8_lossy(&untied.stderr).contains(SCRAM), "{untied:?}");
+    assert!(untied.stderr.is_empty(), "{untied:?}");
     assert_eq!(
         log_in(&cluster, "--username ada --client-id valve").await?["decision"],
         "ALLOW"

@@ -403,7 +403,7 @@ async fn disabling_offers_the_certificate_user_too(fleet: &Fleet) -> Result<()> 
     let path = format!("{USERS}/ada/disabled");
     shows(
         &fleet.submit(&path, &[("disabled", "true")]).await?,
-        &["can also log in through"],
+        &["also exist in Client certificate", "Disable everywhere"],
     )?;
     assert_eq!(fleet.shell.json("user get ada").await?["status"], "ACTIVE");
     let page = fleet.submit(&path, &[("disabled", "true"), ("scope", "all")]).await?;

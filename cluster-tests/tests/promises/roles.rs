@@ -72,7 +72,8 @@ async fn allowed_methods(cluster: &Cluster, options: &str) -> Result<BTreeSet<St
     {
         for method in service.methods().filter(|method| method.name() != "InitCluster") {
             // Other messages are empty if they are encoded like this one without its header.
-            let part = (method.name() == "Import").then(|| v1::import_users_request::Part::Header(Default::default()));
+            let is_import = method.input().name() == "ImportUsersRequest";
+            let part = is_import.then(|| v1::import_users_request::Part::Header(Default::default()));
             let mut request = Request::new(v1::ImportUsersRequest { part });
             request
                 .metadata_mut()
