@@ -70,6 +70,8 @@ async fn a_denied_client_is_banned_and_a_password_is_rotated_with_a_receipt() ->
             "the SCRAM user is not rotated"
         );
         super::fixtures::choose_in_menu(browser, "a<b", "Delete").await?;
+        browser.wait_for_text("Delete everywhere").await?;
+        browser.click_button("Delete only in Built-in database").await?;
         browser.wait_for_text("is unchanged, and can still log in.").await?;
 
         test.open(1, "/groups/rules").await?;

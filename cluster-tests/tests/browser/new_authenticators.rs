@@ -216,7 +216,7 @@ async fn new_settings_are_tested_on_every_node_first(test: &mut BrowserTest) -> 
         if request.line() == "GET /health" && requests.fetch_add(1, Ordering::SeqCst) % 3 == 2 {
             Reply::status("503 Service Unavailable")
         } else {
-            Reply::status("204 No Content")
+            Reply::json(json!({"result": "ignore"}))
         }
     })
     .await?;
