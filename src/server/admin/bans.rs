@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 pub use portcullis_client::pb::v1::ban::Kind as BanKind;
-use portcullis_client::pb::v1::{self as pb, Claim, RemoveBansResponse};
+use portcullis_client::pb::v1::{self as pb, Claim, RemoveBansResponse, UserWarning};
 
 use portcullis_model::auth::{
     AuthenticatorFeed as _, Ban, ClientSelector, Feature, Timestamp, UserDirectory as _, parse_network,
@@ -224,7 +224,7 @@ impl Admin {
         let bans: Vec<_> = bans.into_iter().map(as_stored).collect();
         let mut warnings = Consequence::sentences(&consequences);
         warnings.extend(self.warn_of_unknown_names(call, &namespace, &subjects));
-        warnings.extend(bans.iter().filter_map(|ban| Some(self.spared_user(ban)?.to_string())));
+        warnings.extend(UserWarning::sentences(&self.missed_users(&bans)));
         let is_doubtful = consequences
             .iter()
             .any(|one| matches!(one, Consequence::DoubtfulBan(..)));

@@ -28,6 +28,7 @@ user update pair --client-id only-this => 0 keeps its rights
 user bulk rotate --prefix pair --overlap 0s --passwords DIR/pair.csv --yes --wait => 4 scram:built_in_database
 user bulk rotate --resume --authenticator scram --overlap 0s --passwords DIR/pair.csv --yes --wait
 user create Ⅸ --scram --generate
+ban add --username Ⅸ --wait => 4 another namespace or spelling
 user disable Ⅸ --wait => 4 `IX`
 user create m --namespace acme --generate
 rules set --namespace acme --group pumps 'allow all acme/#' => 0 no members
@@ -53,6 +54,9 @@ user update r --group quarantine --client-id own --wait
 ban add --username acme:m --no-tenants --wait => 4 leaves out tenants
 ban remove --username acme:m
 user create acme:m --authenticator certificate
+ban add --namespace acme --username acme:m --wait => 4 another namespace or spelling
+ban add --username acme:m --wait
+ban remove --username acme:m
 user disable acme:m --wait => 4 in `certificate`
 user create r --namespace solo --generate
 user delete r --namespace solo --wait => 4 no users any more

@@ -2,10 +2,13 @@
 
 use portcullis_backends::user_source;
 use portcullis_client::pb::v1::UserWarning;
-use portcullis_model::auth::{AuthenticatorFeed as _, Ban, BanDoubt, ClientSelector, DeniedLogin, NameKind, UserOwner};
+use portcullis_model::auth::{
+    AuthenticatorFeed as _, Ban, BanDoubt, ClientSelector, DeniedLogin, NameKind, UserKey, UserOwner,
+};
 
 use super::Consequence;
 use crate::admin::bans::check_count;
+use crate::admin::users::twins::{TwinFinder, Twins};
 use crate::admin::{Admin, AdminError, Call, ClusterTopicDenial, UserStatus, op};
 
 /// A name is looked up in every namespace, so a request has only its first ones checked.
@@ -49,21 +52,48 @@ impl Admin {
         Ok(found)
     }
 
-    /// A warning if a ban spares tenants, although a login reads its name as that of a tenant's user.
-    pub(in crate::admin) fn spared_user(&self, ban: &Ban) -> Option<UserWarning> {
+    /// Warns of the built-in users that these stored bans seem to name, and that can still log in.
+    pub(in crate::admin) fn missed_users(&self, bans: &[Ban]) -> Vec<UserWarning> {
+        let mut databases = Vec::new();
+        for record in self.store.authenticators() {
+            if user_source(&record).is_some() {
+                let owner = UserOwner::new(&record.key, "");
+                databases.push((TwinFinder::new(self, &owner, Twins::Included), owner));
+            }
+        }
+        let mut warnings = Vec::new();
+        for ban in bans {
+            let mut databases = databases.iter();
+            if let Some(text) = databases.find_map(|(finder, owner)| self.missed_user(ban, owner, finder)) {
+                let warning = UserWarning {
+                    text: text.to_owned(),
+                    users: 1,
+                    examples: vec![ban.subject.visible()],
+                };
+                warning.add_to(&mut warnings);
+            }
+        }
+        warnings
+    }
+
+    fn missed_user(&self, ban: &Ban, database: &UserOwner, finder: &TwinFinder<'_>) -> Option<&'static str> {
         let ClientSelector::Username(name) = &ban.subject else {
             return None;
         };
-        if !ban.spares_tenants {
-            return None;
+        let owner = database.in_namespace(&ban.namespace);
+        let key = self.claimed_user(&owner, name).unwrap_or_else(|| owner.user(name));
+        self.user_record(&key)?;
+        let can_log_in = |key: &UserKey| {
+            let user = self.local_user(&key.owner(), &key.user_id);
+            user.is_ok_and(|user| matches!(user.status, UserStatus::Active | UserStatus::Locked))
+        };
+        if ban.spares_tenants && can_log_in(&key) {
+            return Some("the ban leaves out tenants, so the tenant's user of this name can still log in.");
         }
-        let key = self.claimed_user_in(None, "", name)?;
-        let user = self.local_user(&key.owner(), &key.user_id).ok()?;
-        matches!(user.status, UserStatus::Active | UserStatus::Locked).then(|| UserWarning {
-            text: "the ban leaves out tenants, so the tenant's user of this name can still log in.".to_owned(),
-            users: 1,
-            examples: vec![ban.subject.visible()],
-        })
+        let mut twins = finder.others.iter().filter_map(|other| finder.twin_in(other, &key));
+        twins.any(|twin| can_log_in(&twin.key)).then_some(
+            "another authenticator has this user in another namespace or spelling, so it can still log in there. Disable it.",
+        )
     }
 
     /// A backend or a token can know any name, so this warning needs no confirmation.

@@ -53,14 +53,14 @@ impl Admin {
             check.verify_stored(&owner, claim);
             exceptions = check.finish();
         }
+        let mut active_bans = Vec::new();
         for ban in &claim.bans {
             self.require_also(call, op::ListBans)?;
             let subject = ban_subject(ban.kind(), &ban.value)?;
             let stored = self.store.ban(&call.namespace(&ban.namespace)?, &subject);
-            if let Some(exception) = stored.as_ref().and_then(|stored| self.spared_user(stored)) {
-                exception.add_to(&mut exceptions);
-            }
-            if !stored.is_some_and(|stored| stored.is_active(self.clock.now())) {
+            if let Some(active) = stored.filter(|stored| stored.is_active(self.clock.now())) {
+                active_bans.push(active);
+            } else {
                 let exception = UserWarning {
                     text: "the ban was lifted or has ended. Add it again with a new request ID.".to_owned(),
                     users: 1,
@@ -69,6 +69,7 @@ impl Admin {
                 exception.add_to(&mut exceptions);
             }
         }
+        exceptions.extend(self.missed_users(&active_bans));
         Ok(exceptions)
     }
 }
