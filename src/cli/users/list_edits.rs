@@ -40,7 +40,7 @@ pub(super) struct ListEdits {
     /// Put the added groups and rules before the others, so that they decide first
     #[arg(long, requires = "ordered_additions")]
     first: bool,
-    /// The added groups whose first place the operator has accepted.
+    /// The operator has agreed to put these added groups first.
     #[arg(skip)]
     first_groups: Vec<String>,
 }

@@ -71,7 +71,7 @@ impl<'a> Offers<'a> {
         }
     }
 
-    /// With `--yes`, for example, nothing is offered.
+    /// Turns the offers off if the operator has decided already, for example with `--yes`.
     pub(super) const fn unless(mut self, is_decided: bool) -> Self {
         self.is_asked &= !is_decided;
         self

@@ -62,7 +62,7 @@ impl TwinOffer {
         Self::of(session, owner, &[name.to_owned()], is_concerned)
     }
 
-    /// The offer for a file, whose users are not known yet.
+    /// Offers every database that can have twins, because an import does not know its users yet.
     pub(crate) fn of_database(session: &Session, owner: &UserOwner) -> Self {
         let call = session.form_call(op::UpdateUser, owner.clone());
         let ids = call.map(|call| session.admin().possible_twin_authenticators(&call));

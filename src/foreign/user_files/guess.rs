@@ -44,7 +44,7 @@ struct OpenColumn<'a> {
     values: ColumnValues<'a>,
 }
 
-/// Returns a guess for each of the first columns whose meaning is `None`.
+/// Guesses the meanings that `known` lacks. The result has one entry for each column.
 pub(super) fn guess(
     names: &[&str],
     known: &[Option<Meaning>],

@@ -4,7 +4,7 @@ use heck::ToSnakeCase as _;
 
 use super::columns::{HINTS, MAX_NAME_CHARS};
 
-/// Whose column it is.
+/// These words name the thing that a row describes, as in `Device ID`.
 pub(super) const SUBJECTS: &str = "\
     user account device client thing node gateway sensor meter member subscriber login logon mqtt dev benutzer konto \
     gerät geräte usuario usuário utilisateur compte dispositivo utente";
@@ -25,11 +25,11 @@ pub(super) const PASSWORDS: &str = "\
     wachtwoord hasło пароль 密码";
 /// These words also name things that are no secret.
 pub(super) const KEYS: &str = "token credential credentials psk key schlüssel clave";
-/// These words leave a secret a secret.
+/// These words can stand beside a word for a password, as in `Initial password`.
 pub(super) const OF_SECRETS: &str = "\
     value initial temporary temp plain clear text primary access auth authentication api app pre shared symmetric \
     sip mot";
-/// With one of these words, a column only describes a secret, or has another one.
+/// With one of these words, a column does not contain the current password, as in `Password reset`.
 pub(super) const ABOUT_SECRETS: &str = "\
     change reset force require must has old previous last confirm generate send public encrypted hashed md5 recovery \
     voicemail vm";
@@ -52,7 +52,7 @@ pub(super) const OF_EXPIRIES: &str = "date time at on utc timestamp valid gülti
 /// These words begin or end something if the values are dates.
 pub(super) const PERIODS: &str =
     "begin start starts from before beginn end ends ende fin to thru through after leave leaving exit stop";
-/// What has a state or an end that does not concern logins.
+/// With one of these words, a state or an end does not concern logins, as in `Warranty expires`.
 pub(super) const OTHER_THINGS: &str = "warranty garantie battery calibration firmware marital province never";
 /// Beside one of these columns, `State` is a part of an address.
 pub(super) const ADDRESSES: &str = "city zip postal street country";
@@ -92,7 +92,7 @@ fn is_among(word: &str, lists: &[&str]) -> bool {
     lists.iter().any(|list| list.split(' ').any(|known| known == word))
 }
 
-/// Splits a word that consists only of known words, and of at most `most` of them.
+/// Splits a word that consists only of known words, such as `deviceid`. It may have `most` parts.
 fn known_parts(word: &str, most: usize) -> Option<Vec<&str>> {
     if is_among(word, &PARTS) {
         return Some(vec![word]);
@@ -143,7 +143,7 @@ impl ColumnWords {
         self.0.last().is_some_and(|word| is_among(word, &[list]))
     }
 
-    /// Whether a word is in `list`, and each other word is in one of `beside` or says whose column it is.
+    /// Whether a word is in `list`, and each other word is in one of `beside` or in [`SUBJECTS`].
     pub(super) fn means(&self, list: &str, beside: &[&str]) -> bool {
         let is_known = |word: &String| is_among(word, &[list, SUBJECTS]) || is_among(word, beside);
         self.has(list) && self.0.iter().all(is_known)

@@ -106,11 +106,11 @@ impl<'a> TwinFinder<'a> {
     pub(in crate::admin) fn twin_in(&self, other: &OtherDatabase, user: &UserKey) -> Option<Twin> {
         let OtherDatabase { owner, source, .. } = other;
         let mut key = owner.in_namespace(user.owner().namespace()).user(&user.user_id);
+        // SCRAM stores names after SASLprep. If another user has the prepared name, the twin belongs to that user.
         if source.kind == UserKind::Scram
             && self.admin.user_record(&key).is_none()
             && let Ok(prepared) = saslprep(&user.user_id)
-            // A user with the prepared name has the better claim to this twin.
-&& self.admin.user_record(&user.owner().user(&prepared)).is_none()
+            && self.admin.user_record(&user.owner().user(&prepared)).is_none()
         {
             key.user_id = prepared.into_owned();
         }

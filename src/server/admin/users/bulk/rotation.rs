@@ -147,7 +147,7 @@ impl Admin {
     }
 }
 
-/// Also checks the twins of the users, whose rotation this node has applied.
+/// Returns the claim of a rotation that this node has applied, and checks the twins of its users.
 async fn claim_of_rotation(rotation: BatchRotation, users: &[(UserKey, Secret)], check: &mut UserCheck<'_>) -> Claim {
     let ends_old_passwords = rotation.overlap.is_zero();
     let mut claim = Claim {
