@@ -1,6 +1,8 @@
 //! Gives a node another date, by a small C library that is preloaded into the node.
 
-use std::path::Path;
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use anyhow::Result;
 use jiff::{SignedDuration, Timestamp};
@@ -19,7 +21,8 @@ const PRELOAD_VARIABLE: &str = if cfg!(target_os = "macos") {
 /// The library. It must exist whenever the node starts.
 #[derive(Debug)]
 pub struct ShiftedClock {
-    offset: SignedDuration,
+    offset_seconds: AtomicI64,
+    offset_file: File,
     _folder: TempDir,
 }
 
@@ -29,17 +32,28 @@ impl ShiftedClock {
         let folder = tempfile::tempdir()?;
         let library = folder.path().join("clock.so");
         shim::compile(SOURCE, &library)?;
-        let offset = time.as_second() - Timestamp::now().as_second();
+        let path = folder.path().join("offset");
         node.set_environment(PRELOAD_VARIABLE, &library);
-        node.set_environment("CLOCK_OFFSET", Path::new(&offset.to_string()));
-        Ok(Self {
-            offset: SignedDuration::from_secs(offset),
+        node.set_environment("CLOCK_OFFSET_FILE", &path);
+        let clock = Self {
+            offset_seconds: AtomicI64::new(0),
+            offset_file: File::create(path)?,
             _folder: folder,
-        })
+        };
+        clock.move_to(SignedDuration::from_secs(
+            time.as_second() - Timestamp::now().as_second(),
+        ))?;
+        Ok(clock)
+    }
+
+    /// Puts the clock this far ahead of the real one, also while the node runs.
+    pub fn move_to(&self, offset: SignedDuration) -> Result<()> {
+        self.offset_seconds.store(offset.as_secs(), Ordering::Relaxed);
+        Ok(self.offset_file.write_all_at(&offset.as_secs().to_ne_bytes(), 0)?)
     }
 
     /// The time that the node has now.
     pub fn now(&self) -> Timestamp {
-        Timestamp::now() + self.offset
+        Timestamp::now() + SignedDuration::from_secs(self.offset_seconds.load(Ordering::Relaxed))
     }
 }

@@ -1,23 +1,35 @@
-/* Preloaded into a node: its wall clock is CLOCK_OFFSET seconds ahead. A negative number turns it back. */
+/* Preloaded into a node: its wall clock is ahead by the seconds in the file CLOCK_OFFSET_FILE, a signed number of 64 bits.
+ * The file is mapped, so a test can change it while the node runs. */
 
 #define _GNU_SOURCE
+#include <fcntl.h>
+#include <stdint.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
-static long offset_seconds;
+/* Other constructors can read the clock first. */
+static const int64_t no_offset = 0;
+static const volatile int64_t *offset_seconds = &no_offset;
 
-__attribute__((constructor)) static void read_offset(void) {
-    const char *text = getenv("CLOCK_OFFSET");
-    offset_seconds = text ? atol(text) : 0;
+__attribute__((constructor)) static void map_offset(void) {
+    const char *path = getenv("CLOCK_OFFSET_FILE");
+    int file = path ? open(path, O_RDONLY) : -1;
+    void *mapped = mmap(NULL, sizeof(int64_t), PROT_READ, MAP_SHARED, file, 0);
+    if (mapped == MAP_FAILED) {
+        abort();
+    }
+    close(file);
+    offset_seconds = mapped;
 }
 
 #ifdef __APPLE__
 static int shifted_time(clockid_t clock, struct timespec *time) {
     int result = clock_gettime(clock, time);
     if (result == 0 && clock == CLOCK_REALTIME) {
-        time->tv_sec += offset_seconds;
+        time->tv_sec += *offset_seconds;
     }
     return result;
 }
@@ -28,7 +40,7 @@ __attribute__((used, section("__DATA,__interpose"))) static const void *replacem
 int clock_gettime(clockid_t clock, struct timespec *time) {
     int result = (int)syscall(SYS_clock_gettime, clock, time);
     if (result == 0 && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE)) {
-        time->tv_sec += offset_seconds;
+        time->tv_sec += *offset_seconds;
     }
     return result;
 }

@@ -100,3 +100,4 @@ mod tokens;
 mod traces;
 mod user_status;
 mod users;
+mod years;

@@ -1,0 +1,3 @@
+//! Nodes that have run for a long time: with new keys, full tables, wrong clocks and expired certificates.
+
+mod fixture;
