@@ -8,7 +8,7 @@ use arc_swap::ArcSwapOption;
 use futures_util::future::join_all;
 use portcullis_model::auth::{BoxFuture, ClusterKey};
 use portcullis_store::{ClusterKeys, OpenKeys, WrappedKeys, WriteOptions, command};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, RwLock};
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
@@ -21,8 +21,9 @@ use super::request::{PrepareRootKey, ReadRootKey};
 use super::root_keys::RootKeys;
 
 const DATA_KEY_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3600);
-/// Old keys stay for writes that a lagging node has encrypted, and for restored users.
-const KEPT_DATA_KEYS: usize = 64;
+/// Old keys stay for writes that a lagging node has encrypted, for restored users, and to recognise the weaker hash of a user
+/// in an import. With a rotation each month, this lasts for 40 years.
+const KEPT_DATA_KEYS: usize = 500;
 /// A node may have to run two commands.
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(25);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -35,6 +36,8 @@ const COMMAND_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// The root keys of this node, and what has last gone wrong with them.
 pub(super) struct KeyState {
     roots: Mutex<RootKeys>,
+    /// The leader holds this lock for writing while records get another data key, and for reading while a command relies on their key.
+    pub(super) ciphertexts: RwLock<()>,
     /// The path of `root.key`, which reports need while `roots` is locked.
     pub(super) root_file: PathBuf,
     /// Why the key ring was not opened or updated.
@@ -48,6 +51,7 @@ impl KeyState {
         Self {
             root_file: roots.file.clone(),
             roots: Mutex::new(roots),
+            ciphertexts: RwLock::default(),
             ring_error: ArcSwapOption::empty(),
             source_error: ArcSwapOption::empty(),
         }

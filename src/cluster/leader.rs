@@ -10,6 +10,7 @@ use portcullis_model::auth::encoding::EncodingError;
 use portcullis_store::{Command, Envelope, FirstAttempt, NEWEST_VERSION, Outcome, WriteResponse, command};
 
 use super::bulk_writes::is_bulk;
+use super::ciphertexts::CiphertextUse;
 use super::error::ClusterError;
 use super::forward::not_encoded;
 use super::handle::Inner;
@@ -98,14 +99,15 @@ impl Inner {
         let Envelope { command, .. } = Envelope::decode(&envelope).map_err(invalid_data)?;
         self.check_disk_space(&command)?;
         self.check_cluster_version(&command)?;
+        let usage = CiphertextUse::of(&command);
         if !is_bulk(&command, envelope.len()) {
-            return Ok(self.raft.commit(envelope, timeout).await?);
+            return self.commit_in_order(usage, envelope, timeout).await;
         }
 
         // A node of an earlier release leaves no time to wait.
         let patience = timeout.saturating_sub(self.settings.write_timeout());
         let admission = Box::pin(self.admit_bulk_write(envelope.len(), patience)).await;
-        let committed = self.raft.commit(envelope, timeout - patience).await?;
+        let committed = self.commit_in_order(usage, envelope, timeout - patience).await?;
         admission.committed(committed.revision);
         Ok(committed)
     }

@@ -10,6 +10,7 @@ mod broadcast;
 mod bulk_writes;
 mod caller;
 mod centre_line;
+mod ciphertexts;
 mod disk_space;
 mod error;
 mod forward;

@@ -97,10 +97,16 @@ impl OpenKeys {
 
     /// Like [`Self::encrypt`], without the detour through base64.
     pub(super) fn encrypt_password(&self, place: &[u8], hash: &PasswordRecord) -> Option<PasswordRecord> {
-        let newest = self.data_keys.first()?;
-        let id = newest.prefix.strip_prefix(SEALED_PREFIX)?;
-        let sealed = newest.cipher.encrypt(place, hash.expose().as_bytes())?;
-        Some(PasswordRecord::from_packed([id.as_bytes(), &sealed].concat().into()))
+        self.encrypt_with_each(place, hash.expose()).next()
+    }
+
+    /// Encrypts a password hash with each data key, the newest first.
+    pub(super) fn encrypt_with_each(&self, place: &[u8], hash: &str) -> impl Iterator<Item = PasswordRecord> {
+        self.data_keys.iter().map_while(move |key| {
+            let id = key.prefix.strip_prefix(SEALED_PREFIX)?;
+            let sealed = key.cipher.encrypt(place, hash.as_bytes())?;
+            Some(PasswordRecord::from_packed([id.as_bytes(), &sealed].concat().into()))
+        })
     }
 
     pub(super) fn decrypt(&self, place: &[u8], text: &str) -> Option<String> {

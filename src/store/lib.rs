@@ -13,6 +13,7 @@ mod data_dir;
 mod database;
 pub mod disk;
 mod entry;
+mod equal_hashes;
 mod error;
 pub mod format_0;
 mod group_index;

@@ -5,13 +5,13 @@
 use std::fmt;
 use std::sync::Arc;
 
-use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, PasswordRecord, UserKey, UserRecord};
+use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, PasswordRecord, UserRecord};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use zeroize::{Zeroize as _, Zeroizing};
 
 use super::cipher::{OpenKeys, WrappedKeys};
-use super::command::{Command, RewrittenRecord, user_place, was_upgraded_from};
+use super::command::{Command, RewrittenRecord, user_place};
 use super::error::StoreError;
 use super::handle::Store;
 use super::history::{Version, VersionContent};
@@ -56,13 +56,6 @@ impl Store {
             decoded.decrypt(&place, value.into_text());
         }
         command
-    }
-
-    /// Whether a login has replaced this hash by the user's present one.
-    pub fn has_upgraded(&self, name: &UserKey, user: &UserRecord, hash: &PasswordRecord) -> bool {
-        let place = key::user(&name.chain, &name.authenticator, &name.user_id);
-        let encrypted = self.open_keys().and_then(|keys| keys.encrypt(&place, hash.expose()));
-        encrypted.is_some_and(|text| was_upgraded_from(user, &PasswordRecord::new(text)))
     }
 
     /// Decrypts the users and authenticators that a command has returned.
@@ -162,11 +155,11 @@ impl Drop for SecretText {
 /// A secret inside a command or a record.
 pub(super) struct SecretField<'a> {
     /// The key of the record. The ciphertext is bound to it.
-    place: Vec<u8>,
-    value: SecretValue<'a>,
+    pub(super) place: Vec<u8>,
+    pub(super) value: SecretValue<'a>,
 }
 
-enum SecretValue<'a> {
+pub(super) enum SecretValue<'a> {
     Password(&'a mut PasswordRecord),
     Text(&'a mut String),
 }

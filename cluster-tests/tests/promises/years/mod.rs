@@ -1,3 +1,4 @@
 //! Nodes that have run for a long time: with new keys, full tables, wrong clocks and expired certificates.
 
+mod data_keys;
 mod fixture;
