@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use portcullis_client::pb::peer::v1::{JoinRequest, JoinResponse};
-use portcullis_model::auth::Feature;
+use portcullis_model::auth::{Clock as _, Feature};
 use portcullis_store::{Actor, WriteOptions, check_version, command};
 use tonic::Status;
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use portcullis_model::auth::{BoxFuture, Timestamp};
+use portcullis_model::auth::{BoxFuture, Clock as _, Timestamp};
 
 use super::error::ClusterError;
 use super::handle::Cluster;

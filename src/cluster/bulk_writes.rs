@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use portcullis_model::auth::Clock as _;
 use portcullis_store::Command;
 use portcullis_store::command::UserEdit;
 use tokio::time::{Instant, timeout};

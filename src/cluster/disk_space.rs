@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use portcullis_client::pb::v1::NodeRole;
+use portcullis_model::auth::Clock as _;
 use portcullis_store::Command;
 use portcullis_store::disk::DiskState;
 

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use portcullis_client::pb::peer::v1::ReadIndex;
 use portcullis_client::pb::peer::v1::leader_request::Request;
 use portcullis_client::pb::peer::v1::leader_response::Response;
-use portcullis_model::auth::BoxFuture;
 use portcullis_model::auth::encoding::EncodingError;
+use portcullis_model::auth::{BoxFuture, Clock as _, Feature};
 use portcullis_store::{Actor, Command, Envelope, Outcome, WriteOptions, WriteResponse};
 use tokio::time::{Instant, MissedTickBehavior};
 
@@ -83,10 +83,15 @@ impl Inner {
         }
         Envelope {
             at: self.clock.now(),
+            has_doubtful_time: self.doubts_time(),
             required_role: command.required_role(&options),
             options,
             command,
         }
+    }
+
+    pub(super) fn doubts_time(&self) -> bool {
+        self.store.has(Feature::WrongClocks) && self.clock.is_doubtful()
     }
 
     /// Runs a request on the leader, and tries again while the cluster elects one.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use portcullis_client::pb::peer::v1::ReportRequest;
+use portcullis_model::auth::Clock as _;
 
 use super::handle::Cluster;
 use super::reports::NodeStatus;

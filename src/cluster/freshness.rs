@@ -7,7 +7,7 @@ use std::time::Duration;
 use portcullis_client::pb::peer::v1::leader_request::Request;
 use portcullis_client::pb::peer::v1::leader_response::Response;
 use portcullis_client::pb::peer::v1::{LeaderFreshness, ReadFreshness};
-use portcullis_model::auth::Feature;
+use portcullis_model::auth::{Clock as _, Feature};
 use tokio::sync::mpsc;
 
 use super::background::ticks_every;

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use portcullis_client::pb::v1::NodeRole;
-use portcullis_model::auth::{Clock, Instant};
+use portcullis_model::auth::{Clock as _, Instant};
 use portcullis_model::tasks::supervise;
 use portcullis_store::Store;
 use tokio::sync::mpsc;
@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use super::broadcast::NodeServices;
 use super::bulk_writes::BulkWrites;
 use super::caller::LastRefusal;
+use super::clock::NodeClock;
 use super::error::ClusterError;
 use super::join::INTRODUCED_FILE;
 use super::join_secrets::JoinSecrets;
@@ -64,7 +65,7 @@ pub(super) struct Inner {
     pub(super) raft: raft::Handle,
     pub(super) store: Store,
     pub(super) peers: Peers,
-    pub(super) clock: Arc<dyn Clock>,
+    pub(super) clock: Arc<NodeClock>,
     pub(super) services: Arc<dyn NodeServices>,
     /// The threads of consensus serve the other nodes. Requests that can block run here instead.
     pub(super) api_runtime: tokio::runtime::Handle,
@@ -111,7 +112,7 @@ impl Cluster {
         addresses: NodeAddresses,
         raft: raft::Handle,
         peers: Peers,
-        clock: Arc<dyn Clock>,
+        clock: Arc<NodeClock>,
         services: Arc<dyn NodeServices>,
     ) -> Self {
         let identity = raft.journal().identity();
@@ -139,7 +140,7 @@ impl Cluster {
             bulk_writes: BulkWrites::default(),
             waiting_writes: WaitingWrites::default(),
             voter_change: tokio::sync::Mutex::default(),
-            last_refusal: LastRefusal::new(Arc::clone(&clock)),
+            last_refusal: LastRefusal::new(clock.clone()),
             api_runtime: tokio::runtime::Handle::current(),
             raft,
             store,

@@ -4,6 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use portcullis_model::auth::Clock as _;
 
 use super::background::ticks_every;
 use super::handle::Inner;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use futures_util::future::join_all;
-use portcullis_model::auth::{BoxFuture, ClusterKey};
+use portcullis_model::auth::{BoxFuture, Clock as _, ClusterKey};
 use portcullis_store::{ClusterKeys, OpenKeys, WrappedKeys, WriteOptions, command};
 use tokio::sync::{Mutex, RwLock};
 use tokio::task::spawn_blocking;

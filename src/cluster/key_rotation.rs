@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use portcullis_model::auth::{KeyRing as _, Timestamp};
+use portcullis_model::auth::{Clock as _, KeyRing as _, Timestamp};
 use portcullis_store::{WriteOptions, command};
 
 use super::background::ticks_every;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use portcullis_client::pb::peer::v1::MembershipChange;
 use portcullis_client::pb::peer::v1::leader_request::Request;
 use portcullis_client::pb::peer::v1::leader_response::Response;
+use portcullis_model::auth::Clock as _;
 use portcullis_model::auth::encoding::EncodingError;
 use portcullis_store::{Command, Envelope, FirstAttempt, NEWEST_VERSION, Outcome, WriteResponse, command};
 
@@ -94,11 +95,23 @@ impl Inner {
         })
     }
 
-    async fn commit(&self, envelope: Bytes, timeout: Duration) -> Result<CommittedProposal, ClusterError> {
+    /// Returns the command of an envelope that may enter the log.
+    fn check_envelope(&self, encoded: &mut Bytes) -> Result<Command, ClusterError> {
         // A command that cannot be decoded must not get into the log, because it would stop every node that applies it.
-        let Envelope { command, .. } = Envelope::decode(&envelope).map_err(invalid_data)?;
-        self.check_disk_space(&command)?;
-        self.check_cluster_version(&command)?;
+        let mut envelope = Envelope::decode(encoded).map_err(invalid_data)?;
+        self.check_disk_space(&envelope.command)?;
+        self.check_cluster_version(&envelope.command)?;
+        // The sender can have a wrong clock without knowing it. A refusal would keep operators from closing access.
+        if self.clock.contradicts(envelope.at) {
+            envelope.at = self.clock.now();
+            envelope.has_doubtful_time = self.doubts_time();
+            *encoded = self.encode(&envelope)?;
+        }
+        Ok(envelope.command)
+    }
+
+    async fn commit(&self, mut envelope: Bytes, timeout: Duration) -> Result<CommittedProposal, ClusterError> {
+        let command = self.check_envelope(&mut envelope)?;
         let usage = CiphertextUse::of(&command);
         if !is_bulk(&command, envelope.len()) {
             return self.commit_in_order(usage, envelope, timeout).await;

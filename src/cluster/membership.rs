@@ -9,7 +9,7 @@ use portcullis_client::pb::peer::v1::leader_response::Response;
 use portcullis_client::pb::peer::v1::membership_change::Change;
 use portcullis_client::pb::peer::v1::{MembershipChange, RemoveNode, node_request, node_response};
 use portcullis_client::pb::v1::NodeRole;
-use portcullis_model::auth::{BoxFuture, Feature};
+use portcullis_model::auth::{BoxFuture, Clock as _, Feature};
 use portcullis_store::{Actor, WriteOptions, command};
 
 use super::background::ticks_every;

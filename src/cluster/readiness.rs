@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
-use portcullis_model::auth::{BoxFuture, Instant, KeyRing as _};
+use portcullis_model::auth::{BoxFuture, Clock as _, Instant, KeyRing as _};
 use tokio::sync::{SetOnce, watch};
 
 use super::background::ticks_every;

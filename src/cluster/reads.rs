@@ -7,7 +7,7 @@ use std::time::Duration;
 use portcullis_client::pb::peer::v1::ReadIndex;
 use portcullis_client::pb::peer::v1::leader_request::Request;
 use portcullis_client::pb::peer::v1::leader_response::Response;
-use portcullis_model::auth::{BoxFuture, Reason};
+use portcullis_model::auth::{BoxFuture, Clock as _, Reason};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::error::{ClusterError, ReadError};

@@ -8,7 +8,9 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use portcullis_client::pb::peer::v1::{FailedTask, NodeReport, ReportRequest};
 use portcullis_client::pb::v1::{NodeRole, SnapshotTransfer};
-use portcullis_model::auth::{AuthenticatorReport, BoxFuture, Instant, LoginActivity, Timestamp, TopicDenial};
+use portcullis_model::auth::{
+    AuthenticatorReport, BoxFuture, Clock as _, Instant, LoginActivity, Timestamp, TopicDenial,
+};
 use portcullis_model::tasks;
 use portcullis_model::tasks::TaskFailure;
 use portcullis_store::NEWEST_VERSION;
@@ -47,7 +49,7 @@ pub struct NodeStatus {
     pub age: Option<Duration>,
     /// A text that says how long the node has been silent; empty if it is not.
     pub error: String,
-    /// How far its clock is ahead of this node's; negative: behind. Includes the time that the report took.
+    /// How far the clock of its machine is ahead of this node's time; negative: behind. Includes the time that the report took.
     pub clock_offset_ms: Option<i64>,
 }
 
@@ -255,6 +257,7 @@ pub(super) async fn keep_reporting(inner: Weak<Inner>) {
     loop {
         ticks.tick().await;
         let Some(inner) = inner.upgrade() else { return };
+        inner.compare_clocks();
         let others = inner.other_members();
         inner.links.retain(|id| others.iter().any(|node| node.id == id));
         deliveries.retain(|_, delivery| !delivery.is_finished());
@@ -305,7 +308,15 @@ impl Inner {
         for (authenticator, since) in authenticators.iter_mut().zip(sent.counted_since_ms) {
             authenticator.metrics.counted_since = Some(Timestamp(since));
         }
+        if self.raft.is_voter(sender) {
+            self.clock.record(sender, Timestamp(report.clock_ms));
+            self.compare_clocks();
+        }
         self.reports.record(report, authenticators, self.clock.instant());
+    }
+
+    fn compare_clocks(&self) {
+        self.clock.compare(self.node_id, &self.raft.status().membership.voters);
     }
 
     pub(super) fn report_request(&self) -> ReportRequest {
@@ -333,6 +344,7 @@ impl Inner {
         let applied = self.store.applied();
         let not_ready = self.not_ready_reason();
         let activity = self.services.activity();
+        let machine_time = self.clock.machine_time();
         let round_trips = self.links.round_trips().into_iter();
         NodeReport {
             id: self.node_id,
@@ -349,7 +361,8 @@ impl Inner {
             staleness_ms: self.freshness().staleness.map(millis),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             uptime_ms: millis(self.clock.instant().since(self.started)),
-            clock_ms: self.clock.now().0,
+            clock_ms: machine_time.0,
+            clock_correction_ms: self.clock.correction_ms(machine_time),
             state_hash: applied.state_hash,
             users: self.store.user_count(),
             hashing: Some(self.services.hashing()),

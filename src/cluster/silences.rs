@@ -8,7 +8,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use portcullis_model::auth::{ClusterSettings, Instant};
+use portcullis_model::auth::{Clock as _, ClusterSettings, Instant};
 use portcullis_store::{VersionContent, VersionedObject, WriteOptions, command};
 use serde::{Deserialize, Serialize};
 

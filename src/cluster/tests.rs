@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_client::pb::peer::v1::{Caller, ReportRequest};
-use portcullis_model::auth::{AuthenticatorKey, Reason, SystemClock};
+use portcullis_model::auth::{AuthenticatorKey, Clock as _, Reason, SystemClock};
 use portcullis_store::disk::Disk;
 use portcullis_store::journal::Journal;
 use portcullis_store::{Command, Outcome, Reply, Role, SettingsChange, Store, WriteOptions, command};
@@ -72,7 +72,7 @@ impl TestNode {
             api: format!("api-of-{id}"),
             http: String::new(),
         };
-        let clock = Arc::new(SystemClock);
+        let clock = Arc::new(crate::NodeClock::new(Arc::new(SystemClock)));
         let services = Arc::new(NoServices);
         let secrets = super::JoinSecrets::read(&settings, false).unwrap();
         let roots = super::RootKeys::open(&Default::default(), dir.path(), raft.store().clone()).unwrap();

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use portcullis_client::pb::v1::NodeRole;
+use portcullis_model::auth::Clock as _;
 
 use super::background::ticks_every;
 use super::handle::Inner;

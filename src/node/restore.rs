@@ -221,6 +221,7 @@ async fn found_cluster(settings: &Settings, store: Store, old_cluster: String) -
         at: SystemClock.now(),
         options: WriteOptions::system(),
         command: command::RecordRestore(old_cluster).into(),
+        has_doubtful_time: false,
         required_role: None,
     };
     let cluster_id =

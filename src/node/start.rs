@@ -8,9 +8,9 @@ use portcullis_backends::{Context, CredentialCache, GuessLimiter, Reconciler};
 use portcullis_client::pb::peer::v1::Caller;
 use portcullis_cluster::net::{Connections, PeerTls};
 use portcullis_cluster::wire::Peers;
-use portcullis_cluster::{Cluster, JoinSecrets, NodeAddresses, NodeSecrets, RootKeys, raft};
+use portcullis_cluster::{Cluster, JoinSecrets, NodeAddresses, NodeClock, NodeSecrets, RootKeys, raft};
 use portcullis_hash::Hasher;
-use portcullis_model::auth::{Clock, SystemClock};
+use portcullis_model::auth::SystemClock;
 use portcullis_server::adapters::NatsCallout;
 use portcullis_server::admin::{Admin, AdminParts, FirstAdmin, RehashQueue, rehash_queue};
 use portcullis_server::api;
@@ -46,7 +46,7 @@ impl Node {
             listeners: &listeners,
             journal: &journal,
             store: &store,
-            clock: Arc::new(SystemClock),
+            clock: Arc::new(NodeClock::new(Arc::new(SystemClock))),
             hasher: Hasher::new(&settings.hash),
         };
         settings.backends.restrict_connections(listeners.addresses());
@@ -120,7 +120,7 @@ struct PartsBuilder<'a> {
     listeners: &'a Listeners,
     journal: &'a Journal,
     store: &'a Store,
-    clock: Arc<dyn Clock>,
+    clock: Arc<NodeClock>,
     hasher: Hasher,
 }
 

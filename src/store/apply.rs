@@ -93,7 +93,9 @@ fn apply_or_refuse(tx: &mut Transaction<'_>, envelope: &Envelope) -> Result<Repl
 
 fn check_and_apply(tx: &mut Transaction<'_>, envelope: &Envelope) -> Result<Reply, ApplyError> {
     check_author(tx, envelope.required_role)?;
-    drop_expired(tx)?;
+    if tx.deletes_expired {
+        drop_expired(tx)?;
+    }
     let reply = envelope.command.apply(tx)?;
     check_own_write(tx, &envelope.command)?;
     Ok(reply)

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use portcullis_model::auth::encoding::EncodingError;
-use portcullis_model::auth::{Timestamp, encoding};
+use portcullis_model::auth::{Since, Timestamp, encoding, is_unset};
 use serde::{Deserialize, Serialize};
 
 use super::actor::Actor;
@@ -57,6 +57,9 @@ pub struct Envelope {
     pub command: Command,
     /// The role that the author must still have when the command is applied.
     pub required_role: Option<Role>,
+    /// The time can be wrong, so apply deletes nothing that has merely expired.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<5>")]
+    pub has_doubtful_time: bool,
 }
 
 impl Envelope {

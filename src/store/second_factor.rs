@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use portcullis_model::auth::Timestamp;
+use portcullis_model::auth::{Feature, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::handle::Store;
@@ -40,7 +40,12 @@ impl SecondFactorRecord {
     /// The field of the refusal that every code gets during a pause.
     pub const PAUSED: &str = "attempts";
 
-    pub fn is_paused(&self, at: Timestamp) -> bool {
+    pub fn is_paused(&self, at: Timestamp, cluster_version: u32) -> bool {
+        // Every code is wrong by a wrong clock, which would then pause the account until that date.
+        let is_of_wrong_clock = self.paused_until > at.plus(2 * LONGEST_PAUSE);
+        if is_of_wrong_clock && Feature::WrongClocks.is_in(cluster_version) {
+            return false;
+        }
         at < self.paused_until
     }
 

@@ -115,6 +115,7 @@ fn command_entry(index: u64, at: u64, options: WriteOptions, command: Command) -
         at: Timestamp(at),
         options,
         command,
+        has_doubtful_time: false,
         required_role: None,
     };
     entry(index, Payload::Command(envelope))

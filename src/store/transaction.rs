@@ -36,6 +36,8 @@ pub(super) struct Transaction<'a> {
     pub index: u64,
     /// When the command was proposed.
     pub at: Timestamp,
+    /// The time is certain enough to delete what has expired.
+    pub deletes_expired: bool,
     pub options: &'a WriteOptions,
     /// The revision that the options expect, or the running step of a configuration.
     pub if_revision: Option<u64>,
@@ -60,6 +62,7 @@ impl<'a> Transaction<'a> {
             version: 1,
             index,
             at: envelope.at,
+            deletes_expired: !envelope.has_doubtful_time,
             options: &envelope.options,
             if_revision: envelope.options.if_revision,
             view,

@@ -88,7 +88,17 @@ impl EventLog {
 }
 
 impl GuessLimiter {
-    pub fn read(&self, mut next: GuessCursor, limits: PageLimits<'_>) -> GuessCopies {
+    pub fn read(&self, next: GuessCursor, limits: PageLimits<'_>) -> GuessCopies {
+        let mut copies = self.read_in_steady_time(next, limits);
+        let shift = self.clock.to_wall_time();
+        let new_events = copies.events.iter_mut().map(|relayed| &mut relayed.entry.event);
+        for event in copies.state.iter_mut().chain(new_events) {
+            *event = shift.event(*event);
+        }
+        copies
+    }
+
+    fn read_in_steady_time(&self, mut next: GuessCursor, limits: PageLimits<'_>) -> GuessCopies {
         let log = self.log.lock();
         let is_copying = next.part < PARTS;
         // A copy in progress goes on in any case. Otherwise a flood could keep it from ever reaching its last part.
@@ -143,15 +153,18 @@ impl GuessLimiter {
     /// Adds the state of another node.
     pub fn merge(&self, events: Vec<GuessEvent>) {
         let now = self.clock.now();
+        let shift = self.clock.to_steady_time();
         for event in events {
-            self.apply(event, now);
+            self.apply(shift.event(event), now);
         }
     }
 
     /// Adds the new events of other nodes, and offers them to third ones.
     pub fn merge_events(&self, events: Vec<Relayed<NumberedEvent>>) {
         let now = self.clock.now();
-        for relayed in events {
+        let shift = self.clock.to_steady_time();
+        for mut relayed in events {
+            relayed.entry.event = shift.event(relayed.entry.event);
             let is_first = self.log.lock().note_arrival(&relayed);
             if is_first && self.apply(relayed.entry.event, now) {
                 self.log.lock().push(relayed);

@@ -15,6 +15,7 @@ use super::budgets::{Budgets, NameLock};
 use super::claims::repeat_tag;
 use super::copies::EventLog;
 use super::known::KnownClients;
+use super::steady_clock::SteadyClock;
 use super::tables::Shards;
 use super::tags::{NO_ADDRESS, Tags};
 
@@ -43,7 +44,7 @@ pub struct GuessLimiter {
     pub(super) log: Mutex<EventLog>,
     /// A random number that identifies this start of the node, and is never 0.
     pub(super) run: u64,
-    pub(super) clock: Arc<dyn Clock>,
+    pub(super) clock: SteadyClock,
     pub(super) guesses: AtomicU64,
     keys: Arc<dyn KeyRing>,
     tags: OnceLock<Tags>,
@@ -61,7 +62,7 @@ impl GuessLimiter {
             run,
             guesses: AtomicU64::new(0),
             tags: OnceLock::new(),
-            clock,
+            clock: SteadyClock::new(clock),
             keys,
         }
     }
@@ -74,7 +75,12 @@ impl GuessLimiter {
             UserPresence::Remote => GuessTarget::BackendUser,
         };
         let name = self.name_tag(name, presence);
-        self.budgets(name).lock_of(name, target, limits, self.clock.now())
+        self.in_wall_time(self.budgets(name).lock_of(name, target, limits, self.clock.now()))
+    }
+
+    fn in_wall_time(&self, mut lock: NameLock) -> NameLock {
+        lock.until = lock.until.map(|end| self.clock.to_wall_time().time(end));
+        lock
     }
 
     /// Combines all locks of the name with this tag. An unlock lifts all of them.
@@ -87,7 +93,7 @@ impl GuessLimiter {
             GuessTarget::NoUser,
         ];
         let locks = targets.map(|target| budgets.lock_of(name, target, limits, self.clock.now()));
-        locks.into_iter().fold(NameLock::default(), NameLock::and)
+        self.in_wall_time(locks.into_iter().fold(NameLock::default(), NameLock::and))
     }
 
     /// Identifies a name between nodes.
@@ -128,7 +134,13 @@ impl GuessLimiter {
 
     /// The addresses that have been over their limit lately, in ascending order.
     pub fn limited_addresses(&self, limits: GuessLimit) -> Vec<LimitedAddress> {
-        self.addresses.lock().limited(limits.address, self.clock.now())
+        let mut limited = self.addresses.lock().limited(limits.address, self.clock.now());
+        let shift = self.clock.to_wall_time();
+        for address in &mut limited {
+            address.last_limited_at = shift.time(address.last_limited_at);
+            address.until = address.until.map(|end| shift.time(end));
+        }
+        limited
     }
 
     pub fn counts(&self, limits: GuessLimit) -> GuessCounts {

@@ -19,6 +19,7 @@ mod copies;
 mod known;
 mod limiter;
 mod reservation;
+mod steady_clock;
 mod tables;
 mod tags;
 #[cfg(test)]

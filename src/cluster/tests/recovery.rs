@@ -190,11 +190,8 @@ async fn keys_that_a_wrong_clock_has_dated_in_the_future_are_replaced() {
             .inner
             .envelope(WriteOptions::system(), store.encrypt(rotate).unwrap())
     };
-    cluster
-        .inner
-        .propose(raft::encode(&envelope).unwrap(), PATIENCE)
-        .await
-        .unwrap();
+    let encoded = cluster.inner.encode(&envelope).unwrap();
+    cluster.inner.raft.commit(encoded, PATIENCE).await.unwrap();
     let ring = store.wrapped_keys().unwrap();
     let ring = WrappedKeys {
         version: ring.version + 1,
@@ -207,4 +204,15 @@ async fn keys_that_a_wrong_clock_has_dated_in_the_future_are_replaced() {
         newest() == before + 2 && store.wrapped_keys().unwrap().rotated_at < next_year
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_leader_replaces_the_time_of_a_sender_with_a_wrong_clock() {
+    let nodes = formed(1).await;
+    let inner = &nodes[0].cluster.inner;
+    let mut envelope = inner.envelope(WriteOptions::system(), command::RewriteRecords(Vec::new()).into());
+    envelope.at = envelope.at.plus(Duration::from_secs(9 * 3600));
+    let outcome = inner.propose(inner.encode(&envelope).unwrap(), PATIENCE).await.unwrap();
+    let logged = inner.raft.envelope_at(outcome.revision).await.unwrap();
+    assert!(Envelope::decode(&logged).unwrap().at <= inner.clock.now());
 }

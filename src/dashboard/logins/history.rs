@@ -75,7 +75,10 @@ pub(crate) struct Series {
 impl Series {
     /// The first sample of a node, and one after a reset, only set the baseline.
     fn record(&mut self, now: Timestamp, node: u64, sample: Sample) {
-        self.since.get_or_insert(now);
+        self.since = Some(self.since.unwrap_or(now).min(now));
+        // A bucket from a clock that was ahead would take all logins until that time.
+        let present = self.buckets.partition_point(|bucket| bucket.at.0 <= now.0 + BUCKET_MS);
+        self.buckets.truncate(present);
         let samples = self.nodes.entry(node).or_default();
         let at = Timestamp(now.0 / BUCKET_MS * BUCKET_MS);
         match samples.back() {
@@ -222,6 +225,20 @@ pub(crate) async fn sample(app: Arc<AppState>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn logins_count_again_when_a_fast_clock_has_returned() {
+        let mut series = Series::default();
+        for (allowed, at) in (0..).zip([900_000_000, 900_001_000, 1000, 2000]) {
+            let sample = Sample {
+                at: Timestamp(at),
+                counts: [allowed, 0, 0, 0],
+                reasons: Vec::new(),
+            };
+            series.record(sample.at, 1, sample);
+        }
+        assert_eq!(series.between(0, BUCKET_MS).counts, [1, 0, 0, 0]);
+    }
 
     #[test]
     fn first_samples_and_resets_are_not_logins() {

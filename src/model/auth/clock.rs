@@ -48,6 +48,10 @@ pub trait Clock: Send + Sync {
     fn since_epoch(&self) -> Duration {
         Duration::from_millis(self.now().0)
     }
+    /// Whether the wall time can be wrong. What has expired by such a time does not apply, but must not be deleted yet.
+    fn is_doubtful(&self) -> bool {
+        false
+    }
 }
 
 /// The clocks of the machine.

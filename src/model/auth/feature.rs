@@ -83,6 +83,8 @@ pub enum Feature {
 
     /// One write changes users together with their twins.
     Twins,
+    /// A command says if its time is doubtful, and apply replaces stored times that lie in the future.
+    WrongClocks,
 }
 
 impl Feature {
@@ -130,7 +132,7 @@ impl Feature {
             | Self::EmqxSources
             | Self::OutageAdmission
             | Self::Sites => 4,
-            Self::Twins => 5,
+            Self::Twins | Self::WrongClocks => 5,
         }
     }
 

@@ -271,11 +271,11 @@ impl Admin {
         let mut ticks = tokio::time::interval(EXPIRY_INTERVAL);
         loop {
             ticks.tick().await;
-            if !self.cluster.is_leader() || !self.store.has_bans() {
+            let now = self.clock.now();
+            if !self.cluster.is_leader() || !self.store.has_bans() || self.clock.is_doubtful() {
                 continue;
             }
             let store = self.store.clone();
-            let now = self.clock.now();
             let expired = spawn_blocking(move || {
                 let mut expired = Vec::new();
                 store.visit_bans(None, "", |_, ban| {

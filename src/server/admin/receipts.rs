@@ -142,7 +142,10 @@ impl Admin {
         let end = self.end_of_change(receipt.revision);
         let now = self.clock.now();
         for node in self.cluster.nodes() {
-            let ahead = node.clock_offset_ms.and_then(|millis| u64::try_from(millis).ok());
+            let correction = node.report.as_ref().map_or(0, |report| report.clock_correction_ms);
+            let ahead = node
+                .clock_offset_ms
+                .and_then(|millis| u64::try_from(millis.saturating_add(correction)).ok());
             let ahead = Duration::from_millis(ahead.unwrap_or(0));
             if ahead <= CLOCK_WARNING || !receipt.confirmed_nodes.contains(&node.id) {
                 continue;

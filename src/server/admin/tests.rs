@@ -97,7 +97,7 @@ impl TestNode {
             addresses,
             raft.clone(),
             peers,
-            Arc::clone(&time),
+            Arc::new(portcullis_cluster::NodeClock::new(Arc::clone(&time))),
             services,
         );
         let guesses = Arc::new(portcullis_backends::GuessLimiter::new(

@@ -13,6 +13,8 @@ use portcullis_model::auth::ClusterKey;
 use super::{AuditEvent, AuditFilter, millis};
 
 const MAX_FILES: usize = 8;
+/// A search ends after this many events in a row that are too old. Fewer can come from a clock that was behind for a while.
+const OLD_EVENTS_IN_A_ROW: usize = 10_000;
 const FILE_BYTES: u64 = if cfg!(test) { 4096 } else { 32 << 20 };
 /// A search reads this much of a file at a time.
 const CHUNK_BYTES: u64 = FILE_BYTES / 512;
@@ -238,13 +240,15 @@ impl AuditFiles {
         let mut end = self.last.as_ref().map_or(0, |last| last.sequence);
         let mut found = VecDeque::new();
         let mut bytes = 0;
+        let mut old_events = 0;
         self.read_backwards(|line| {
             let Some(event) = parse_event(line).filter(|event| event.sequence <= end) else {
                 return true;
             };
             let was_seen = after.is_some_and(|after| event.sequence <= after);
             let is_too_old = filter.since.is_some_and(|since| event.at() < millis(since));
-            if was_seen || is_too_old {
+            old_events = if is_too_old { old_events + 1 } else { 0 };
+            if was_seen || old_events == OLD_EVENTS_IN_A_ROW {
                 return false;
             }
             if filter.matches(&event) {

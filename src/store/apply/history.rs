@@ -147,7 +147,8 @@ fn drop_old_versions(tx: &mut Transaction<'_>) -> Result<(), StoreError> {
     let mut left_by_object = BTreeMap::new();
     let mut bytes = 0;
     for (key, version) in tx.list::<Version>(key::HISTORY)?.into_iter().rev() {
-        let has_expired = version.content.is_none() && version.at.plus(KEPT_AFTER_DELETION) <= tx.at;
+        let has_expired =
+            tx.deletes_expired && version.content.is_none() && version.at.plus(KEPT_AFTER_DELETION) <= tx.at;
         let left = left_by_object
             .entry(version.object)
             .or_insert(if has_expired { 0 } else { MAX_OF_ONE_OBJECT });

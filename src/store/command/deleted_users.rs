@@ -87,6 +87,7 @@ impl Definition for RestoreUser {
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        drop_expired(tx)?;
         let mut kept: Vec<(Vec<u8>, DeletedUser)> = tx.list(DELETED_USERS)?;
         kept.retain(|(key, deleted)| is_of_deletion(key, self.deletion) && deleted.deleted_by == tx.author());
         if !kept.iter().any(|(_, deleted)| deleted.key == self.key) {
@@ -123,7 +124,7 @@ impl Definition for RestoreUser {
     }
 }
 
-/// Drops the deleted users that can no longer be restored. Apply calls this before every command.
+/// Drops the deleted users that can no longer be restored. Apply calls this before every command whose time is certain.
 pub(crate) fn drop_expired(tx: &mut Transaction<'_>) -> Result<(), StoreError> {
     for key in tx.keys_with(&[DELETED_USERS])? {
         let deleted_at = Timestamp(key::number(&key).unwrap_or_default());

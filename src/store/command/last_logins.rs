@@ -1,6 +1,6 @@
 //! Records the last logins of users, without a new revision and without a record of the change.
 
-use portcullis_model::auth::{LastLogin, OldPassword, UserOwner, UserRecord};
+use portcullis_model::auth::{Feature, LastLogin, OldPassword, UserOwner, UserRecord};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::{ApplyResult, Definition, Secrets};
@@ -44,6 +44,12 @@ impl Definition for RecordLogins {
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        // A later day comes from a wrong clock.
+        let last_day = if tx.has(Feature::WrongClocks) {
+            LastLogin::at(tx.at, false).day
+        } else {
+            u32::MAX
+        };
         for (owner, logins) in &self.0 {
             for RecordedLogin {
                 user_id,
@@ -54,11 +60,11 @@ impl Definition for RecordLogins {
                 let key = key::user(owner.chain(), owner.stored_id(), user_id);
                 let Some(mut user) = tx
                     .get::<UserRecord>(&key)?
-                    .filter(|user| user.last_login.day <= login.day)
+                    .filter(|user| user.last_login.day.min(last_day) <= login.day)
                 else {
                     continue;
                 };
-                if user.old_password_at(tx.at).is_none() {
+                if tx.deletes_expired && user.old_password_at(tx.at).is_none() {
                     user.old_password = OldPassword::default();
                 }
                 // A rotation since the login can have made its password the old one.
@@ -70,7 +76,7 @@ impl Definition for RecordLogins {
                 let is_old = login.is_old_password || was_rotated;
                 user.last_login = LastLogin {
                     is_old_password: is_old && user.old_password.hash.is_some(),
-                    ..*login
+                    day: login.day.min(last_day),
                 };
                 // `put` would refuse all logins for one user at the size limit.
                 tx.set(key, Some(value::encode_for(tx.version, &user)?));

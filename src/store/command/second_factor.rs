@@ -116,7 +116,7 @@ impl Definition for RecordWrongCode {
         let name = &self.account;
         let mut account: AccountRecord = tx.require("account", name, &key::account(name))?;
         let factor = second_factor_of(&mut account)?;
-        check_not_paused(factor, tx.at)?;
+        check_not_paused(factor, tx)?;
         factor.count_wrong_code(tx.at);
         put(tx, &account)
     }
@@ -150,7 +150,7 @@ impl Definition for OpenSessionWithCode {
         let factor = second_factor_of(&mut account)?;
         match self.code {
             RightCode::OfStep(step) => {
-                check_not_paused(factor, tx.at)?;
+                check_not_paused(factor, tx)?;
                 if step <= factor.last_step {
                     return Err(Refusal::invalid("code", "was used already. Wait for the next one.").into());
                 }
@@ -175,8 +175,8 @@ fn second_factor_of(account: &mut AccountRecord) -> Result<&mut SecondFactorReco
     factor.ok_or_else(|| Refusal::not_found("second factor of", &account.name))
 }
 
-fn check_not_paused(factor: &SecondFactorRecord, at: Timestamp) -> Result<(), Refusal> {
-    if factor.is_paused(at) {
+fn check_not_paused(factor: &SecondFactorRecord, tx: &Transaction<'_>) -> Result<(), Refusal> {
+    if factor.is_paused(tx.at, tx.version) {
         return Err(Refusal::invalid(SecondFactorRecord::PAUSED, "are too many"));
     }
     Ok(())

@@ -143,6 +143,7 @@ fn envelope(old: OldEnvelope) -> Option<Envelope> {
         at: old.at,
         options,
         command: old.command.convert()?,
+        has_doubtful_time: false,
         required_role: None,
     })
 }

@@ -325,3 +325,21 @@ fn at_most_a_thousand_accounts_are_created() {
     assert!(replies[..1000].iter().all(|reply| *reply == Reply::Done));
     assert!(matches!(&replies[1000], Reply::Refused(Refusal::Invalid { field, .. }) if field == "name"));
 }
+
+#[test]
+fn a_pause_that_a_wrong_clock_has_begun_ends_with_its_correction() {
+    let day = |number: u64| portcullis_model::auth::Timestamp(number * 86_400_000);
+    let factor = crate::second_factor::SecondFactorRecord {
+        secret: crate::secrets::SecretText::new(""),
+        last_step: 0,
+        recovery_codes: Vec::new(),
+        wrong_codes: 5,
+        paused_until: day(400),
+    };
+    assert!(factor.is_paused(day(399), 5));
+    assert!(!factor.is_paused(day(35), 5));
+    assert!(
+        factor.is_paused(day(35), 4),
+        "nodes of release 0.4.0 must get the same result"
+    );
+}

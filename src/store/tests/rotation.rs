@@ -85,9 +85,23 @@ fn a_rotation_during_an_overlap_must_say_which_password_stays() {
 fn a_recorded_login_keeps_the_revision_and_never_goes_back() {
     let (_dir, store) = finalised_store();
     let revision = accept(&store, create_user("ann"));
-    accept(&store, record_login("ann", revision, 9));
-    accept(&store, record_login("ann", revision, 8));
-    accept(&store, record_login("deleted", revision, 9));
+    let record_on = |today: u64, user_id: &str, day: u32| {
+        let command = record_login(user_id, revision, day).into();
+        let index = store.applied().index + 1;
+        store
+            .apply(&[command_entry(
+                index,
+                today * 86_400_000,
+                WriteOptions::system(),
+                command,
+            )])
+            .unwrap();
+    };
+    // The clock was wrong for the first login.
+    record_on(400, "ann", 400);
+    record_on(9, "ann", 9);
+    record_on(9, "ann", 8);
+    record_on(9, "deleted", 9);
     let ann = read(&store, "ann").unwrap();
     assert_eq!(ann.last_login.day, 9);
     assert_eq!(ann.revision, revision);

@@ -39,6 +39,7 @@ fn new_admin_key(by: &str) -> Result<Request> {
         at: Timestamp(1),
         options: WriteOptions::by(by),
         command: command::CreateOperator(key.into()).into(),
+        has_doubtful_time: false,
         required_role: None,
     };
     Ok(Request::Write(envelope.encode(NEWEST_VERSION)?.into()))

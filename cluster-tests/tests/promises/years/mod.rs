@@ -1,4 +1,5 @@
 //! Nodes that have run for a long time: with new keys, full tables, wrong clocks and expired certificates.
 
+mod clocks;
 mod data_keys;
 mod fixture;

@@ -34,6 +34,7 @@ pub(super) fn envelope(id: u64) -> Bytes {
         at: Default::default(),
         options: WriteOptions::system(),
         command: portcullis_store::command::RetireNode { id, incarnation: 1 }.into(),
+        has_doubtful_time: false,
         required_role: None,
     };
     encode(&envelope).unwrap()

@@ -170,7 +170,7 @@ pub fn check_node(node: &NodeStatus, leader_log_index: u64, max_staleness: Durat
     let mut findings = vec![
         check_readiness(report, about),
         check_lag(report, about, leader_log_index, max_staleness),
-        check_clock(node.clock_offset_ms, about),
+        check_clock(node.clock_offset_ms, report.clock_correction_ms, about),
         check_disk(report, about),
     ];
     findings.extend(check_memory(report, about));
@@ -239,7 +239,19 @@ fn check_lag(report: &NodeReport, about: &str, leader_log_index: u64, max_stalen
     Finding::new(severity, "lag", about, found, advice)
 }
 
-fn check_clock(offset_ms: Option<i64>, about: &str) -> Finding {
+fn check_clock(offset_ms: Option<i64>, correction_ms: i64, about: &str) -> Finding {
+    if correction_ms != 0 {
+        let seconds = correction_ms.unsigned_abs() / 1000;
+        let direction = if correction_ms > 0 { "behind" } else { "ahead of" };
+        let found = format!("{seconds}s {direction} the clocks of most voters, so it uses their time");
+        return Finding::new(
+            Severity::Failure,
+            "clock",
+            about,
+            found,
+            "Synchronise its clock with NTP.",
+        );
+    }
     let Some(offset_ms) = offset_ms else {
         return Finding::ok("clock", about, "unknown");
     };

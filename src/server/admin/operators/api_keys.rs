@@ -151,7 +151,7 @@ impl Admin {
     /// Remembers the first use of a key on each day, until [`Self::record_key_use`] has stored it.
     fn note_key_use(&self, operator: &OperatorRecord, now: Timestamp) {
         let day = |Timestamp(millis)| millis / DAY_MS;
-        if operator.last_used_at.is_some_and(|used| day(used) >= day(now)) {
+        if operator.last_used_at.is_some_and(|used| day(used) == day(now)) {
             return;
         }
         let is_noted = self.used_keys.read().contains(&operator.id);

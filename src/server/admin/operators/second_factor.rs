@@ -221,7 +221,7 @@ impl Admin {
         if factor.recovery_codes.contains(&hash) {
             return Ok(Some(RightCode::Recovery(hash)));
         }
-        if factor.is_paused(self.clock.now()) {
+        if factor.is_paused(self.clock.now(), self.store.cluster_version()) {
             return Err(self.too_many_codes(&account.name));
         }
         let secret = self.store.second_factor_secret(account).ok_or(SignInError::Expired)?;

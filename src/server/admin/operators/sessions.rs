@@ -12,6 +12,7 @@ use crate::admin::operators::tokens::token_hash;
 
 /// A session that is used is renewed after this time at the latest.
 const MAX_RENEWAL_INTERVAL: Duration = Duration::from_secs(5 * 60);
+const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(3600);
 /// A session that is used is renewed at least this often within its idle timeout.
 const RENEWALS_PER_TIMEOUT: u32 = 4;
 const MAX_AGENT_CHARS: usize = 200;
@@ -85,16 +86,19 @@ impl Admin {
 
     pub(crate) fn find_session(&self, cookie: &str) -> Option<Arc<SessionRecord>> {
         let session = self.store.session(&token_hash("", cookie)?)?;
-        let is_open = session.is_open(&self.store.settings(), self.clock.now());
-        is_open.then_some(session)
+        self.is_session_open(&session).then_some(session)
+    }
+
+    /// A session that a wrong clock has dated in the future would not end before that date.
+    fn is_session_open(&self, session: &SessionRecord) -> bool {
+        let now = self.clock.now();
+        session.is_open(&self.store.settings(), now) && session.renewed_at <= now.plus(MAX_CLOCK_DIFFERENCE)
     }
 
     /// The open sessions of an account, the newest first.
     pub(crate) fn sessions_of(&self, account: &str) -> Vec<Arc<SessionRecord>> {
-        let settings = self.store.settings();
-        let now = self.clock.now();
         let mut sessions = self.store.sessions_of(account);
-        sessions.retain(|session| session.is_open(&settings, now));
+        sessions.retain(|session| self.is_session_open(session));
         sessions
     }
 

@@ -169,6 +169,7 @@ impl TestNode {
                 at: self.clock.now(),
                 options: WriteOptions::system(),
                 command: self.store.encrypt(command.into()).unwrap(),
+                has_doubtful_time: false,
                 required_role: None,
             }),
             has_caller: false,

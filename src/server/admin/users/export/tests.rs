@@ -28,6 +28,7 @@ fn apply(store: &Store, command: Command) {
         at: Timestamp(1000),
         options: WriteOptions::by("root"),
         command,
+        has_doubtful_time: false,
         required_role: None,
     };
     let entry = CommittedEntry {

@@ -1,0 +1,104 @@
+//! A clock that jumps and returns leaves no damage.
+
+use anyhow::{Result, ensure};
+use cluster_tests::calls::{authenticate, credentials, get_user, is_allowed};
+use cluster_tests::{Options, node_binary, wait_for};
+use jiff::SignedDuration;
+use portcullis::wire::Client;
+use portcullis::wire::pb::v1;
+
+use super::fixture::{AgeingCluster, DAY};
+
+const SETUP: &str = "
+    user create rotated --password-stdin <<< old
+    user rotate rotated --overlap 30d --password-stdin <<< new
+    user create banned --password-stdin <<< right
+    ban add --username banned --for 90d
+    user create guessed --password-stdin <<< right";
+
+async fn start(nodes: u64) -> Result<AgeingCluster> {
+    let options = Options::new(node_binary!(), nodes).set("admin", "last_login_interval_s", 1);
+    let test = AgeingCluster::start(options).await?;
+    test.shell(1)?.script(SETUP).await?;
+    test.cluster.agree().await?;
+    Ok(test)
+}
+
+/// Logs in with the new password until the last login is within a day of this time.
+async fn wait_for_last_login(client: &Client, time: jiff::Timestamp) -> Result<()> {
+    wait_for("the last login", async || {
+        ensure!(is_allowed(client, "rotated", "new").await?);
+        let last = get_user(client, "rotated").await?.last_login;
+        Ok(last
+            .filter(|last| (last.seconds - time.as_second()).abs() <= DAY.as_secs())
+            .map(drop))
+    })
+    .await
+}
+
+async fn admits_from_one_address(client: &Client, password: &str) -> Result<bool> {
+    let request = v1::AuthenticateRequest {
+        peer_host: "192.0.2.7".to_owned(),
+        ..credentials("guessed", password)
+    };
+    Ok(authenticate(client, request).await?.decision() == v1::Decision::Allow)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_whose_clock_is_outvoted_decides_and_writes_with_the_right_time() -> Result<()> {
+    let test = start(3).await?;
+    for id in [test.cluster.follower().await?, test.cluster.leader().await?] {
+        let client = test.cluster.client(id).await?;
+        test.clock(id).move_to(DAY * 300)?;
+        wait_for_last_login(&client, test.now()).await?;
+        test.wait_for_finding(id, "uses their time").await?;
+        assert!(is_allowed(&client, "rotated", "old").await?);
+        assert!(!is_allowed(&client, "banned", "right").await?);
+        let script = "
+            user update guessed --password-stdin <<< right
+            user rotate guessed --overlap 1s --password-stdin <<< next";
+        test.shell(id)?.script(script).await?;
+
+        test.clock(id).move_to(SignedDuration::ZERO)?;
+        wait_for("the end of the overlap", async || {
+            Ok((!is_allowed(&client, "guessed", "right").await?).then_some(()))
+        })
+        .await?;
+    }
+    test.cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_single_node_is_as_before_when_its_clock_returns() -> Result<()> {
+    let test = start(1).await?;
+    let client = test.cluster.client(1).await?;
+    let shell = test.shell(1)?;
+    test.clock(1).move_to(DAY * 300)?;
+    wait_for_last_login(&client, test.clock(1).now()).await?;
+    assert!(
+        is_allowed(&client, "banned", "right").await?,
+        "the clock has not jumped"
+    );
+    for guess in 0..5 {
+        assert!(!admits_from_one_address(&client, &format!("wrong-{guess}")).await?);
+    }
+    test.clock(1).move_to(-DAY)?;
+    shell.text("user create yesterday --generate").await?;
+
+    test.clock(1).move_to(SignedDuration::ZERO)?;
+    assert!(is_allowed(&client, "rotated", "old").await?);
+    assert!(!is_allowed(&client, "banned", "right").await?);
+    wait_for_last_login(&client, test.now()).await?;
+    wait_for("the end of the lock", async || {
+        Ok(admits_from_one_address(&client, "right").await?.then_some(()))
+    })
+    .await?;
+    assert!(
+        shell
+            .json("audit list --since 1h")
+            .await?
+            .to_string()
+            .contains("banned")
+    );
+    test.cluster.passed()
+}
