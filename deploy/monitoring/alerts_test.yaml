@@ -206,3 +206,13 @@ tests:
       - { series: 'portcullis_memory_limit_bytes{job="portcullis",instance="n1"}', values: 1000x90 }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="PortcullisMemoryLow"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_remembered_logins_dropped_total{job="portcullis",instance="n1"}', values: 0+1x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisLoginTableFull",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_remembered_logins_dropped_total{job="portcullis",instance="n1"}', values: 7x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisLoginTableFull"})', eval_time: 88m, exp_samples: [] }

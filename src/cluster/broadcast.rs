@@ -39,6 +39,10 @@ pub trait NodeServices: Send + Sync {
         None
     }
 
+    fn has_full_login_table(&self) -> bool {
+        false
+    }
+
     /// Keys of the configuration that weaken the protection.
     fn weak_settings(&self) -> Vec<String> {
         Vec::new()

@@ -381,6 +381,7 @@ impl Inner {
             refused_keys: self.services.refused_keys(),
             undecided: self.services.undecided(),
             memory: self.services.memory(),
+            has_full_login_table: self.services.has_full_login_table(),
             hashes_per_minute: self.services.hashes_per_minute(),
             adapters_url: Some(self.services.adapters_url()),
             audit: Some(self.services.audit()),

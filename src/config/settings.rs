@@ -1,7 +1,9 @@
 //! The sections of the configuration, and its reference.
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
+use portcullis_server::login::DEFAULT_TABLE_BYTES;
 use serde::{Deserialize, Serialize};
 
 /// A configuration file with all keys, their defaults and explanations.
@@ -41,6 +43,8 @@ pub struct NodeSettings {
     pub min_free_bytes: u64,
     /// How long a node behind a load balancer goes on answering after it was told to stop.
     pub drain_ms: u64,
+    /// The memory for the logins of clients whose brokers keep no ticket.
+    pub remembered_logins_mib: NonZeroUsize,
 }
 
 impl Default for NodeSettings {
@@ -50,6 +54,7 @@ impl Default for NodeSettings {
             data_dir: PathBuf::from("/var/lib/portcullis"),
             min_free_bytes: 256 << 20,
             drain_ms: 5000,
+            remembered_logins_mib: NonZeroUsize::new(DEFAULT_TABLE_BYTES >> 20).unwrap_or(NonZeroUsize::MIN),
         }
     }
 }

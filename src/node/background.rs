@@ -9,7 +9,7 @@ use portcullis_model::tasks::supervise;
 use portcullis_server::adapters::NatsCallout;
 use portcullis_server::admin::{Admin, Bootstrapper, RehashWorker};
 use portcullis_server::audit::AuditLog;
-use portcullis_server::login::LoginService;
+use portcullis_server::login::{LoginCaches, LoginService};
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
@@ -47,6 +47,11 @@ pub(super) fn start(
     set.spawn(supervise("saved-logins", state, |(caches, store)| {
         caches.keep_saving(store)
     }));
+    set.spawn(supervise(
+        "login-table",
+        login.caches.clone(),
+        LoginCaches::keep_tidying,
+    ));
     if let Some(callout) = nats {
         set.spawn(supervise("nats", Arc::new(callout), NatsCallout::run));
     }

@@ -168,6 +168,10 @@ impl NodeServices for LocalNode {
         })
     }
 
+    fn has_full_login_table(&self) -> bool {
+        self.caches.is_table_full()
+    }
+
     fn weak_settings(&self) -> Vec<String> {
         self.weak_settings.clone()
     }

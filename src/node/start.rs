@@ -172,12 +172,9 @@ impl PartsBuilder<'_> {
         let shared = Arc::new(self.store.clone());
         let credential_cache = Arc::new(CredentialCache::new(&settings.hash, shared.clone(), clock.clone()));
         let guesses = Arc::new(GuessLimiter::new(shared.clone(), clock.clone()));
-        let caches = Arc::new(LoginCaches::new(
-            credential_cache.clone(),
-            guesses,
-            saved_logins,
-            clock.clone(),
-        ));
+        let caches = LoginCaches::new(credential_cache.clone(), guesses, saved_logins, clock.clone());
+        let table_bytes = settings.node.remembered_logins_mib.get().saturating_mul(1 << 20);
+        let caches = Arc::new(caches.with_table_bytes(table_bytes));
 
         if !settings.site.centre.is_empty() {
             settings.site.read().map_err(NodeError::Start)?;

@@ -100,6 +100,13 @@ impl LoginService {
         if can_lack_login(&answer, request, &chain) && self.caches.fetch_logins(self.links(), &request.operator).await {
             answer = decide(freshness).await;
         }
+        if self.caches.is_copying_logins() && needs_all_logins(&answer, request, &chain, checks) {
+            return Err(LoginError::Undecided {
+                reason: Reason::NotReady,
+                message: "this node is still copying the logins of the others: try again, or ask another node"
+                    .to_owned(),
+            });
+        }
         // The client has logged in at a node that is ahead, so this one can lack its user or its authenticator.
         let login_revision = answer.client.login_revision;
         if login_revision > freshness.revision && answer.client.cut_off().is_some() {
@@ -139,6 +146,18 @@ impl LoginService {
             freshness,
             is_check: request.is_check,
         }
+    }
+}
+
+/// Whether the answer takes the client for forgotten, although a login could restrict it. The next login checks a queue again.
+fn needs_all_logins(answer: &Authorization, request: &LoginRequest, chain: &Chain, checks: BrokerChecks) -> bool {
+    if answer.client.basis != Basis::Names {
+        return false;
+    }
+    match request.asker {
+        Asker::Broker => !request.login.keeps_tickets || checks.expiry == ExpiryCheck::Offline,
+        Asker::Service => chain.links.iter().any(|link| link.users.is_none()),
+        Asker::Watcher => false,
     }
 }
 

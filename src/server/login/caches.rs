@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join;
+use parking_lot::Mutex;
 use portcullis_backends::{CredentialCache, GuessLimiter};
 use portcullis_cluster::Cluster;
-use portcullis_model::auth::{AuthenticatorKey, BoxFuture, Clock, Origin};
+use portcullis_model::auth::{AuthenticatorKey, BoxFuture, Clock, Instant, Origin};
 use portcullis_model::tasks::run_blocking;
 use portcullis_store::Store;
 use tokio::time::{MissedTickBehavior, interval};
@@ -18,7 +19,7 @@ use super::copies::{ClusterLinks, Peers};
 use super::copy_age::CopyAge;
 use super::readmissions::Windows;
 use super::saved::SavedLogins;
-use crate::permissions::LoginMemory;
+use crate::permissions::{LoginMemory, LoginTable};
 use crate::telemetry::RememberedCounts;
 
 /// How often a node that starts checks whether it has the keys of the cluster.
@@ -37,6 +38,9 @@ pub struct LoginCaches {
     /// Identifies this process.
     pub(super) run: Origin,
     is_filled: AtomicBool,
+    /// The node has read the others to their end since its start. With a large table, it is ready long before.
+    pub(super) has_all_logins: AtomicBool,
+    pub(super) displaced_at: Mutex<Option<Instant>>,
     pub(super) clock: Arc<dyn Clock>,
 }
 
@@ -59,8 +63,17 @@ impl LoginCaches {
             // The lower half of a UUID has its highest bit set, so it is no reserved origin.
             run: Origin(uuid::Uuid::new_v4().as_u64_pair().1),
             is_filled: AtomicBool::new(false),
+            has_all_logins: AtomicBool::new(false),
+            displaced_at: Mutex::default(),
             clock,
         }
+    }
+
+    /// Limits the memory of the remembered logins.
+    #[must_use]
+    pub fn with_table_bytes(mut self, bytes: usize) -> Self {
+        self.memory.table = LoginTable::with_limit(bytes);
+        self
     }
 
     /// Whether this node has asked the others for their entries since its start.
@@ -72,6 +85,7 @@ impl LoginCaches {
     pub fn counts(&self) -> RememberedCounts {
         RememberedCounts {
             passwords: self.passwords.verified.count(),
+            displaced_logins: self.memory.table.displaced(),
             logins: self.memory.table.count() + self.memory.grants.0.count(),
         }
     }
@@ -94,6 +108,7 @@ impl LoginCaches {
                 self.wait_for_first_copies(&links).await;
                 self.is_filled.store(true, Ordering::Release);
                 cluster.update_readiness();
+                self.wait_for_all_logins().await;
             };
             join(self.copy_from_all(&links), become_ready).await;
         })

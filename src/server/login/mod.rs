@@ -22,6 +22,7 @@ mod revocations;
 mod revoked_clients;
 mod saved;
 mod service;
+mod table_upkeep;
 #[cfg(test)]
 mod tests;
 
@@ -39,3 +40,4 @@ pub use self::revocations::{ClientRevocation, RevocationFeed, RevocationNews};
 pub use self::revoked_clients::MAX_CHECKED_CLIENTS;
 pub use self::saved::SavedLogins;
 pub use self::service::{Explanation, LoginError, LoginResponse, LoginService};
+pub use crate::permissions::DEFAULT_TABLE_BYTES;

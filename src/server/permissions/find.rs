@@ -20,6 +20,15 @@ const CLOCK_MARGIN: Duration = Duration::from_secs(3);
 impl LoginMemory {
     pub(crate) fn permissions(&self, question: Question<'_>) -> ClientPermissions {
         if !question.past.ticket.is_empty() {
+            // Mosquitto will ask about the last will and the queue of this client without its ticket.
+            if question.past.keeps_tickets {
+                remembered::keep_latest(
+                    &self.table,
+                    LoginPlace::of(question),
+                    question.operator,
+                    question.view.now,
+                );
+            }
             // A ticket that does not open is no reason to believe the names.
             let candidate = match self.holder_of_ticket(question) {
                 Ok(client) => Candidate::from(client),
@@ -43,6 +52,11 @@ impl LoginMemory {
             return ClientPermissions::new(Basis::RememberedLogin, vec![granted], question);
         }
         let mut candidates = self.clients_by_names(question);
+        let is_user = |candidate: &Candidate| matches!(candidate.client.source, Source::User { .. });
+        let is_vouched_user = question.asker == Asker::Service && candidates.iter().all(is_user);
+        if !is_vouched_user && self.table.can_have_dropped(question) {
+            candidates = vec![Candidate::refused(question, Reason::LoginForgotten)];
+        }
         for candidate in &mut candidates {
             forgotten::spare_if_older_than_its_user(&mut candidate.client, self, question.view.store);
         }
@@ -91,13 +105,7 @@ impl LoginMemory {
         if self.key(view.store).is_none() {
             return Vec::new();
         }
-        let place = LoginPlace {
-            names: view.sent.names(),
-            namespace: &view.sent.namespace.name,
-            listener: &view.sent.listener,
-            chain: &question.chain.name,
-            is_proven_name: false,
-        };
+        let place = LoginPlace::of(question);
         // A login at one broker says nothing about the clients of another.
         let operator = (question.asker == Asker::Broker).then_some(question.operator);
         let mut found = remembered::find(&self.table, place, operator, view.now);
@@ -117,8 +125,11 @@ impl LoginMemory {
         } else {
             drop_superseded(&mut found, question);
         }
-        if let Some(latest) = found.first() {
+        if let Some((latest, earlier)) = found.split_first() {
             latest.keep(&self.table, view.now);
+            for login in earlier {
+                login.keep_if_at_risk(&self.table, view.now);
+            }
         }
         found
             .into_iter()

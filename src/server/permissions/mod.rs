@@ -16,7 +16,8 @@
 //! | Only names | A forgotten client: each user that the names can mean, and a client without rules if a token or a backend can have admitted it. It is never a superuser | The first user with these names, or a client without rules |
 //!
 //! If that gives several clients, each of them must be allowed (`least.rs`). `--forgotten deny` cuts off a broker's client in the last
-//! row. A watcher, which looks for revoked clients, gets the answers of a broker from the logins of any key. For a week after an
+//! row, and so does a login with denials that the table has dropped (`dropped.rs`).
+//! A watcher, which looks for revoked clients, gets the answers of a broker from the logins of any key. For a week after an
 //! upgrade from a release without tickets, `released` takes the place of the last row.
 //!
 //! # Five rules, and their homes
@@ -41,6 +42,7 @@ mod assumed;
 mod client;
 mod client_ids;
 mod cut_off;
+mod dropped;
 mod expiry;
 mod facts;
 mod find;
@@ -78,5 +80,5 @@ pub use self::question::{Asker, ExpiryCheck, LaterQuestions, PastLogin};
 pub(crate) use self::queue_owners::{QueueClaim, QueueOwner, ServerNamedQueue, expects_queues_without_owner};
 pub(crate) use self::remembered::operator_digest;
 pub(crate) use self::rules::rules_at_login;
-#[cfg(test)]
+pub use self::table::DEFAULT_TABLE_BYTES;
 pub(crate) use self::table::LoginTable;

@@ -41,6 +41,8 @@ pub struct PastLogin {
     pub ticket: String,
     /// The operator has declared that each client of this broker that has logged in has a ticket.
     pub requires_ticket: bool,
+    /// The broker is the Mosquitto plugin, which keeps the ticket of each login while its client is connected.
+    pub keeps_tickets: bool,
     /// The revision that the deciding node had applied.
     pub revision: Option<u64>,
     pub at: Option<Timestamp>,
@@ -89,6 +91,7 @@ impl PastLogin {
     pub fn parse(session: &str) -> Self {
         let mut words = session.splitn(3, ' ');
         let mut past = Self {
+            keeps_tickets: true,
             revision: words.next().and_then(|revision| revision.parse().ok()),
             ..Self::default()
         };

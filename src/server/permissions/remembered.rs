@@ -12,11 +12,12 @@ use super::client::{Client, LoginTime, Source, StoreView};
 use super::cut_off::cut_off;
 use super::facts::KeptLogin;
 use super::memory::NewLogin;
+use super::question::Question;
 use super::table::{LoginTable, digest};
 
 /// An entry is kept for this time after the client's last login or question.
 pub(super) const KEPT_FOR: Duration = Duration::from_secs(30 * 24 * 3600);
-/// An entry is written again at most this often, so that most logins and questions write nothing.
+/// An entry is written again at most this often while the table has room, so that most logins and questions write nothing.
 const EXTENDED_AFTER: Duration = Duration::from_secs(24 * 3600);
 
 /// The bytes of an entry. An entry without bytes says that its client was dropped.
@@ -45,9 +46,20 @@ pub(super) struct LoginPlace<'a> {
     pub(super) is_proven_name: bool,
 }
 
-impl LoginPlace<'_> {
+impl<'a> LoginPlace<'a> {
+    pub(super) fn of(question: Question<'a>) -> Self {
+        let sent = question.view.sent;
+        Self {
+            names: sent.names(),
+            namespace: &sent.namespace.name,
+            listener: &sent.listener,
+            chain: &question.chain.name,
+            is_proven_name: false,
+        }
+    }
+
     /// The tag is a digest, because a user name can be a token.
-    fn tag(self) -> CacheTag {
+    pub(super) fn tag(self) -> CacheTag {
         let [username, client_id, namespace] =
             [self.names.username, self.names.client_id, self.namespace].map(str::as_bytes);
         if self.is_proven_name {
@@ -104,6 +116,19 @@ impl RememberedClient {
     pub(super) fn keep(&self, table: &LoginTable, now: Timestamp) {
         extend(table, &self.entry, now);
     }
+
+    /// An earlier login of the same names may expire, but a full table must not take its denials away.
+    pub(super) fn keep_if_at_risk(&self, table: &LoginTable, now: Timestamp) {
+        if table.is_at_risk(self.entry.key) {
+            self.keep(table, now);
+        }
+    }
+}
+
+/// Reads the bytes of an entry. Returns `None` if the entry is no login.
+pub(super) fn client_in(entry: &[u8]) -> Option<Client> {
+    let (StoredLogin { client, .. }, _) = KeptLogin::decode_behind(entry)?;
+    Some(client)
 }
 
 /// The clients that have logged in at this place, with one operator or with any. The latest login comes first.
@@ -114,6 +139,15 @@ pub(super) fn find(
     now: Timestamp,
 ) -> Vec<RememberedClient> {
     place.clients(table.find(place.tag(), operator.map(operator_digest), now))
+}
+
+/// Extends the latest login of an operator at this place.
+pub(super) fn keep_latest(table: &LoginTable, place: LoginPlace<'_>, operator: &str, now: Timestamp) {
+    let entries = table.find(place.tag(), Some(operator_digest(operator)), now);
+    let logins = entries.iter().filter(|entry| !entry.bytes.is_empty());
+    if let Some(latest) = logins.max_by_key(|entry| entry.written_at) {
+        extend(table, latest, now);
+    }
 }
 
 pub(super) fn has_any(table: &LoginTable, place: LoginPlace<'_>, now: Timestamp) -> bool {
@@ -232,7 +266,7 @@ pub(super) fn of_ticket(table: &LoginTable, digest: CacheTag, now: Timestamp) ->
 
 fn extend(table: &LoginTable, entry: &LoginEntry, now: Timestamp) {
     let kept_until = now.plus(KEPT_FOR);
-    if entry.kept_until.plus(EXTENDED_AFTER) <= kept_until {
+    if entry.kept_until.plus(EXTENDED_AFTER) <= kept_until || table.is_at_risk(entry.key) {
         table.put(
             LoginEntry {
                 kept_until,
@@ -331,7 +365,7 @@ fn has_other_rules(earlier: &Client, later: &Client) -> bool {
 pub(super) fn has_login_in(table: &LoginTable, namespace: &str, store: &Store) -> bool {
     let deletion = store.namespace_deletion(namespace);
     let is_in_namespace = |entry: &LoginEntry| {
-        let Some((StoredLogin { client, .. }, _)) = KeptLogin::decode_behind(&entry.bytes) else {
+        let Some(client) = client_in(&entry.bytes) else {
             return false;
         };
         client.namespace == namespace && deletion.is_none_or(|deletion| !client.login.is_before(deletion.moment))

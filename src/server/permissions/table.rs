@@ -1,6 +1,6 @@
 //! The bounded table of remembered logins. Other nodes and the disk copy it, page by page.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use parking_lot::RwLock;
@@ -9,16 +9,20 @@ use portcullis_model::auth::{
 };
 use sha2::{Digest as _, Sha256};
 
-/// The memory of all entries together. Beyond it, the entries that were written or extended first are forgotten.
-const MAX_TABLE_BYTES: usize = 512 << 20;
+use super::dropped::{self, LoginLimits};
+
+/// The default for the memory of all entries together. Beyond it, the entries that are idle for the longest time are forgotten.
+pub const DEFAULT_TABLE_BYTES: usize = 512 << 20;
 /// The memory of an entry besides its bytes.
-const ENTRY_OVERHEAD: usize = 270;
+const ENTRY_OVERHEAD: usize = 300;
 /// The limit of different clients with the same names at one operator.
 const MAX_NAMESAKES: usize = 16;
 /// The size of an encoded entry without its bytes.
 const ENCODED_OVERHEAD: usize = 60;
-/// Expired entries that a write removes. The limit keeps the lock short.
-const EXPIRED_PER_WRITE: usize = 4;
+/// One call removes at most this many expired entries, which keeps the lock short.
+const EXPIRED_AT_ONCE: usize = 2000;
+/// An entry in use is extended this often while new entries replace a whole table.
+const EXTENSIONS_PER_TURNOVER: usize = 16;
 
 pub(crate) struct LoginTable {
     max_bytes: usize,
@@ -30,8 +34,22 @@ struct TableEntries {
     by_key: BTreeMap<LoginEntryKey, Slot>,
     /// The keys in the order in which they were written.
     by_position: BTreeMap<u64, LoginEntryKey>,
+    by_end: BTreeSet<SlotEnd>,
+    /// Of the entries before this one, only those with denials are left.
+    next_to_expire: SlotEnd,
     next_position: u64,
     bytes: usize,
+    /// The bytes of all entries that have had a new key, also of those that are gone.
+    added_bytes: usize,
+    /// The number of entries that were removed for lack of room, before their time.
+    displaced: u64,
+}
+
+/// Orders the entries by their last use. All nodes have the same times, so they forget the same clients.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct SlotEnd {
+    kept_until: Timestamp,
+    position: u64,
 }
 
 struct Slot {
@@ -40,6 +58,8 @@ struct Slot {
     kept_until: Timestamp,
     position: u64,
     origin: Origin,
+    /// The table's `added_bytes` when the entry was written.
+    added_before: usize,
 }
 
 /// The start of the SHA-256 of some values.
@@ -54,7 +74,7 @@ pub(super) fn digest<const N: usize>(parts: &[&[u8]]) -> [u8; N] {
 
 impl Default for LoginTable {
     fn default() -> Self {
-        Self::with_limit(MAX_TABLE_BYTES)
+        Self::with_limit(DEFAULT_TABLE_BYTES)
     }
 }
 
@@ -77,6 +97,34 @@ impl LoginTable {
         let slots = entries.by_key.range(keys_with(names, operator));
         let kept = slots.filter(|(_, slot)| now < slot.kept_until);
         kept.map(|(key, slot)| slot.entry(*key)).collect()
+    }
+
+    /// Whether a login with these names is idle for too long to count, and has had denials.
+    pub(super) fn has_expired_denials(&self, names: CacheTag, operator: Option<u64>, now: Timestamp) -> bool {
+        let entries = self.entries.read();
+        let mut slots = entries.by_key.range(keys_with(names, operator));
+        slots.any(|(_, slot)| slot.kept_until <= now && LoginLimits::of(&slot.bytes).has_denials)
+    }
+
+    /// Whether new entries can displace this one soon. Extensions do not count as new, or they would cause each other.
+    pub(super) fn is_at_risk(&self, key: LoginEntryKey) -> bool {
+        let entries = self.entries.read();
+        if entries.bytes < self.max_bytes / 2 {
+            return false;
+        }
+        entries.by_key.get(&key).is_some_and(|slot| {
+            entries.added_bytes.wrapping_sub(slot.added_before) > self.max_bytes / EXTENSIONS_PER_TURNOVER
+        })
+    }
+
+    /// The number of entries that a full table has forgotten before their time.
+    pub(crate) fn displaced(&self) -> u64 {
+        self.entries.read().displaced
+    }
+
+    /// Removes some of the expired entries. `now` must not be doubtful.
+    pub(crate) fn remove_expired(&self, now: Timestamp) {
+        self.entries.write().remove_expired(now);
     }
 
     /// Writes an entry of this node.
@@ -121,6 +169,7 @@ impl LoginTable {
         let mut entries = self.entries.write();
         *entries = TableEntries {
             next_position: entries.next_position,
+            displaced: entries.displaced,
             ..TableEntries::default()
         };
     }
@@ -136,6 +185,13 @@ fn keys_with(names: CacheTag, operator: Option<u64>) -> RangeInclusive<LoginEntr
 }
 
 impl Slot {
+    const fn end(&self) -> SlotEnd {
+        SlotEnd {
+            kept_until: self.kept_until,
+            position: self.position,
+        }
+    }
+
     fn entry(&self, key: LoginEntryKey) -> LoginEntry {
         LoginEntry {
             key,
@@ -148,25 +204,38 @@ impl Slot {
 
 impl TableEntries {
     fn put(&mut self, entry: LoginEntry, origin: Origin, max_bytes: usize, now: Timestamp) {
+        self.insert(entry, origin, now);
+        self.make_room(max_bytes, now);
+    }
+
+    fn insert(&mut self, entry: LoginEntry, origin: Origin, now: Timestamp) {
         let key = entry.key;
         let is_newer = |old: &Slot| (entry.written_at, entry.kept_until) > (old.written_at, old.kept_until);
-        if entry.kept_until <= now || !self.by_key.get(&key).is_none_or(is_newer) {
+        if !self.by_key.get(&key).is_none_or(is_newer) {
             return;
         }
-        self.remove(key);
+        let is_new_key = self.remove(key).is_none();
+        let has_expired = entry.kept_until < now.min(self.next_to_expire.kept_until);
+        if has_expired && !LoginLimits::of(&entry.bytes).has_denials {
+            return;
+        }
+        if is_new_key {
+            self.added_bytes = self.added_bytes.wrapping_add(entry.bytes.len() + ENTRY_OVERHEAD);
+        }
         let slot = Slot {
             bytes: entry.bytes.as_slice().into(),
             written_at: entry.written_at,
             kept_until: entry.kept_until,
             position: self.next_position,
             origin,
+            added_before: self.added_bytes,
         };
         self.next_position += 1;
         self.bytes += slot.bytes.len() + ENTRY_OVERHEAD;
         self.by_position.insert(slot.position, key);
+        self.by_end.insert(slot.end());
         self.by_key.insert(key, slot);
         self.limit_namesakes(key);
-        self.make_room(max_bytes, now);
     }
 
     fn limit_namesakes(&mut self, key: LoginEntryKey) {
@@ -179,22 +248,44 @@ impl TableEntries {
     }
 
     fn make_room(&mut self, max_bytes: usize, now: Timestamp) {
-        let mut removed = 0;
-        while let Some((_, &oldest)) = self.by_position.first_key_value() {
-            let has_expired = self.by_key.get(&oldest).is_some_and(|slot| slot.kept_until <= now);
-            if self.bytes <= max_bytes && (!has_expired || removed >= EXPIRED_PER_WRITE) {
-                return;
+        while self.bytes > max_bytes
+            && let Some(&key) = self.by_end.first().and_then(|end| self.by_position.get(&end.position))
+            && let Some(slot) = self.remove(key)
+        {
+            let is_early = now < slot.kept_until;
+            self.displaced += u64::from(is_early);
+            if LoginLimits::of(&slot.bytes).need_mark(is_early, now) {
+                self.insert(dropped::mark(key.operator), Origin::OWN, now);
             }
-            self.remove(oldest);
-            removed += 1;
         }
     }
 
-    fn remove(&mut self, key: LoginEntryKey) {
-        if let Some(slot) = self.by_key.remove(&key) {
-            self.by_position.remove(&slot.position);
-            self.bytes -= slot.bytes.len() + ENTRY_OVERHEAD;
+    fn remove_expired(&mut self, now: Timestamp) {
+        let present = SlotEnd {
+            kept_until: now,
+            position: 0,
+        };
+        let mut expired = self.by_end.range(self.next_to_expire.min(present)..present).copied();
+        let batch: Vec<_> = expired.by_ref().take(EXPIRED_AT_ONCE).collect();
+        self.next_to_expire = expired.next().unwrap_or(present);
+        for end in batch {
+            if let Some(&key) = self.by_position.get(&end.position)
+                && self
+                    .by_key
+                    .get(&key)
+                    .is_some_and(|slot| !LoginLimits::of(&slot.bytes).has_denials)
+            {
+                self.remove(key);
+            }
         }
+    }
+
+    fn remove(&mut self, key: LoginEntryKey) -> Option<Slot> {
+        let slot = self.by_key.remove(&key)?;
+        self.by_position.remove(&slot.position);
+        self.by_end.remove(&slot.end());
+        self.bytes -= slot.bytes.len() + ENTRY_OVERHEAD;
+        Some(slot)
     }
 }
 
@@ -244,12 +335,23 @@ mod tests {
         (0..3).for_each(|names| table.put(entry(names, 0, 5), NOW));
         let later = Timestamp(100_000);
         assert!(found(&table, 0, later).is_empty());
-        let kept_longer = LoginEntry {
-            kept_until: Timestamp(200_000),
-            ..entry(9, 0, 6)
+        table.put(entry(3, 0, 5), later);
+        assert_eq!(found(&table, 0, NOW), [5], "the clock can return");
+        table.remove_expired(Timestamp(100_001));
+        table.put(entry(4, 0, 5), Timestamp(100_001));
+        assert_eq!(table.count(), 0);
+    }
+
+    #[test]
+    fn a_late_copy_of_an_idle_entry_displaces_no_busy_one() {
+        let table = LoginTable::with_limit(ENTRY_OVERHEAD + 8);
+        table.put(entry(1, 0, 5), NOW);
+        let idle = LoginEntry {
+            kept_until: Timestamp(50_000),
+            ..entry(2, 0, 5)
         };
-        table.put(kept_longer, later);
-        assert_eq!(table.count(), 1);
+        table.merge(vec![Relayed::of_unknown_origin(idle)], NOW);
+        assert_eq!([1, 2].map(|names| found(&table, names, NOW).len()), [1, 0]);
     }
 
     #[test]

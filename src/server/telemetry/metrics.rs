@@ -76,6 +76,7 @@ portcullis_readmissions_total counter Logins of returning devices that Mosquitto
 portcullis_refused_keys_total counter Calls of services and brokers that were refused because of their API key.
 portcullis_rehashes_total{result} counter Password hashes replaced by stronger ones (done) and postponed to the next login (dropped).
 portcullis_remembered{kind} gauge Verified passwords, logins for later questions about topics (rules), and clients that have logged in before, in the memory of this node.
+portcullis_remembered_logins_dropped_total counter Logins that this node has forgotten early, because their table was full.
 portcullis_sealed gauge Whether this node lacks the root key.
 portcullis_site_copy_age_seconds{site} gauge Time since the copy of a site was last up to date, in seconds. A site without a copy reports +Inf.
 portcullis_site_max_offline_seconds{site} gauge The age of its copy at which a site stops deciding, in seconds.
@@ -121,6 +122,7 @@ pub struct AuthorizationCounts {
 pub struct RememberedCounts {
     pub passwords: usize,
     pub logins: usize,
+    pub displaced_logins: u64,
 }
 
 /// Sources of metrics.
@@ -235,6 +237,11 @@ impl Sources {
         let remembered = (self.remembered)();
         exposition.add("portcullis_remembered", &[("kind", "passwords")], remembered.passwords);
         exposition.add("portcullis_remembered", &[("kind", "rules")], remembered.logins);
+        exposition.add(
+            "portcullis_remembered_logins_dropped_total",
+            &[],
+            remembered.displaced_logins,
+        );
         let guesses = self.guesses.counts(self.store.settings().guess_limit);
         exposition.add("portcullis_remembered", &[("kind", "clients")], guesses.known_clients);
         exposition.add("portcullis_guesses_total", &[], guesses.guesses);

@@ -140,11 +140,13 @@ impl AgeingCluster {
 
     /// Asks about the client that has this name as its user name and its client ID.
     pub(super) async fn may_publish(&self, id: u64, name: &str, topic: &str) -> Result<bool> {
+        wait_for("a decision", async || self.ask_once(id, name, topic).await.map(Some)).await
+    }
+
+    /// Fails if the node cannot decide.
+    pub(super) async fn ask_once(&self, id: u64, name: &str, topic: &str) -> Result<bool> {
         let fields = json!({"username": name, "client_id": name, "topic": topic, "qos": 0, "retain": false});
-        wait_for("a decision", async || {
-            self.call_hook(id, "auth_on_publish", fields.clone()).await.map(Some)
-        })
-        .await
+        self.call_hook(id, "auth_on_publish", fields).await
     }
 
     async fn call_hook(&self, id: u64, hook: &str, mut fields: Value) -> Result<bool> {

@@ -3,3 +3,4 @@
 mod clocks;
 mod data_keys;
 mod fixture;
+mod login_table;

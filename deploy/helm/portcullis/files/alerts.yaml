@@ -91,6 +91,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The certificate of the {{ $labels.port }} port of {{ $labels.instance }} expires within 14 days."
+      - alert: PortcullisLoginTableFull
+        expr: increase(portcullis_remembered_logins_dropped_total[1h]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} forgets logins early. Raise `node.remembered_logins_mib`."
       - alert: PortcullisApiKeyExpires
         expr: min by (job) (portcullis_api_key_expiry_timestamp_seconds) - time() < 14 * 86400
         for: 5m

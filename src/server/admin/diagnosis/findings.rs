@@ -57,6 +57,7 @@ impl Admin {
 
         let reports: Vec<_> = list.nodes.iter().filter_map(|node| node.report.as_ref()).collect();
         findings.extend(self.check_brokers(&reports));
+        findings.extend(self.check_login_tables(&reports));
         findings.extend(self.check_cold_start(&reports));
         findings.extend(self.check_root_key(&reports));
         findings.extend(reports.into_iter().flat_map(weaknesses));

@@ -10,6 +10,7 @@ pub(crate) mod denied_topics;
 pub(crate) mod findings;
 mod group_order;
 mod links;
+mod login_table;
 pub(crate) mod login_test;
 pub(crate) mod nodes;
 mod open_services;

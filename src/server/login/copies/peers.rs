@@ -15,6 +15,7 @@ use super::progress::{DirectSource, Moment, Progress};
 
 /// If a node has not answered for this time, the others are asked for its entries.
 pub(super) const SILENCE: Duration = Duration::from_millis(2500);
+const GIVEN_UP_AFTER: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(in crate::login) struct Peers {
@@ -41,12 +42,24 @@ pub(super) struct PeerState {
     pub(super) complete_as_of: Moment,
     /// Whether a round has ended since this node has started, also by a failure.
     pub(super) has_had_round: bool,
+    pub(super) first_copy: FirstCopy,
     /// Whether the last round, question or sending has ended in time. Questions wait only for such nodes.
     pub(super) is_prompt: bool,
     /// For the digest of each API key, when the node has last remembered a login of it.
     pub(super) served_keys: HashMap<u64, Timestamp>,
     /// The process that has last asked this node.
     asking_run: Origin,
+}
+
+/// How far this process has read another node for the first time.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum FirstCopy {
+    #[default]
+    NoAnswer,
+    Running {
+        last_page_at: Instant,
+    },
+    Complete,
 }
 
 #[derive(Clone, Copy)]
@@ -56,6 +69,16 @@ pub(super) struct Answer {
 }
 
 impl PeerState {
+    pub(super) fn note_page(&mut self, has_more: bool) {
+        if !has_more {
+            self.first_copy = FirstCopy::Complete;
+        } else if self.first_copy != FirstCopy::Complete {
+            self.first_copy = FirstCopy::Running {
+                last_page_at: Instant::now(),
+            };
+        }
+    }
+
     pub(super) fn direct_source(&self) -> Option<DirectSource> {
         let answer = self.last_answer.filter(|answer| answer.at.elapsed() < SILENCE)?;
         Some(DirectSource {
@@ -72,6 +95,16 @@ impl Peers {
 
     pub(super) fn all(&self) -> Vec<Arc<Peer>> {
         self.by_id.lock().values().cloned().collect()
+    }
+
+    /// A node that fails in the middle of its copy is no longer awaited if another one has passed its entries on.
+    pub(super) fn is_first_copy_running(&self) -> bool {
+        let copies: Vec<_> = self.all().iter().map(|peer| peer.state.lock().first_copy).collect();
+        let has_other_source = copies.contains(&FirstCopy::Complete);
+        copies.iter().any(|copy| match copy {
+            FirstCopy::Running { last_page_at } => !has_other_source || last_page_at.elapsed() < GIVEN_UP_AFTER,
+            FirstCopy::NoAnswer | FirstCopy::Complete => false,
+        })
     }
 
     pub(super) fn has(&self, peer: &Arc<Peer>) -> bool {
@@ -99,5 +132,24 @@ impl Peers {
         if std::mem::replace(&mut peer.state.lock().asking_run, run) != run {
             peer.restarted.notify_one();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_copy_that_breaks_off_is_awaited_until_another_node_has_been_read() {
+        let peers = Peers::default();
+        peers.set_members(&[2, 3]);
+        let note_page = |place: usize, has_more| peers.all()[place].state.lock().note_page(has_more);
+        assert!(!peers.is_first_copy_running());
+        note_page(0, true);
+        tokio::time::advance(GIVEN_UP_AFTER).await;
+        assert!(peers.is_first_copy_running());
+        note_page(1, false);
+        note_page(1, true);
+        assert!(!peers.is_first_copy_running());
     }
 }

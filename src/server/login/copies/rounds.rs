@@ -1,6 +1,7 @@
 //! The loop that reads each other node to its end once a second. No node waits for the round of another.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -75,6 +76,18 @@ impl LoginCaches {
         }
     }
 
+    pub(in crate::login) async fn wait_for_all_logins(&self) {
+        let mut ticks = interval(INTERVAL);
+        while self.peers.is_first_copy_running() {
+            ticks.tick().await;
+        }
+        self.has_all_logins.store(true, Ordering::Release);
+    }
+
+    pub(in crate::login) fn is_copying_logins(&self) -> bool {
+        !self.has_all_logins.load(Ordering::Acquire) && self.peers.is_first_copy_running()
+    }
+
     async fn run_round(&self, links: &dyn Links, peer: &Peer) {
         let is_complete = self.catch_up(links, peer, self.peers.now()).await;
         let mut state = peer.state.lock();
@@ -102,6 +115,7 @@ impl LoginCaches {
             let has_more = page.has_more;
             let has_logins = page.has_same_key;
             self.merge(links.store(), &key_id, page);
+            peer.state.lock().note_page(has_more);
             if has_more {
                 continue;
             }

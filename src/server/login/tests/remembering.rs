@@ -236,3 +236,14 @@ async fn a_damaged_file_is_replaced_by_the_next_save() {
     node.start_again();
     assert!(is_superuser(&node, "third"));
 }
+
+#[tokio::test]
+async fn a_client_of_mosquitto_stays_known_while_it_uses_its_ticket() {
+    let node = node_with_superuser(Feature::Tickets.version()).await;
+    let login = node.log_in(&root("c"), &Proof::Password).await.unwrap();
+    for _ in 0..3 {
+        node.clock.advance(DAY * 20);
+        assert!(node.permissions(Asker::Broker, &root("c"), &login.session).is_superuser());
+    }
+    assert!(is_superuser(&node, "c"));
+}
