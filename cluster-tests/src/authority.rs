@@ -44,14 +44,22 @@ impl Authority {
 
     /// Issues a client certificate.
     pub fn client(&self, name: &str) -> io::Result<CertifiedKey> {
-        self.sign(name, Vec::new(), ExtendedKeyUsagePurpose::ClientAuth)
+        self.sign(name, named(name, Vec::new())?, ExtendedKeyUsagePurpose::ClientAuth)
     }
 
     /// Issues a certificate for a server with these names or addresses.
     pub fn server(&self, names: &[&str]) -> io::Result<CertifiedKey> {
         let name = names.first().copied().unwrap_or_default();
         let names = names.iter().map(ToString::to_string).collect();
-        self.sign(name, names, ExtendedKeyUsagePurpose::ServerAuth)
+        self.sign(name, named(name, names)?, ExtendedKeyUsagePurpose::ServerAuth)
+    }
+
+    /// Issues a certificate for `localhost` that expires at this time.
+    pub fn server_until(&self, end: jiff::Timestamp) -> io::Result<CertifiedKey> {
+        let mut params = named("localhost", vec!["localhost".to_owned()])?;
+        params.not_after =
+            rcgen::date_time_ymd(1970, 1, 1) + std::time::Duration::from_secs(end.as_second().unsigned_abs());
+        self.sign("localhost", params, ExtendedKeyUsagePurpose::ServerAuth)
     }
 
     /// A list of revoked certificates as PEM. A certificate is identified by its name.
@@ -98,8 +106,12 @@ impl Authority {
         Ok(TlsAcceptor::from(Arc::new(config)))
     }
 
-    fn sign(&self, name: &str, names: Vec<String>, purpose: ExtendedKeyUsagePurpose) -> io::Result<CertifiedKey> {
-        let mut params = named(name, names)?;
+    fn sign(
+        &self,
+        name: &str,
+        mut params: CertificateParams,
+        purpose: ExtendedKeyUsagePurpose,
+    ) -> io::Result<CertifiedKey> {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.serial_number = Some(serial_number(name));
         params.extended_key_usages = vec![purpose];

@@ -255,11 +255,11 @@ fn is_shown_warning(finding: &Finding) -> bool {
     if finding.check == "clock" {
         return finding.severity() == Severity::Failure;
     }
-    // A site that is down is no outage of its centre.
-    if finding.check == "sites" {
+    // A site that is down is no outage of its centre, and nodes work together with expired certificates.
+    if ["sites", "tls"].contains(&finding.check.as_str()) {
         return finding.severity() != Severity::Ok;
     }
-    let checks = ["keys", "brokers", "backend", "links", "centre"];
+    let checks = ["keys", "brokers", "backend", "links", "centre", "secrets"];
     finding.severity() == Severity::Warning && checks.contains(&finding.check.as_str())
 }
 

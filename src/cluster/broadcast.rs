@@ -43,6 +43,11 @@ pub trait NodeServices: Send + Sync {
         false
     }
 
+    /// When the certificate of each port for clients expires, in seconds since 1970.
+    fn certificates(&self) -> Vec<(String, u64)> {
+        Vec::new()
+    }
+
     /// Keys of the configuration that weaken the protection.
     fn weak_settings(&self) -> Vec<String> {
         Vec::new()

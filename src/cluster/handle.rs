@@ -154,6 +154,11 @@ impl Cluster {
             let member = weak.upgrade()?.known_member(id)?;
             Some(member.peer_node(id))
         });
+        let weak = Arc::downgrade(&inner);
+        inner
+            .peers
+            .tls()
+            .set_members(move |key| weak.upgrade().is_some_and(|inner| inner.owner_of(key).is_some()));
         spawn_tasks(&inner, queue);
         Self { inner }
     }

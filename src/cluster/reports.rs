@@ -345,6 +345,7 @@ impl Inner {
         let not_ready = self.not_ready_reason();
         let activity = self.services.activity();
         let machine_time = self.clock.machine_time();
+        let peer_certificate = self.peers.tls().expires_at().map(|end| ("peer".to_owned(), end));
         let round_trips = self.links.round_trips().into_iter();
         NodeReport {
             id: self.node_id,
@@ -381,6 +382,12 @@ impl Inner {
             refused_keys: self.services.refused_keys(),
             undecided: self.services.undecided(),
             memory: self.services.memory(),
+            certificates: self
+                .services
+                .certificates()
+                .into_iter()
+                .chain(peer_certificate)
+                .collect(),
             has_full_login_table: self.services.has_full_login_table(),
             hashes_per_minute: self.services.hashes_per_minute(),
             adapters_url: Some(self.services.adapters_url()),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use portcullis_backends::Reconciler;
 use portcullis_client::pb::peer::v1::AuditStatus;
 use portcullis_client::pb::peer::v1::{MemoryUse, RefusedKey, UndecidedRequests};
+use portcullis_cluster::net::Connections;
 use portcullis_cluster::{
     BulkReport, Hashing, ImportReport, NodeRequest, NodeResponse, NodeServices, TypedRequest as _, blocking_io,
 };
@@ -32,6 +33,7 @@ pub(super) struct LocalNode {
     pub(super) imports: Arc<ImportJobs>,
     pub(super) bulk_changes: Arc<BulkJobs>,
     pub(super) site_contacts: Arc<ContactBook>,
+    pub(super) connections: Connections,
     pub(super) weak_settings: Vec<String>,
     pub(super) adapters_url: String,
 }
@@ -170,6 +172,17 @@ impl NodeServices for LocalNode {
 
     fn has_full_login_table(&self) -> bool {
         self.caches.is_table_full()
+    }
+
+    fn certificates(&self) -> Vec<(String, u64)> {
+        let known = self
+            .connections
+            .certificates()
+            .into_iter()
+            .filter(|(_, status)| status.expires_at > 0);
+        known
+            .map(|(port, status)| (port.to_owned(), status.expires_at))
+            .collect()
     }
 
     fn weak_settings(&self) -> Vec<String> {

@@ -44,6 +44,7 @@ impl Node {
         let builder = PartsBuilder {
             settings,
             listeners: &listeners,
+            connections: &connections,
             journal: &journal,
             store: &store,
             clock: Arc::new(NodeClock::new(Arc::new(SystemClock))),
@@ -118,6 +119,7 @@ impl Node {
 struct PartsBuilder<'a> {
     settings: &'a Settings,
     listeners: &'a Listeners,
+    connections: &'a Connections,
     journal: &'a Journal,
     store: &'a Store,
     clock: Arc<NodeClock>,
@@ -206,6 +208,7 @@ impl PartsBuilder<'_> {
             bulk_changes: Arc::default(),
             site_contacts: Arc::default(),
             caches,
+            connections: self.connections.clone(),
             weak_settings: settings.weak_settings(),
             adapters_url: self.listeners.adapters_url(settings),
         }))

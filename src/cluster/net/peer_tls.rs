@@ -1,8 +1,8 @@
 //! TLS between nodes. Each node has a key of its own, and the others know it by that key.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::{fs, io};
+use std::sync::{Arc, OnceLock};
+use std::{fmt, fs, io};
 
 use arc_swap::ArcSwap;
 use hyper_util::rt::TokioIo;
@@ -14,7 +14,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::version::TLS13;
-use rustls::{ClientConfig, CommonState, ServerConfig};
+use rustls::{CertificateError, ClientConfig, CommonState, ServerConfig};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use tokio::net::TcpStream;
@@ -23,7 +23,7 @@ use tokio_rustls::client::TlsStream;
 use zeroize::Zeroizing;
 
 use super::tls::{HTTP_2, PemIdentity, TlsSettings};
-use super::verifier::KeyVerifier;
+use super::verifier::{KeyVerifier, expiry_of};
 
 /// The certificate and key in use. Those of `peer.tls` are copied, because a node needs its old key to announce a new one.
 const CURRENT: &str = "current.pem";
@@ -46,9 +46,31 @@ impl NodeKey {
     }
 }
 
+type KeyCheck = Box<dyn Fn(NodeKey) -> bool + Send + Sync>;
+
+/// The keys of the cluster's members. There are none until the cluster has started.
+#[derive(Clone, Default)]
+pub(super) struct MemberKeys(Arc<OnceLock<KeyCheck>>);
+
+impl MemberKeys {
+    pub(super) fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
+        self.0
+            .get()
+            .is_some_and(|is_member| NodeKey::of_certificate(certificate).is_ok_and(is_member))
+    }
+}
+
+impl fmt::Debug for MemberKeys {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("MemberKeys")
+    }
+}
+
 /// A certificate with its private key, ready for use.
 pub struct NodeCertificate {
     pub key: NodeKey,
+    /// When the first certificate of its chain expires, in seconds since 1970.
+    expires_at: Option<u64>,
     pem: Zeroizing<String>,
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
@@ -58,20 +80,23 @@ pub struct NodeCertificate {
 pub struct PeerTls {
     folder: PathBuf,
     settings: TlsSettings,
+    members: MemberKeys,
     current: ArcSwap<NodeCertificate>,
 }
 
 impl PeerTls {
     /// Creates a key in the folder at the first start, unless the settings name a certificate.
     pub fn open(folder: &Path, settings: &TlsSettings) -> io::Result<Self> {
-        let pem = read_or_create(&folder.join(CURRENT), || match configured(settings)? {
+        let pem = read_or_create(&folder.join(CURRENT), || match configured(settings, None)? {
             Some(pem) => Ok(pem),
             None => generate(),
         })?;
-        let current = ArcSwap::from_pointee(NodeCertificate::new(pem, settings)?);
+        let members = MemberKeys::default();
+        let current = ArcSwap::from_pointee(NodeCertificate::new(pem, settings, members.clone())?);
         Ok(Self {
             folder: folder.into(),
             settings: settings.clone(),
+            members,
             current,
         })
     }
@@ -81,7 +106,7 @@ impl PeerTls {
         let file = folder.join(CURRENT);
         let bytes = Zeroizing::new(fs::read(&file).ok()?);
         let pem = Zeroizing::new(str::from_utf8(&bytes).unwrap_or_default().to_owned());
-        NodeCertificate::new(pem, &TlsSettings::default())
+        NodeCertificate::new(pem, &TlsSettings::default(), MemberKeys::default())
             .is_err()
             .then_some(file)
     }
@@ -92,6 +117,18 @@ impl PeerTls {
 
     pub fn key(&self) -> NodeKey {
         self.current.load().key
+    }
+
+    /// When the certificate of `peer.tls` that is in use expires, in seconds since 1970.
+    pub fn expires_at(&self) -> Option<u64> {
+        if !self.settings.is_enabled() {
+            return None;
+        }
+        self.current.load().expires_at
+    }
+
+    pub(crate) fn set_members(&self, is_member: impl Fn(NodeKey) -> bool + Send + Sync + 'static) {
+        self.members.0.get_or_init(|| Box::new(is_member));
     }
 
     /// Creates the key that [`Self::wanted`] returns from now on.
@@ -106,14 +143,14 @@ impl PeerTls {
 
     /// The certificate that this node should use, as the files have it now.
     pub fn wanted(&self) -> io::Result<NodeCertificate> {
-        let pem = if let Some(configured) = configured(&self.settings)? {
+        let pem = if let Some(configured) = configured(&self.settings, Some(&self.current.load().pem))? {
             Zeroizing::new(configured)
         } else if let Ok(next) = fs::read_to_string(self.folder.join(NEXT)) {
             Zeroizing::new(next)
         } else {
             self.current.load().pem.clone()
         };
-        NodeCertificate::new(pem, &self.settings)
+        NodeCertificate::new(pem, &self.settings, self.members.clone())
     }
 
     /// Uses a certificate for all new connections. The other nodes must know its key.
@@ -144,18 +181,23 @@ impl PeerTls {
 }
 
 impl NodeCertificate {
-    fn new(pem: Zeroizing<String>, settings: &TlsSettings) -> io::Result<Self> {
-        Self::build(pem, settings).map_err(io::Error::other)
+    fn new(pem: Zeroizing<String>, settings: &TlsSettings, members: MemberKeys) -> io::Result<Self> {
+        Self::build(pem, settings, members).map_err(io::Error::other)
     }
 
-    fn build(pem: Zeroizing<String>, settings: &TlsSettings) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
+    fn build(
+        pem: Zeroizing<String>,
+        settings: &TlsSettings,
+        members: MemberKeys,
+    ) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
         let chain = chain.map_err(|error| pem_error(&error))?;
         let key = NodeKey::of_certificate(chain.first().ok_or("there is no certificate")?)?;
+        let expires_at = chain.iter().filter_map(expiry_of).min();
         let private_key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|error| pem_error(&error))?;
 
         let provider = Arc::new(default_provider());
-        let verifier = Arc::new(KeyVerifier::mandatory(settings.roots()?));
+        let verifier = Arc::new(KeyVerifier::mandatory(settings.roots()?).sparing(members));
         let mut server = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&TLS13])?
             .with_client_cert_verifier(verifier.clone())
@@ -173,6 +215,7 @@ impl NodeCertificate {
         client.resumption = Resumption::disabled();
         Ok(Self {
             key,
+            expires_at,
             pem,
             server: Arc::new(server),
             client: Arc::new(client),
@@ -180,19 +223,21 @@ impl NodeCertificate {
     }
 }
 
-/// The certificate and key of `peer.tls`. Fails if the other nodes would refuse them.
-fn configured(settings: &TlsSettings) -> io::Result<Option<String>> {
+/// The certificate and key of `peer.tls`. Fails if the other nodes would refuse them. The one `in_use` may have expired.
+fn configured(settings: &TlsSettings, in_use: Option<&str>) -> io::Result<Option<String>> {
     let Some(PemIdentity { chain, key }) = settings.identity().map_err(io::Error::other)? else {
         return Ok(None);
     };
     let pem = format!("{chain}\n{key}");
-    NodeCertificate::new(pem.clone().into(), settings)?;
+    NodeCertificate::new(pem.clone().into(), settings, MemberKeys::default())?;
     let chain: Vec<_> = CertificateDer::pem_slice_iter(chain.as_bytes()).flatten().collect();
     if let Some((own, intermediates)) = chain.split_first() {
         let verifier = KeyVerifier::mandatory(settings.roots().map_err(io::Error::other)?);
-        verifier
-            .check_chain(own, intermediates, UnixTime::now())
-            .map_err(io::Error::other)?;
+        let is_in_use = in_use.is_some_and(|in_use| in_use.trim() == pem.trim());
+        match verifier.check_chain(own, intermediates, UnixTime::now()) {
+            Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { .. })) if is_in_use => {}
+            checked => checked.map_err(io::Error::other)?,
+        }
     }
     Ok(Some(pem))
 }

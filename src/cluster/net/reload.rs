@@ -6,15 +6,14 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use portcullis_model::tasks::run_blocking;
 use portcullis_model::text::{MAX_PEM_BYTES, read_file};
-use rustls::pki_types::UnixTime;
-use rustls::{CertificateError, RootCertStore, ServerConfig};
+use rustls::ServerConfig;
 use sha2::{Digest as _, Sha256};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::timeout;
 
 use super::connections::Connections;
 use super::tls::{ServerOptions, TlsSettings};
-use super::verifier::KeyVerifier;
+use super::verifier::expiry_of;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
@@ -84,17 +83,6 @@ fn digest(settings: &TlsSettings) -> [u8; 32] {
 }
 
 /// Returns when the certificate expires, in seconds since 1970; 0 if that is unknown.
-/// rustls reveals the date only in the error for an expired certificate.
 fn expiry(settings: &TlsSettings) -> u64 {
-    let verifier = KeyVerifier::mandatory(Some(RootCertStore::empty()));
-    let far_future = UnixTime::since_unix_epoch(Duration::MAX);
-    match settings
-        .own_certificate()
-        .map(|own| verifier.check_chain(&own, &[], far_future))
-    {
-        Some(Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }))) => {
-            not_after.as_secs()
-        }
-        _ => 0,
-    }
+    settings.own_certificate().and_then(|own| expiry_of(&own)).unwrap_or(0)
 }

@@ -329,6 +329,13 @@ impl Sources {
     }
 
     fn add_connections(&self, exposition: &mut Exposition) {
+        if let Some(end) = self.cluster.tls().expires_at() {
+            exposition.add(
+                "portcullis_certificate_expiry_timestamp_seconds",
+                &[("port", "peer")],
+                end,
+            );
+        }
         for (port, certificate) in self.connections.certificates() {
             let labels = [("port", port)];
             exposition.add(

@@ -4,3 +4,4 @@ mod clocks;
 mod data_keys;
 mod fixture;
 mod login_table;
+mod peer_certificates;

@@ -9,6 +9,7 @@ use portcullis_cluster::{LOST_MAJORITY_ADVICE, NodeReport, NodeStatus};
 use portcullis_model::auth::{AnonymousRights, ClusterSettings, GLOBAL_CHAIN, NoAuthenticator};
 
 use crate::admin::diagnosis::backends::check_backends;
+use crate::admin::diagnosis::certificates::check_certificates;
 use crate::admin::diagnosis::links::check_links;
 use crate::admin::diagnosis::nodes::{CLUSTER, check_cluster, check_members, check_node};
 use crate::admin::handle::Admin;
@@ -58,6 +59,11 @@ impl Admin {
         let reports: Vec<_> = list.nodes.iter().filter_map(|node| node.report.as_ref()).collect();
         findings.extend(self.check_brokers(&reports));
         findings.extend(self.check_login_tables(&reports));
+        findings.extend(
+            reports
+                .iter()
+                .flat_map(|report| check_certificates(report, self.clock.now())),
+        );
         findings.extend(self.check_cold_start(&reports));
         findings.extend(self.check_root_key(&reports));
         findings.extend(reports.into_iter().flat_map(weaknesses));

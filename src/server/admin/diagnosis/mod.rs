@@ -3,6 +3,7 @@
 mod addresses;
 pub(crate) mod backends;
 mod brokers;
+mod certificates;
 mod client_ids;
 mod cold_start;
 pub(crate) mod denials;

@@ -243,7 +243,10 @@ async fn a_client_of_mosquitto_stays_known_while_it_uses_its_ticket() {
     let login = node.log_in(&root("c"), &Proof::Password).await.unwrap();
     for _ in 0..3 {
         node.clock.advance(DAY * 20);
-        assert!(node.permissions(Asker::Broker, &root("c"), &login.session).is_superuser());
+        assert!(
+            node.permissions(Asker::Broker, &root("c"), &login.session)
+                .is_superuser()
+        );
     }
     assert!(is_superuser(&node, "c"));
 }
