@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use super::credential_cache::CredentialCache;
 use super::egress::SecretHosts;
+use crate::SecretFolder;
 use crate::sources::{with_cache_by_default, without_login_settings};
 
 /// An open authenticator, or why it cannot be opened.
@@ -143,6 +144,6 @@ pub struct Context {
     /// Folder for data that backends keep over a restart.
     pub cache_dir: PathBuf,
     /// Folder with the secrets that settings name as `file:NAME`.
-    pub secrets_dir: PathBuf,
+    pub secrets_dir: SecretFolder,
     pub secret_hosts: Arc<SecretHosts>,
 }

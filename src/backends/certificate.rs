@@ -16,7 +16,6 @@ mod trust;
 mod x509;
 
 use std::future::ready;
-use std::path::Path;
 use std::sync::Arc;
 
 use portcullis_hash::{Algorithm, pinned_certificate};
@@ -34,6 +33,7 @@ use self::trust::Trust;
 use self::x509::SentCertificates;
 use super::backend::{BackendSettings, Context, Opened, VersionedSetting, unavailable};
 use super::client_id::wrong_client_id;
+use crate::SecretFolder;
 
 impl BackendSettings for CertificateSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
@@ -53,7 +53,7 @@ impl BackendSettings for CertificateSettings {
 
     fn verify(&self) -> Result<(), Violation> {
         if !self.names_files() {
-            self.trust(Path::new(""))?;
+            self.trust(&SecretFolder::default())?;
         }
         Ok(())
     }

@@ -25,7 +25,7 @@ use super::backend::{Context, Opened, unavailable};
 use super::egress::check_secret_hosts;
 use super::expression::Precondition;
 use super::failures::FailedClients;
-use super::secrets::NamedSecrets;
+use super::secret_folder::SecretFolder;
 use super::site::{ScopeGuard, Withheld};
 use super::tenants::confine;
 use super::{catalog, login_age};
@@ -210,8 +210,8 @@ type OpenResult = Result<OpenAuthenticator, ProviderError>;
 /// An authenticator that is being opened, is open, or could not be opened.
 pub(super) struct Instance {
     opened: SetOnce<OpenResult>,
-    /// The secrets that the settings name, as they were last read.
-    secrets: Mutex<NamedSecrets>,
+    /// The secrets that the settings name, as this instance uses them.
+    pub(super) secrets: Mutex<SecretFolder>,
     /// Why the authenticator still uses its old secrets, if they have changed.
     outdated: Mutex<Option<String>>,
     since: Timestamp,
@@ -221,26 +221,24 @@ pub(super) struct Instance {
 
 impl Instance {
     /// Starts to open an authenticator, unless it is disabled. Must be called within a runtime.
-    pub(super) fn open(record: &AuthenticatorRecord, context: &Context, key: &RandomState) -> Arc<Self> {
+    pub(super) fn open(record: &AuthenticatorRecord, context: &Context) -> Arc<Self> {
         let since = context.clock.now();
         if !record.enabled {
             let error = ProviderError::new(Reason::Disabled, "the authenticator is disabled");
-            return Self::with(Some(Err(error)), NamedSecrets::None, since);
+            return Self::with(Some(Err(error)), SecretFolder::default(), since);
         }
         // This error is not logged: every new node is sealed for a moment, and a node that stays so says why it is not ready.
         if record.settings == AuthenticatorRecord::SEALED {
-            return Self::with(Some(Err(sealed())), NamedSecrets::None, since);
+            return Self::with(Some(Err(sealed())), SecretFolder::default(), since);
         }
-        let instance = Self::with(None, NamedSecrets::None, since);
+        let instance = Self::with(None, SecretFolder::default(), since);
         let opening = Arc::clone(&instance);
         let record = record.clone();
-        let context = context.clone();
-        let key = key.clone();
+        let mut context = context.clone();
         spawn_blocking(move || {
             let opened = catch_panic(|| {
-                // The secrets are read before they are used, so that a later change is noticed.
-                let secrets = secrets_of(&record, &context, &key);
-                *opening.secrets.lock() = secrets;
+                context.secrets_dir = context.secrets_dir.holding_all(&record.settings);
+                opening.secrets.lock().clone_from(&context.secrets_dir);
                 OpenAuthenticator::open(&record, &context)
             });
             if let Err(error) = &opened {
@@ -255,10 +253,10 @@ impl Instance {
 
     /// An instance that is already open.
     pub(super) fn opened(authenticator: OpenAuthenticator, since: Timestamp) -> Arc<Self> {
-        Self::with(Some(Ok(authenticator)), NamedSecrets::None, since)
+        Self::with(Some(Ok(authenticator)), SecretFolder::default(), since)
     }
 
-    fn with(opened: Option<OpenResult>, secrets: NamedSecrets, since: Timestamp) -> Arc<Self> {
+    fn with(opened: Option<OpenResult>, secrets: SecretFolder, since: Timestamp) -> Arc<Self> {
         Arc::new(Self {
             opened: SetOnce::new_with(opened),
             secrets: Mutex::new(secrets),
@@ -273,45 +271,33 @@ impl Instance {
         self.followers.store(followers, Ordering::Relaxed);
     }
 
-    /// Opens the authenticator again if a secret that its settings name has changed, or if it could not be opened before. `None` if this
-    /// instance stays in use, also because the new secrets do not work. Blocks.
-    pub(super) fn reopen(
-        &self,
-        record: &AuthenticatorRecord,
-        context: &Context,
-        key: &RandomState,
-    ) -> Option<Arc<Self>> {
-        let before = self.opened.get()?;
-        let secrets = secrets_of(record, context, key);
-        let mut known = self.secrets.lock();
-        let is_changed = matches!(secrets, NamedSecrets::Digest(_)) && secrets != *known;
-        if !is_changed && before.is_ok() {
-            if secrets == NamedSecrets::Unreadable {
-                self.keep_old_secrets("one of them cannot be read");
-                *known = secrets;
-            }
-            return None;
-        }
-        let AuthenticatorKey { chain, id } = &record.key;
+    /// Opens an authenticator with the files that the context holds. Blocks.
+    pub(super) fn open_now(record: &AuthenticatorRecord, context: &Context) -> Arc<Self> {
         let opened = catch_panic(|| OpenAuthenticator::open(record, context));
-        match (&opened, before) {
-            (Ok(_), _) => tracing::info!(%chain, authenticator = %id, "authenticator reopened"),
-            (Err(error), Err(before)) if error == before => return None,
-            (Err(_), Err(_)) => {}
-            (Err(error), Ok(_)) => {
-                tracing::warn!(%chain, authenticator = %id, %error, "changed secrets do not work, keeping the old ones");
-                self.keep_old_secrets(&error.detail);
-                *known = secrets;
-                return None;
-            }
-        }
-        Some(Self::with(Some(opened), secrets, context.clock.now()))
+        Self::with(Some(opened), context.secrets_dir.clone(), context.clock.now())
     }
 
-    fn keep_old_secrets(&self, why: &str) {
-        *self.outdated.lock() = Some(format!(
-            "its files have changed, but it still uses their old content: {why}"
+    pub(super) fn is_opening(&self) -> bool {
+        self.opened.get().is_none()
+    }
+
+    /// Why the authenticator could not be opened.
+    pub(super) fn error(&self) -> Option<&ProviderError> {
+        self.opened.get()?.as_ref().err()
+    }
+
+    /// Sets the reasons why changed files are not in use. Returns whether the instance has only now become outdated.
+    pub(super) fn set_outdated(&self, reasons: &[String]) -> bool {
+        let mut outdated = self.outdated.lock();
+        let was_current = outdated.take().is_none();
+        if reasons.is_empty() {
+            return false;
+        }
+        *outdated = Some(format!(
+            "its files have changed, but it still uses their old content: {}",
+            reasons.join("; ")
         ));
+        was_current
     }
 
     fn provider(&self) -> Option<&Arc<dyn Provider>> {
@@ -354,11 +340,6 @@ fn catch_panic(open: impl FnOnce() -> OpenResult) -> OpenResult {
     })
 }
 
-fn secrets_of(record: &AuthenticatorRecord, context: &Context, key: &RandomState) -> NamedSecrets {
-    let settings = serde_json::from_str(&record.settings).unwrap_or_default();
-    NamedSecrets::read(&settings, &context.secrets_dir, key)
-}
-
 impl Provider for Instance {
     fn authenticate<'a>(&'a self, credentials: &'a Credentials) -> BoxFuture<'a, Result<Verdict, ProviderError>> {
         let followers = self.followers.load(Ordering::Relaxed);
@@ -391,7 +372,7 @@ impl Provider for Instance {
 
     /// A file can change without a change of the store.
     fn allows_alike_until(&self) -> Option<Timestamp> {
-        if *self.secrets.lock() != NamedSecrets::None {
+        if self.secrets.lock().is_in_use {
             return None;
         }
         self.provider()?.allows_alike_until()
@@ -457,6 +438,15 @@ impl Provider for Instance {
             health.error.push_str(outdated);
         }
         health
+    }
+
+    fn refuses_test_request(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async {
+            match self.provider() {
+                Some(provider) => provider.refuses_test_request().await,
+                None => false,
+            }
+        })
     }
 
     fn test(&self) -> BoxFuture<'_, Result<(), ProviderError>> {

@@ -44,6 +44,7 @@ mod redis;
 mod remote;
 mod resilience;
 mod scram;
+mod secret_folder;
 mod secrets;
 mod settings;
 mod site;
@@ -84,6 +85,7 @@ pub use self::openid::{
 pub use self::parsed::ParsedSettings;
 pub use self::reconcile::Reconciler;
 pub use self::scram::rewrite_scram_message;
+pub use self::secret_folder::SecretFolder;
 pub use self::secrets::{SecretReference, named_secrets, names_a_secret};
 pub use self::settings::Settings;
 pub use self::sources::{MAX_RULE_BLOCKS, listed_rules};

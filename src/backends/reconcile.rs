@@ -1,7 +1,8 @@
 //! Keeps the chains of this node equal to the stored authenticators.
 
+mod changed_files;
+
 use std::collections::{BTreeSet, HashMap};
-use std::hash::RandomState;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use portcullis_model::auth::{
 use portcullis_model::tasks::run_blocking;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
+use tokio::time::{Instant, interval, timeout, timeout_at};
 
 use super::backend::{Context, unavailable};
 use super::instance::{Instance, OpenAuthenticator};
@@ -24,8 +25,6 @@ use crate::sources::uses_sent_username;
 use crate::{AuthenticatorTexts, SecretAccess, anonymous_rights};
 
 const HEALTH_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// How often changes of named secrets are noticed.
-const REOPEN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Opens and closes authenticators as they are stored, changed and deleted.
 pub struct Reconciler {
@@ -35,8 +34,6 @@ pub struct Reconciler {
     /// The authenticators in the order of their chains. An update holds the lock throughout, so that an older state cannot replace a newer
     /// one. Logins may wait for the lock, so nothing is read from disk or opened under it.
     running: Mutex<Vec<RunningAuthenticator>>,
-    /// The key of the digests that show changes of named secrets.
-    key: RandomState,
 }
 
 /// A stored authenticator with its instance on this node.
@@ -49,6 +46,14 @@ struct RunningAuthenticator {
 
 type RunningByKey = HashMap<AuthenticatorKey, RunningAuthenticator>;
 
+/// Waits until the state of the backend is known.
+async fn wait_for_probe(instance: &Instance) {
+    let mut ticks = interval(HEALTH_POLL_INTERVAL);
+    while instance.health().status == ProviderStatus::Connecting {
+        ticks.tick().await;
+    }
+}
+
 impl Reconciler {
     /// Starts to open all authenticators. Must be called within a runtime.
     pub fn new(feed: Arc<dyn AuthenticatorFeed>, context: Context) -> Self {
@@ -57,7 +62,6 @@ impl Reconciler {
             context,
             chains: LiveChains::default(),
             running: Mutex::default(),
-            key: RandomState::new(),
         };
         drop_later(reconciler.update(&mut reconciler.running.lock()));
         reconciler
@@ -146,36 +150,6 @@ impl Reconciler {
             }
             if changes.changed().await.is_err() {
                 return;
-            }
-        }
-    }
-
-    /// Reopens authenticators whose named secrets have changed, and those that could not be opened before. Never returns.
-    pub async fn reopen_periodically(self: Arc<Self>) {
-        let mut ticks = interval(REOPEN_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            ticks.tick().await;
-            let this = Arc::clone(&self);
-            run_blocking(move || this.reopen()).await;
-        }
-    }
-
-    /// This function blocks, because it reads the secrets.
-    fn reopen(&self) {
-        let entries = self.running.lock().clone();
-        for entry in entries.iter().filter(|entry| entry.record.enabled) {
-            let Some(reopened) = entry.instance.reopen(&entry.record, &self.context, &self.key) else {
-                continue;
-            };
-            let mut running = self.running.lock();
-            // The instance is gone if the settings have changed in the meantime.
-            let same = running
-                .iter_mut()
-                .find(|other| Arc::ptr_eq(&other.instance, &entry.instance));
-            if let Some(same) = same {
-                same.instance = reopened;
-                self.chains.replace(self.chains.version(), chains_of(&running));
             }
         }
     }
@@ -290,14 +264,8 @@ impl Reconciler {
         let opened = spawn_blocking(move || OpenAuthenticator::open(&record, &context)).await;
         let opened = opened.map_err(|error| unavailable(error.to_string()))??;
         let instance = Instance::opened(opened, self.clock().now());
-        let mut ticks = interval(HEALTH_POLL_INTERVAL);
-        let is_known = async {
-            while instance.health().status == ProviderStatus::Connecting {
-                ticks.tick().await;
-            }
-        };
         // After the limit, the caller sees that it is still connecting.
-        let _ = timeout(limit, is_known).await;
+        let _ = timeout(limit, wait_for_probe(&instance)).await;
         Ok(instance)
     }
 
@@ -340,7 +308,7 @@ impl Reconciler {
                 ..before.clone()
             },
             _ => RunningAuthenticator {
-                instance: Instance::open(&record, &self.context, &self.key),
+                instance: Instance::open(&record, &self.context),
                 record,
                 metrics: before.map_or_else(|| self.new_metrics(), |before| Arc::clone(&before.metrics)),
             },

@@ -213,6 +213,10 @@ impl<L: Lookup<Output = LookupResult>> Provider for RemoteProvider<L> {
         self.client.health()
     }
 
+    fn refuses_test_request(&self) -> BoxFuture<'_, bool> {
+        Box::pin(self.client.refuses_test_request())
+    }
+
     fn test(&self) -> BoxFuture<'_, Result<(), ProviderError>> {
         Box::pin(self.client.test())
     }

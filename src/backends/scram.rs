@@ -233,6 +233,15 @@ impl Provider for ScramAuthenticator {
         }
     }
 
+    fn refuses_test_request(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async {
+            match &self.users {
+                ScramUsers::BuiltIn(_) => false,
+                ScramUsers::Http(client) => client.refuses_test_request().await,
+            }
+        })
+    }
+
     fn test(&self) -> BoxFuture<'_, Result<(), ProviderError>> {
         Box::pin(async {
             match &self.users {

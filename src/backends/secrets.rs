@@ -2,15 +2,16 @@
 //!
 //! A named secret can be changed on the nodes without changing the settings.
 
-use std::hash::{BuildHasher as _, Hash as _, Hasher as _, RandomState};
 use std::path::{Component, Path, PathBuf};
 
 use portcullis_model::auth::Secret;
 use portcullis_model::text;
-use portcullis_model::text::{Encoding, MAX_KEY_BYTES, MAX_PEM_BYTES};
+use portcullis_model::text::{Encoding, MAX_KEY_BYTES};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+use crate::SecretFolder;
 
 /// Prefix of the variables that settings may name, so that they cannot read others.
 const VARIABLE_PREFIX: &str = "PORTCULLIS_SECRET_";
@@ -87,7 +88,7 @@ impl SecretSource {
     /// The secret as a password. A file counts without its byte order mark and the line ends that editors add.
     ///
     /// Reads files: must not be called on async threads where that can be avoided.
-    pub(super) fn resolve(&self, secrets_dir: &Path) -> Result<Secret, String> {
+    pub(super) fn resolve(&self, secrets_dir: &SecretFolder) -> Result<Secret, String> {
         let saved = self.read(secrets_dir, MAX_KEY_BYTES)?;
         if !matches!(self, Self::File(_)) {
             return Ok(saved);
@@ -101,17 +102,13 @@ impl SecretSource {
     }
 
     /// The bytes as this node has them now. Refuses a file of more than `limit` bytes. This function blocks.
-    pub(super) fn read(&self, secrets_dir: &Path, limit: usize) -> Result<Secret, String> {
+    pub(super) fn read(&self, secrets_dir: &SecretFolder, limit: usize) -> Result<Secret, String> {
         match self {
             Self::Value(secret) => Ok(secret.clone()),
             Self::Variable(name) => std::env::var(name)
                 .map(Secret::new)
                 .map_err(|_| format!("this node has no variable `{name}`")),
-            Self::File(name) => {
-                let path = secrets_dir.join(name);
-                let bytes = text::read_file(&path, limit).map(|bytes| Secret::new(bytes.as_slice()));
-                bytes.map_err(|error| format!("cannot read the secret in `{}`: {error}", path.display()))
-            }
+            Self::File(name) => secrets_dir.read(name, limit),
         }
     }
 }
@@ -119,35 +116,6 @@ impl SecretSource {
 /// Whether a text names a secret instead of being one.
 pub fn names_a_secret(text: &str) -> bool {
     SecretSource::try_from(text.to_owned()).is_ok_and(|source| source.value().is_none())
-}
-
-/// What the named secrets of an authenticator are on this node: a digest that shows when one of them changes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NamedSecrets {
-    /// The settings name no secrets.
-    None,
-    /// A digest with a random key of this process.
-    Digest(u64),
-    /// A named secret cannot be read.
-    Unreadable,
-}
-
-impl NamedSecrets {
-    /// Reads the secrets that the settings name. This function blocks.
-    pub(super) fn read(settings: &Value, secrets_dir: &Path, key: &RandomState) -> Self {
-        let sources = secret_fields("", settings);
-        if sources.is_empty() {
-            return Self::None;
-        }
-        let mut digest = key.build_hasher();
-        for SecretField { source, .. } in sources {
-            match source.read(secrets_dir, MAX_PEM_BYTES) {
-                Ok(secret) => secret.expose().hash(&mut digest),
-                Err(_) => return Self::Unreadable,
-            }
-        }
-        Self::Digest(digest.finish())
-    }
 }
 
 /// A field of the settings that names a secret.
@@ -174,13 +142,13 @@ pub(super) fn named_secrets_in(settings: &Value) -> Vec<SecretReference> {
         .collect()
 }
 
-struct SecretField {
-    path: String,
-    source: SecretSource,
+pub(super) struct SecretField {
+    pub(super) path: String,
+    pub(super) source: SecretSource,
 }
 
 /// Finds named secrets anywhere in the settings: no other text begins with `file:` or `env:`.
-fn secret_fields(path: &str, value: &Value) -> Vec<SecretField> {
+pub(super) fn secret_fields(path: &str, value: &Value) -> Vec<SecretField> {
     match value {
         Value::String(text) => match SecretSource::try_from(text.clone()) {
             Ok(SecretSource::Value(_)) | Err(_) => Vec::new(),
@@ -199,7 +167,7 @@ fn secret_fields(path: &str, value: &Value) -> Vec<SecretField> {
 }
 
 /// Names the passwords in files and variables that an editor may have changed in a way that cannot be undone. This function reads files.
-pub(super) fn doubtful_passwords(settings: &str, secrets_dir: &Path) -> Vec<String> {
+pub(super) fn doubtful_passwords(settings: &str, secrets_dir: &SecretFolder) -> Vec<String> {
     let settings = serde_json::from_str(settings).unwrap_or_default();
     let mut doubts = Vec::new();
     for SecretField { path, source } in secret_fields("", &settings) {
@@ -220,7 +188,7 @@ pub(super) fn doubtful_passwords(settings: &str, secrets_dir: &Path) -> Vec<Stri
 }
 
 /// Describes the first named file or variable whose content is only a placeholder. This function reads files.
-pub(super) fn unfilled_source(settings: &str, secrets_dir: &Path) -> Option<String> {
+pub(super) fn unfilled_source(settings: &str, secrets_dir: &SecretFolder) -> Option<String> {
     for SecretField { source, .. } in secret_fields("", &serde_json::from_str(settings).unwrap_or_default()) {
         if let Ok(secret) = source.resolve(secrets_dir)
             && std::str::from_utf8(secret.expose()).is_ok_and(text::is_unfilled)
@@ -236,11 +204,7 @@ pub(super) fn unfilled_source(settings: &str, secrets_dir: &Path) -> Option<Stri
 
 #[cfg(test)]
 mod tests {
-    use std::hash::RandomState;
-
-    use serde_json::{Value, json};
-
-    use super::{NamedSecrets, SecretSource};
+    use super::SecretSource;
 
     fn parse(text: &str) -> Result<SecretSource, String> {
         SecretSource::try_from(text.to_owned())
@@ -251,7 +215,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("mysql"), "s3cret\n").unwrap();
         let exposed = |text: &str| {
-            let secret = parse(text).unwrap().resolve(dir.path());
+            let secret = parse(text).unwrap().resolve(&dir.path().into());
             secret.map(|secret| secret.expose().to_vec())
         };
         assert_eq!(exposed("pa:ss").unwrap(), b"pa:ss");
@@ -270,8 +234,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let read = |bytes: &[u8]| {
             std::fs::write(dir.path().join("pw"), bytes).unwrap();
-            let doubts = super::doubtful_passwords(r#"{"password": "file:pw"}"#, dir.path());
-            let secret = parse("file:pw").unwrap().resolve(dir.path());
+            let doubts = super::doubtful_passwords(r#"{"password": "file:pw"}"#, &dir.path().into());
+            let secret = parse("file:pw").unwrap().resolve(&dir.path().into());
             secret.map(|secret| (secret.expose().to_vec(), doubts.len()))
         };
         assert_eq!(read(b"\xef\xbb\xbfpw\r\n\r\n"), Ok((b"pw".to_vec(), 0)));
@@ -285,34 +249,9 @@ mod tests {
     fn a_file_with_an_unfilled_placeholder_is_named_but_still_read() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("key"), "${JWT_KEY}\n").unwrap();
-        let why = super::unfilled_source(r#"{"secret": "file:key"}"#, dir.path()).unwrap();
+        let why = super::unfilled_source(r#"{"secret": "file:key"}"#, &dir.path().into()).unwrap();
         assert!(why.contains("`file:key`") && !why.contains("JWT_KEY"), "{why}");
-        assert!(parse("file:key").unwrap().resolve(dir.path()).is_ok());
-    }
-
-    #[test]
-    fn a_change_of_any_named_secret_is_noticed() {
-        let dir = tempfile::tempdir().unwrap();
-        let key = RandomState::new();
-        let read = |settings: &Value| NamedSecrets::read(settings, dir.path(), &key);
-        let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
-        assert_eq!(
-            read(&json!({"password": "p", "pool": [1, {"x": null}]})),
-            NamedSecrets::None
-        );
-        let settings = json!({"password": "file:a", "ssl": {"keyfile": "file:b"}, "keys": ["p", "file:c"]});
-        assert_eq!(read(&settings), NamedSecrets::Unreadable);
-        for name in ["a", "b", "c"] {
-            write(name, name);
-        }
-        let first = read(&settings);
-        assert!(matches!(first, NamedSecrets::Digest(_)));
-        assert_eq!(read(&settings), first);
-        for name in ["a", "b", "c"] {
-            write(name, "another");
-            assert_ne!(read(&settings), first, "{name}");
-            write(name, name);
-        }
+        assert!(parse("file:key").unwrap().resolve(&dir.path().into()).is_ok());
     }
 
     #[test]

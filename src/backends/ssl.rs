@@ -7,8 +7,6 @@ mod material;
 mod tests;
 mod verifier;
 
-use std::path::Path;
-
 use portcullis_model::auth::Secret;
 use portcullis_model::fields::{Fields, KEEPS_SECRETS, Violation, ignored, is_empty, marked};
 use portcullis_model::text::{MAX_PEM_BYTES, PemError, PemKind, repair_pem, without_line_end};
@@ -19,6 +17,7 @@ use serde_json::{Value, json};
 pub(super) use self::errors::explain_tls_error;
 pub(super) use self::material::{TlsClient, TlsMaterial};
 use super::secrets::SecretSource;
+use crate::SecretFolder;
 
 /// # TLS
 /// Certificates, and how the server is verified.
@@ -91,7 +90,7 @@ impl Fields for Ssl {
         if violations.is_empty()
             && self.has_only_values()
             && let Err(why) = self
-                .material(Path::new(""))
+                .material(&SecretFolder::default())
                 .and_then(|material| material.client_config())
         {
             let why = format!("or `certfile` and `keyfile` cannot be used: {why}");
@@ -131,7 +130,7 @@ impl Ssl {
     }
 
     /// Certificates and key as this node has them now. Reads files: must not be called on async threads.
-    pub(super) fn material(&self, secrets_dir: &Path) -> Result<TlsMaterial, String> {
+    pub(super) fn material(&self, secrets_dir: &SecretFolder) -> Result<TlsMaterial, String> {
         let read = |name: &str, source: &SecretSource, kind: PemKind| -> Result<String, String> {
             let saved = source.read(secrets_dir, MAX_PEM_BYTES)?;
             match repair_pem(saved.expose(), kind) {
@@ -151,12 +150,12 @@ impl Ssl {
     }
 
     /// Reads files: must not be called on async threads.
-    pub(super) fn client(&self, secrets_dir: &Path) -> Result<TlsClient, String> {
+    pub(super) fn client(&self, secrets_dir: &SecretFolder) -> Result<TlsClient, String> {
         TlsClient::new(&self.material(secrets_dir)?)
     }
 
     /// Like [`Self::client`]. Returns `None` if TLS is off.
-    pub(super) fn client_if_enabled(&self, secrets_dir: &Path) -> Result<Option<TlsClient>, String> {
+    pub(super) fn client_if_enabled(&self, secrets_dir: &SecretFolder) -> Result<Option<TlsClient>, String> {
         if !self.enable {
             return Ok(None);
         }

@@ -64,7 +64,7 @@ pub(super) fn context(clock: &Arc<TestClock>, dir: &Path) -> Context {
         keys: Arc::new(EmptyCluster),
         upgrades: Arc::new(EmptyCluster),
         cache_dir: dir.to_owned(),
-        secrets_dir: dir.to_owned(),
+        secrets_dir: dir.into(),
         secret_hosts: Arc::default(),
     }
 }

@@ -192,7 +192,7 @@ impl PartsBuilder<'_> {
             upgrades: upgrades.clone(),
             cache_dir: backend_files,
             secret_hosts: Arc::new(settings.backends.secret_hosts.clone()),
-            secrets_dir: settings.backends.secrets_dir(&settings.node.data_dir),
+            secrets_dir: settings.backends.secrets_dir(&settings.node.data_dir).into(),
         };
         let reconciler = Arc::new(Reconciler::new(shared, context));
 

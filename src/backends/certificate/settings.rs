@@ -1,6 +1,5 @@
 //! Settings of the certificate authenticator.
 
-use std::path::Path;
 use std::time::Duration;
 
 use portcullis_model::auth::{Secret, UserKind, UserSource, is_unset};
@@ -14,6 +13,7 @@ use super::encoding::{LIST_LABEL, TRUSTED_LABEL, sections};
 use super::names::NameSource;
 use super::revocation::RevocationLists;
 use super::trust::Trust;
+use crate::SecretFolder;
 use crate::login_age::LoginAge;
 use crate::namespaces::{check_separator, separator};
 use crate::secrets::SecretSource;
@@ -135,7 +135,7 @@ impl CertificateSettings {
     }
 
     /// Reads the named files. Blocking.
-    pub(super) fn trust(&self, secrets_dir: &Path) -> Result<Trust, Violation> {
+    pub(super) fn trust(&self, secrets_dir: &SecretFolder) -> Result<Trust, Violation> {
         let mut certificates = read_sections(&self.cacertfile, PemKind::Authorities, secrets_dir)
             .map_err(|why| Violation::new("cacertfile", why))?;
         let mut lists = read_sections(&self.crlfile, PemKind::RevocationLists, secrets_dir)
@@ -163,7 +163,7 @@ fn repair_entered_pem(source: &mut SecretSource, kind: PemKind) -> Result<(), St
     Ok(())
 }
 
-fn read_sections(source: &SecretSource, kind: PemKind, secrets_dir: &Path) -> Result<Vec<pem::Pem>, String> {
+fn read_sections(source: &SecretSource, kind: PemKind, secrets_dir: &SecretFolder) -> Result<Vec<pem::Pem>, String> {
     if source.is_empty() {
         return Ok(Vec::new());
     }

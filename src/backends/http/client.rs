@@ -1,7 +1,6 @@
 //! HTTP clients of backends, with limits on size, time and redirects.
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +11,7 @@ use reqwest::{Client, ClientBuilder, Method, RequestBuilder, Response, Url};
 
 use super::proxy::ProxySettings;
 use super::route::{Route, host};
+use crate::SecretFolder;
 use crate::egress;
 use crate::ssl::Ssl;
 
@@ -34,7 +34,7 @@ impl HttpClient {
         mut headers: HeaderMap,
         ssl: &Ssl,
         proxy: &ProxySettings,
-        secrets_dir: &Path,
+        secrets_dir: &SecretFolder,
         configure: impl FnOnce(ClientBuilder) -> ClientBuilder,
     ) -> Result<Self, String> {
         let no_tls = |error: reqwest::Error| format!("cannot set up TLS: {}", deepest_cause(&error));

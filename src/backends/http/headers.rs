@@ -1,12 +1,11 @@
 //! Checks the headers in the settings, and reads their secrets.
 
-use std::path::Path;
-
 use portcullis_model::fields::Violation;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde_json::{Map, Value, json};
 
+use crate::SecretFolder;
 use crate::secrets::SecretSource;
 
 /// Headers that follow from the URL and the body.
@@ -56,7 +55,7 @@ fn check_header(name: &str, value: &Value) -> Result<Option<(HeaderName, SecretS
 }
 
 /// The current headers with their secrets. Reads files, so it must not run on an async thread.
-pub(crate) fn resolve_headers(sources: &HeaderSources, secrets_dir: &Path) -> Result<HeaderMap, String> {
+pub(crate) fn resolve_headers(sources: &HeaderSources, secrets_dir: &SecretFolder) -> Result<HeaderMap, String> {
     let mut headers = HeaderMap::new();
     for (name, source) in sources {
         let mut value = HeaderValue::from_bytes(source.resolve(secrets_dir)?.expose().trim_ascii())

@@ -1,7 +1,6 @@
 //! The health check of an HTTP server.
 
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +17,7 @@ use tokio_rustls::TlsConnector;
 use super::client::{HttpClient, describe};
 use super::proxy::ProxySettings;
 use super::route::{Route, host};
+use crate::SecretFolder;
 use crate::ssl::Ssl;
 
 /// Checks that a server or its proxy can be reached, without sending a login.
@@ -41,7 +41,7 @@ impl HealthCheck {
         server: &Url,
         ssl: &Ssl,
         proxy: &ProxySettings,
-        secrets_dir: &Path,
+        secrets_dir: &SecretFolder,
         connect_timeout: Duration,
         client: Option<HttpClient>,
     ) -> Result<Self, String> {

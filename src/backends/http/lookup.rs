@@ -91,6 +91,10 @@ impl Lookup for HttpLookup {
         self.requests.probe().await
     }
 
+    async fn refuses_test_request(&self) -> bool {
+        self.requests.refuses_test_request(self).await
+    }
+
     async fn test(&self) -> Result<(), ProviderError> {
         if matches!(
             look_up_test_client(self).await?,

@@ -1,6 +1,5 @@
 //! OAuth 2.0 client credentials for HTTP backends (RFC 6749 §4.4).
 
-use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -15,6 +14,7 @@ use serde_json::Value;
 use super::client::{HttpClient, parse_url};
 use super::proxy::ProxySettings;
 use super::token_request::{TokenRequest, TokenResponse};
+use crate::SecretFolder;
 use crate::secrets::SecretSource;
 use crate::ssl::Ssl;
 
@@ -93,7 +93,7 @@ impl OAuth2Settings {
 pub(super) struct TokenEndpoint {
     client: HttpClient,
     settings: OAuth2Settings,
-    secrets_dir: PathBuf,
+    secrets_dir: SecretFolder,
     /// Whether the secret was last accepted with Basic authentication, and not in the body.
     uses_basic: AtomicBool,
 }
@@ -107,7 +107,11 @@ pub(super) struct IssuedToken {
 
 impl TokenEndpoint {
     /// Reads files, so it must not run on an async thread. Does not connect.
-    pub(super) fn new(settings: &OAuth2Settings, proxy: &ProxySettings, secrets_dir: &Path) -> Result<Self, String> {
+    pub(super) fn new(
+        settings: &OAuth2Settings,
+        proxy: &ProxySettings,
+        secrets_dir: &SecretFolder,
+    ) -> Result<Self, String> {
         let endpoint = parse_url(&settings.token_endpoint)?;
         let proxy = settings.proxy_or(proxy);
         let client = HttpClient::new(
@@ -121,7 +125,7 @@ impl TokenEndpoint {
         Ok(Self {
             client,
             settings: settings.clone(),
-            secrets_dir: secrets_dir.to_owned(),
+            secrets_dir: secrets_dir.clone(),
             uses_basic: AtomicBool::new(false),
         })
     }

@@ -1,7 +1,5 @@
 //! The forward proxy of an HTTP client.
 
-use std::path::Path;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use portcullis_model::fields::{DependentField, Violation, check_dependent, section};
@@ -11,6 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::route::address_of;
+use crate::SecretFolder;
 use crate::address::Address;
 use crate::secrets::SecretSource;
 use crate::ssl::Ssl;
@@ -69,7 +68,7 @@ impl ProxySettings {
 
     /// The proxy for reqwest. Its name is made up, so that reqwest asks the client's resolver before each connection, even if the proxy
     /// has an IP address. Reads files, so it must not run on an async thread.
-    pub(super) fn open(&self, port: u16, secrets_dir: &Path) -> Result<Proxy, String> {
+    pub(super) fn open(&self, port: u16, secrets_dir: &SecretFolder) -> Result<Proxy, String> {
         let proxy = Proxy::all(format!("http://proxy.invalid:{port}")).map_err(|error| error.to_string())?;
         if self.proxy_username.is_empty() {
             return Ok(proxy);

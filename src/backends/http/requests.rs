@@ -1,6 +1,5 @@
 //! Builds the request about a client, and sends it with an access token and retries.
 
-use std::path::Path;
 use std::time::Instant;
 
 use portcullis_model::auth::{Credentials, ProviderError};
@@ -15,8 +14,10 @@ use super::response::{MAX_RESPONSE, provider_error};
 use super::settings::{BodyFormat, HttpBackendSettings, HttpMethod};
 use super::template::{UnsendableValue, UrlTemplate, render_form, render_header, render_json};
 use super::tokens::TokenSource;
+use crate::SecretFolder;
 use crate::account::bad_response;
 use crate::backend::{Context, unavailable};
+use crate::resilience::{Lookup, TEST_CLIENT, made_up_client};
 use crate::template::Placeholder;
 
 /// How often a request is repeated if its connection breaks. A server can close an idle connection just as a request arrives.
@@ -45,7 +46,7 @@ impl HttpRequests {
         Self::open(settings, &context.secrets_dir).map_err(unavailable)
     }
 
-    fn open(mut settings: HttpBackendSettings, secrets_dir: &Path) -> Result<Self, String> {
+    fn open(mut settings: HttpBackendSettings, secrets_dir: &SecretFolder) -> Result<Self, String> {
         settings.read_secrets(secrets_dir)?;
         let HttpBackendSettings {
             ssl,
@@ -100,6 +101,16 @@ impl HttpRequests {
             tokens.authorization().await?;
         }
         self.health_check.run().await
+    }
+
+    pub(crate) async fn refuses_test_request(&self, lookup: &impl Lookup) -> bool {
+        let outcome = self.send(&made_up_client(lookup, TEST_CLIENT)).await;
+        matches!(
+            outcome,
+            Ok(RequestOutcome::UnknownClient(
+                StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN
+            ))
+        )
     }
 
     /// Placeholders of the request.

@@ -146,6 +146,10 @@ impl Lookup for HttpRules {
         self.requests.probe().await
     }
 
+    async fn refuses_test_request(&self) -> bool {
+        self.requests.refuses_test_request(self).await
+    }
+
     async fn test(&self) -> Result<(), ProviderError> {
         if look_up_test_client(self).await?.allows_rest() == Some(true) {
             return Err(ProviderError::health_check(format!(

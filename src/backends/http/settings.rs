@@ -1,7 +1,6 @@
 //! Settings of HTTP servers that decide about clients.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use percent_encoding::percent_encode;
 use portcullis_model::auth::Secret;
@@ -19,6 +18,7 @@ use super::headers::{HeaderSources, check_headers, headers_schema};
 use super::oauth2::OAuth2Settings;
 use super::proxy::ProxySettings;
 use super::template::{ENCODED, UrlTemplate};
+use crate::SecretFolder;
 use crate::expected;
 use crate::placeholders::{constant_warning, foreign_warning};
 use crate::resilience::{LookupTimeout, RemoteSettings};
@@ -162,7 +162,7 @@ impl Fields for HttpBackendSettings {
 
 impl HttpBackendSettings {
     /// Reads the secrets and puts them into the templates. Blocking.
-    pub(super) fn read_secrets(&mut self, secrets_dir: &Path) -> Result<(), String> {
+    pub(super) fn read_secrets(&mut self, secrets_dir: &SecretFolder) -> Result<(), String> {
         for (name, source) in &self.secrets {
             self.secret_values.insert(name.clone(), source.resolve(secrets_dir)?);
         }

@@ -58,7 +58,7 @@ fn instance(silent: Option<Reason>, precondition: &str) -> (Arc<Instance>, Arc<T
 
 #[test]
 fn a_tenants_guess_counts_in_its_namespace_while_the_authenticator_opens() {
-    let instance = Instance::with(None, NamedSecrets::None, Timestamp(0));
+    let instance = Instance::with(None, SecretFolder::default(), Timestamp(0));
     for (is_from_key, expected) in [(true, "acme"), (false, "")] {
         let mut credentials = Credentials {
             username: "meter".into(),
@@ -72,7 +72,7 @@ fn a_tenants_guess_counts_in_its_namespace_while_the_authenticator_opens() {
 
 #[tokio::test(start_paused = true)]
 async fn a_login_is_undecided_if_the_authenticator_is_not_open_in_time() {
-    let instance = Instance::with(None, NamedSecrets::None, Timestamp(0));
+    let instance = Instance::with(None, SecretFolder::default(), Timestamp(0));
     let error = instance.authenticate(&Credentials::default()).await.unwrap_err();
     assert_eq!(error.reason, Reason::NotReady);
 }

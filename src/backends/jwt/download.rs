@@ -1,6 +1,5 @@
 //! Downloads a key set: from its own URL, or from the one that the discovery document of its issuer names.
 
-use std::path::Path;
 use std::time::Duration;
 
 use reqwest::header::{ACCEPT, ETAG, HeaderMap, HeaderValue, IF_NONE_MATCH};
@@ -11,6 +10,7 @@ use tokio::task::spawn_blocking;
 use super::cache::CachedKeySet;
 use super::keys::JwkSet;
 use super::settings::KeySetSettings;
+use crate::SecretFolder;
 use crate::discovery::{DiscoveryDocument, document_url, is_document_url, issuer_in};
 use crate::http::client::{BodyError, HttpClient};
 use crate::http::{client, resolve_headers};
@@ -23,7 +23,7 @@ const MAX_ETAG_BYTES: usize = 1024;
 
 pub(super) struct Download<'a> {
     pub(super) settings: &'a KeySetSettings,
-    pub(super) secrets_dir: &'a Path,
+    pub(super) secrets_dir: &'a SecretFolder,
     /// What the last download has brought.
     pub(super) last: Option<&'a CachedKeySet>,
 }
@@ -113,7 +113,7 @@ impl Download<'_> {
     async fn get(&self, url: &Url, etag: Option<&str>) -> Result<Option<FetchedBody>, FetchError> {
         let url = url.clone();
         let settings = self.settings.clone();
-        let secrets_dir = self.secrets_dir.to_owned();
+        let secrets_dir = self.secrets_dir.clone();
         let request = spawn_blocking(move || build_request(url, &settings, &secrets_dir)).await;
         let request = request.map_err(|error| error.to_string()).flatten();
         send(request.map_err(FetchError::Unavailable)?, etag).await
@@ -121,7 +121,7 @@ impl Download<'_> {
 }
 
 /// Reads certificates and secret headers, so it must not run on an async thread.
-fn build_request(url: Url, settings: &KeySetSettings, secrets_dir: &Path) -> Result<RequestBuilder, String> {
+fn build_request(url: Url, settings: &KeySetSettings, secrets_dir: &SecretFolder) -> Result<RequestBuilder, String> {
     let mut ssl = settings.ssl();
     let mut headers = HeaderMap::new();
     // The headers can be secrets, and a discovery document can name any server.

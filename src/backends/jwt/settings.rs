@@ -1,6 +1,5 @@
 //! Settings of JWT.
 
-use std::path::Path;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -17,6 +16,7 @@ use serde_json::{Map, Value};
 
 use super::claims::ClaimSettings;
 use super::keys::{KeySet, MAX_TRIED_KEYS, VerificationKey};
+use crate::SecretFolder;
 use crate::discovery::{document_url, issuer_in};
 use crate::expected;
 use crate::http::client::parse_url;
@@ -219,7 +219,7 @@ impl JwtSettings {
     }
 
     /// The configured keys. Without a folder, those that each node reads are left out.
-    pub(super) fn keys(&self, secrets_dir: Option<&Path>) -> Result<KeySet, Violation> {
+    pub(super) fn keys(&self, secrets_dir: Option<&SecretFolder>) -> Result<KeySet, Violation> {
         let keys = match self.algorithm {
             Some(KeyAlgorithm::HmacBased) => {
                 let readings = self.read_secret(secrets_dir);
@@ -253,7 +253,7 @@ impl JwtSettings {
     }
 
     /// A secret in a file or variable can have several readings, and tokens may be signed with any of them.
-    fn read_secret(&self, secrets_dir: Option<&Path>) -> Result<Vec<Secret>, String> {
+    fn read_secret(&self, secrets_dir: Option<&SecretFolder>) -> Result<Vec<Secret>, String> {
         let Some(saved) = read(&self.secret, secrets_dir, MAX_KEY_BYTES)? else {
             return Ok(Vec::new());
         };
@@ -271,7 +271,7 @@ impl JwtSettings {
         Ok(readings)
     }
 
-    fn read_public_keys(&self, secrets_dir: Option<&Path>) -> Result<Vec<VerificationKey>, String> {
+    fn read_public_keys(&self, secrets_dir: Option<&SecretFolder>) -> Result<Vec<VerificationKey>, String> {
         let mut keys = Vec::new();
         for text in self.public_key.iter() {
             if let Some(pem) = read(&SecretSource::try_from(text.clone())?, secrets_dir, MAX_PEM_BYTES)? {
@@ -287,7 +287,7 @@ impl JwtSettings {
     }
 
     /// Warnings about the settings. Without a folder, secrets that each node reads are left out.
-    pub(super) fn warnings_with(&self, secrets_dir: Option<&Path>) -> Vec<String> {
+    pub(super) fn warnings_with(&self, secrets_dir: Option<&SecretFolder>) -> Vec<String> {
         let mut warnings = self.claims.placeholder_warnings();
         if self.use_jwks {
             warnings.extend(self.key_set.warnings());
@@ -323,7 +323,7 @@ fn decode_secret(saved: &Secret) -> Option<Secret> {
     Some(Secret::new(bytes.as_slice()))
 }
 
-fn read(source: &SecretSource, secrets_dir: Option<&Path>, limit: usize) -> Result<Option<Secret>, String> {
+fn read(source: &SecretSource, secrets_dir: Option<&SecretFolder>, limit: usize) -> Result<Option<Secret>, String> {
     match secrets_dir {
         Some(secrets_dir) => source.read(secrets_dir, limit).map(Some),
         None => Ok(source.value().cloned()),

@@ -1,6 +1,5 @@
 //! The requests of a node to the provider. Each has a deadline, and a limit for its response.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +11,7 @@ use serde_json::{Map, Value};
 use tokio::task::spawn_blocking;
 
 use super::settings::OpenIdSettings;
+use crate::SecretFolder;
 use crate::discovery::{DiscoveryDocument, document_url};
 use crate::egress::{SecretHosts, check_secret_hosts};
 use crate::http::client::{HttpClient, JSON, describe, parse_url, read_body};
@@ -26,7 +26,7 @@ const MAX_PROVIDER_RESPONSE: usize = 512 << 10;
 /// Where a node finds the secrets that settings name, and where it may send them.
 #[derive(Clone, Default)]
 pub struct SecretAccess {
-    pub(crate) folder: PathBuf,
+    pub(crate) folder: SecretFolder,
     pub(crate) hosts: Arc<SecretHosts>,
 }
 

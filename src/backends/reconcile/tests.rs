@@ -347,18 +347,18 @@ async fn an_authenticator_is_reopened_when_a_named_secret_appears_or_changes() {
     let health = missing.health();
     assert_eq!(health.status, ProviderStatus::Disconnected);
     assert!(health.error.contains("shared"), "{health:?}");
-    node.reconciler.reopen();
+    node.reconciler.reopen().await;
     assert!(Arc::ptr_eq(&running(0), &missing));
 
     fs::write(&secret, "a secret of more than thirty-two bytes").unwrap();
-    node.reconciler.reopen();
+    node.reconciler.reopen().await;
     let first = running(0);
     assert_eq!(first.health().status, ProviderStatus::Connected);
-    node.reconciler.reopen();
+    node.reconciler.reopen().await;
     assert!(Arc::ptr_eq(&running(0), &first), "nothing has changed");
 
     fs::write(&secret, "another secret of more than thirty-two bytes").unwrap();
-    node.reconciler.reopen();
+    node.reconciler.reopen().await;
     let second = running(0);
     assert!(!Arc::ptr_eq(&second, &first));
     assert!(Arc::ptr_eq(&running(1), &other), "it names none");
@@ -374,16 +374,16 @@ async fn the_old_secret_stays_in_use_if_the_new_one_is_missing_or_does_not_work(
     let running = || Arc::clone(&node.global().links[0].provider);
     let first = running();
     fs::remove_file(&secret).unwrap();
-    node.reconciler.reopen();
+    node.reconciler.reopen().await;
     assert!(Arc::ptr_eq(&running(), &first));
     assert!(first.health().error.contains("cannot be read"));
     fs::write(&secret, "").unwrap();
-    node.reconciler.reopen();
+    node.reconciler.reopen().await;
     assert!(Arc::ptr_eq(&running(), &first));
     assert!(first.health().error.contains("still uses their old content"));
     assert_eq!(first.health().status, ProviderStatus::Connected);
     fs::write(&secret, "another secret of more than thirty-two bytes").unwrap();
-    node.reconciler.reopen();
+    node.reconciler.reopen().await;
     assert!(!Arc::ptr_eq(&running(), &first));
     assert_eq!(running().health().error, "");
 }

@@ -59,6 +59,11 @@ pub(crate) trait Lookup: Send + Sync + 'static {
     fn test(&self) -> impl Future<Output = Result<(), ProviderError>> + Send + '_ {
         async { Ok(()) }
     }
+
+    /// Whether an HTTP service answers a request about a made-up client with status 401 or 403.
+    fn refuses_test_request(&self) -> impl Future<Output = bool> + Send + '_ {
+        async { false }
+    }
 }
 
 /// Client of one backend. Dropping it stops its probes.
@@ -355,6 +360,10 @@ impl<L: Lookup> BackendClient<L> {
 
     pub(crate) async fn test(&self) -> Result<(), ProviderError> {
         self.backend.lookup.test().await
+    }
+
+    pub(crate) async fn refuses_test_request(&self) -> bool {
+        self.backend.lookup.refuses_test_request().await
     }
 
     pub(crate) fn health(&self) -> Health {

@@ -51,6 +51,10 @@ impl Lookup for KeyLookup {
         self.requests.probe().await
     }
 
+    async fn refuses_test_request(&self) -> bool {
+        self.requests.refuses_test_request(self).await
+    }
+
     async fn test(&self) -> Result<(), ProviderError> {
         look_up_test_client(self).await.map(drop)
     }

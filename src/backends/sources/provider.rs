@@ -399,6 +399,10 @@ impl<L: Lookup<Output = SourceAnswer>> Provider for RuleProvider<L> {
         health
     }
 
+    fn refuses_test_request(&self) -> BoxFuture<'_, bool> {
+        Box::pin(self.source.backend.refuses_test_request())
+    }
+
     fn test(&self) -> BoxFuture<'_, Result<(), ProviderError>> {
         Box::pin(self.source.backend.test())
     }

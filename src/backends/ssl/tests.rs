@@ -117,7 +117,7 @@ fn pem_is_repaired_in_the_settings_and_in_files_of_any_size() {
     write("both", &format!("{key}{certificate}").replace('\n', "\r\n  "));
     let named = json!({"cacertfile": "file:ca", "certfile": "file:both", "keyfile": "file:both"});
     let ssl = fields::read::<Ssl>(&named).unwrap();
-    let material = ssl.material(folder.path()).unwrap();
+    let material = ssl.material(&folder.path().into()).unwrap();
     assert_eq!(material.verifier(&default_provider()).unwrap().roots.len(), 400);
     assert!(material.client_config().is_ok());
 
@@ -125,7 +125,7 @@ fn pem_is_repaired_in_the_settings_and_in_files_of_any_size() {
         "both",
         &format!("{certificate}{}", key.replace('\n', " ").replace("-----END", "")),
     );
-    let error = ssl.client(folder.path()).err().unwrap();
+    let error = ssl.client(&folder.path().into()).err().unwrap();
     assert_eq!(
         error,
         "`keyfile` is incomplete: a section has no line `-----END …-----`"

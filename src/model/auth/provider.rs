@@ -148,6 +148,11 @@ pub trait Provider: Send + Sync {
         Box::pin(async { Ok(()) })
     }
 
+    /// Whether an HTTP service answers a request about a made-up client with status 401 or 403. A probe sends no such request.
+    fn refuses_test_request(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async { false })
+    }
+
     /// A number that is equal for all logins of a client, by the values that the backend looks up. With `None`, the client's names count.
     fn client_key(&self, _credentials: &Credentials) -> Option<u64> {
         None

@@ -5,3 +5,4 @@ mod data_keys;
 mod fixture;
 mod login_table;
 mod peer_certificates;
+mod secret_files;

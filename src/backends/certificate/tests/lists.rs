@@ -1,11 +1,10 @@
 //! Which certificates a revocation list revokes, and which it proves to be good.
 
-use std::path::Path;
-
 use portcullis_model::auth::{Reason, Timestamp, Verdict};
 use portcullis_model::fields;
 
 use super::pki::Pki;
+use crate::SecretFolder;
 use crate::certificate::CertificateSettings;
 use crate::certificate::x509::SentCertificates;
 use crate::{ParsedSettings, testing};
@@ -143,7 +142,7 @@ fn a_pin_replaces_the_path_but_not_the_lists() {
         "#,
     );
     let settings: CertificateSettings = fields::read(&pki.settings("ca", "list")).unwrap();
-    let trust = settings.trust(Path::new("")).unwrap();
+    let trust = settings.trust(&SecretFolder::default()).unwrap();
     let check = |name| {
         let sent = SentCertificates::read(pki.read(name).as_bytes()).unwrap();
         trust.check_pinned(&sent, Timestamp(sent.own.start.0 + 1))

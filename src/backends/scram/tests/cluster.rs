@@ -132,7 +132,7 @@ impl InMemoryCluster {
             upgrades: self.clone(),
             cache_dir: std::path::PathBuf::new(),
             secret_hosts: Arc::default(),
-            secrets_dir: std::path::PathBuf::new(),
+            secrets_dir: crate::SecretFolder::default(),
             credential_cache: Arc::new(crate::CredentialCache::new(
                 &Settings::default(),
                 self.clone(),

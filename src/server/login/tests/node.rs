@@ -112,7 +112,7 @@ impl TestNode {
             keys: shared.clone(),
             upgrades: Arc::new(rehash_queue(1).0),
             cache_dir: folder.path().to_owned(),
-            secrets_dir: folder.path().to_owned(),
+            secrets_dir: folder.path().into(),
             secret_hosts: Arc::default(),
         };
         let mut node = Self {

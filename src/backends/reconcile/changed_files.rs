@@ -1,0 +1,129 @@
+//! Reopens the authenticators whose files have changed, and those that could not be opened.
+//!
+//! A new key, CA or CRL can withdraw trust, so it applies at once. A new credential applies when the backend has accepted it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, Provider as _, ProviderStatus};
+use portcullis_model::tasks::run_blocking;
+use tokio::time::{MissedTickBehavior, interval, timeout};
+
+use super::{Reconciler, RunningAuthenticator, chains_of, wait_for_probe};
+use crate::backend::Context;
+use crate::instance::Instance;
+use crate::secret_folder::SecretFolder;
+
+const REOPEN_INTERVAL: Duration = Duration::from_secs(10);
+/// A probe ends before the next round, so that a hanging backend delays no CRL.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(8);
+const REOPENED_AT_ONCE: usize = 16;
+
+impl Reconciler {
+    /// Never returns.
+    pub async fn reopen_periodically(self: Arc<Self>) {
+        let mut ticks = interval(REOPEN_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            self.reopen().await;
+        }
+    }
+
+    pub(super) async fn reopen(&self) {
+        let mut entries = self.running.lock().clone();
+        entries.retain(|entry| entry.record.enabled && !entry.instance.is_opening());
+        let reopen = |entry: RunningAuthenticator| async move {
+            if entry.instance.error().is_some() {
+                self.retry(entry).await;
+            } else {
+                self.follow_files(entry).await;
+            }
+        };
+        stream::iter(entries)
+            .for_each_concurrent(REOPENED_AT_ONCE, reopen)
+            .await;
+    }
+
+    async fn retry(&self, mut entry: RunningAuthenticator) {
+        let folder = self.context.secrets_dir.clone();
+        let settings = entry.record.settings.clone();
+        let files = run_blocking(move || folder.holding_all(&settings)).await;
+        let reopened = self.open_with(&entry.record, files).await;
+        if reopened.error() != entry.instance.error() {
+            self.replace(&mut entry, reopened);
+        }
+    }
+
+    async fn follow_files(&self, mut entry: RunningAuthenticator) {
+        let used = entry.instance.secrets.lock().clone();
+        let settings = entry.record.settings.clone();
+        let changes = run_blocking(move || used.changes(&settings)).await;
+        let mut problems = Vec::new();
+        for name in &changes.unreadable {
+            problems.push(format!("`file:{}` cannot be read", name.display()));
+        }
+
+        if !changes.trust.is_empty() {
+            let files = entry.instance.secrets.lock().holding(&changes.trust);
+            let reopened = self.open_with(&entry.record, files).await;
+            match reopened.error() {
+                Some(error) => problems.push(error.detail.clone()),
+                None => self.replace(&mut entry, reopened),
+            }
+        }
+        if !changes.credentials.is_empty() {
+            let files = entry.instance.secrets.lock().holding(&changes.credentials);
+            let candidate = self.open_with(&entry.record, files).await;
+            match timeout(PROBE_TIMEOUT, check_credentials(&candidate, &entry.instance)).await {
+                Ok(Ok(())) => self.replace(&mut entry, candidate),
+                Ok(Err(why)) => problems.push(format!("a test of the new content has failed ({why})")),
+                Err(_) => problems.push("the backend has not answered a test of the new content".to_owned()),
+            }
+        }
+
+        if entry.instance.set_outdated(&problems) {
+            let AuthenticatorKey { chain, id } = &entry.record.key;
+            let error = problems.join("; ");
+            tracing::warn!(%chain, authenticator = %id, error, "changed secrets do not work, keeping the old ones");
+        }
+    }
+
+    async fn open_with(&self, record: &AuthenticatorRecord, secrets_dir: SecretFolder) -> Arc<Instance> {
+        let record = record.clone();
+        let context = Context {
+            secrets_dir,
+            ..self.context.clone()
+        };
+        run_blocking(move || Instance::open_now(&record, &context)).await
+    }
+
+    fn replace(&self, entry: &mut RunningAuthenticator, reopened: Arc<Instance>) {
+        let old = std::mem::replace(&mut entry.instance, reopened);
+        let mut running = self.running.lock();
+        // The old instance is gone if the settings have changed in the meantime.
+        let Some(same) = running.iter_mut().find(|other| Arc::ptr_eq(&other.instance, &old)) else {
+            return;
+        };
+        same.instance = Arc::clone(&entry.instance);
+        self.chains.replace(self.chains.version(), chains_of(&running));
+        if entry.instance.error().is_none() {
+            let AuthenticatorKey { chain, id } = &entry.record.key;
+            tracing::info!(%chain, authenticator = %id, "authenticator reopened");
+        }
+    }
+}
+
+async fn check_credentials(candidate: &Instance, running: &Instance) -> Result<(), String> {
+    wait_for_probe(candidate).await;
+    let health = candidate.health();
+    if health.status != ProviderStatus::Connected {
+        return Err(health.error);
+    }
+    // Many services give this answer for every unknown client, so only a difference shows a wrong secret.
+    if candidate.refuses_test_request().await && !running.refuses_test_request().await {
+        return Err("the service answers with status 401 or 403".to_owned());
+    }
+    Ok(())
+}

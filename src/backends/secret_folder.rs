@@ -1,0 +1,120 @@
+//! The folder of a node's secret files, and the contents that an open authenticator uses.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use portcullis_model::auth::Secret;
+use portcullis_model::text::{MAX_PEM_BYTES, read_file};
+
+use crate::secrets::{SecretField, SecretSource, named_secrets, secret_fields};
+
+/// A file that is *held* keeps its content, whatever happens on the disk. All others are read at each use.
+#[derive(Clone, Debug, Default)]
+pub struct SecretFolder {
+    path: PathBuf,
+    held: FileContents,
+    /// The settings whose files are held name any file or variable.
+    pub(super) is_in_use: bool,
+}
+
+/// The files of an authenticator that differ from their held contents.
+#[derive(Default)]
+pub(super) struct ChangedFiles {
+    /// Keys, CAs and CRLs. They say whom this node trusts.
+    pub(super) trust: FileContents,
+    /// Passwords, tokens and client certificates. The backend must accept them.
+    pub(super) credentials: FileContents,
+    pub(super) unreadable: Vec<PathBuf>,
+}
+
+pub(super) type FileContents = BTreeMap<PathBuf, Arc<Secret>>;
+
+impl<P: Into<PathBuf>> From<P> for SecretFolder {
+    fn from(path: P) -> Self {
+        Self {
+            path: path.into(),
+            ..Self::default()
+        }
+    }
+}
+
+/// The methods that read files block.
+impl SecretFolder {
+    pub(super) fn read(&self, name: &Path, limit: usize) -> Result<Secret, String> {
+        match self.held.get(name) {
+            Some(content) if content.expose().len() <= limit => Ok(Secret::clone(content)),
+            _ => self.read_from_disk(name, limit),
+        }
+    }
+
+    fn read_from_disk(&self, name: &Path, limit: usize) -> Result<Secret, String> {
+        let path = self.path.join(name);
+        let bytes = read_file(&path, limit).map(|bytes| Secret::new(bytes.as_slice()));
+        bytes.map_err(|error| format!("cannot read the secret in `{}`: {error}", path.display()))
+    }
+
+    /// Holds the present contents of all files that these settings name.
+    pub(super) fn holding_all(&self, settings: &str) -> Self {
+        let files = self.changes(settings);
+        Self {
+            is_in_use: !named_secrets(settings).is_empty(),
+            ..self.holding(&files.trust).holding(&files.credentials)
+        }
+    }
+
+    pub(super) fn holding(&self, files: &FileContents) -> Self {
+        let mut folder = self.clone();
+        folder.held.extend(files.clone());
+        folder
+    }
+
+    pub(super) fn changes(&self, settings: &str) -> ChangedFiles {
+        let mut changes = ChangedFiles::default();
+        for SecretField { path, source } in secret_fields("", &serde_json::from_str(settings).unwrap_or_default()) {
+            let SecretSource::File(name) = source else {
+                continue;
+            };
+            let held = self.held.get(&name);
+            let Ok(content) = self.read_from_disk(&name, MAX_PEM_BYTES) else {
+                changes.unreadable.extend(held.map(|_| name));
+                continue;
+            };
+            if held.is_some_and(|held| held.expose() == content.expose()) {
+                continue;
+            }
+            let files = if grants_trust(&path) {
+                &mut changes.trust
+            } else {
+                &mut changes.credentials
+            };
+            files.insert(name, Arc::new(content));
+        }
+        changes
+    }
+}
+
+fn grants_trust(field: &str) -> bool {
+    field.ends_with("/cacertfile") || ["/crlfile", "/secret", "/public_key"].contains(&field)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_held_file_keeps_its_content_and_its_change_is_noticed() {
+        let dir = tempfile::tempdir().unwrap();
+        let settings =
+            r#"{"password": "file:a", "ssl": {"keyfile": "file:b", "cacertfile": "file:c"}, "public_key": ["file:d"]}"#;
+        let write_all = |text| ["a", "b", "c", "d"].map(|name| std::fs::write(dir.path().join(name), text).unwrap());
+        write_all("old");
+        let folder = SecretFolder::from(dir.path()).holding_all(settings);
+        assert!(folder.changes(settings).credentials.is_empty());
+        write_all("new");
+        let changes = folder.changes(settings);
+        assert!(changes.credentials.keys().eq(["a", "b"].map(Path::new)));
+        assert!(changes.trust.keys().eq(["c", "d"].map(Path::new)));
+        assert_eq!(folder.read(Path::new("a"), 10).unwrap().expose(), b"old");
+    }
+}
