@@ -5,6 +5,7 @@ pub mod control;
 mod format;
 mod listeners;
 mod local_node;
+mod missing_secrets;
 pub mod restore;
 mod servers;
 mod socket_path;

@@ -48,6 +48,11 @@ impl SecretFolder {
         }
     }
 
+    /// Whether this node can read a `file:NAME` or `env:NAME`.
+    pub fn has(&self, name: &str) -> bool {
+        SecretSource::try_from(name.to_owned()).is_ok_and(|source| source.read(self, MAX_PEM_BYTES).is_ok())
+    }
+
     fn read_from_disk(&self, name: &Path, limit: usize) -> Result<Secret, String> {
         let path = self.path.join(name);
         let bytes = read_file(&path, limit).map(|bytes| Secret::new(bytes.as_slice()));

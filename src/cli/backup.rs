@@ -7,6 +7,7 @@ use anyhow::{Context as _, anyhow, ensure};
 use clap::Args;
 use portcullis_client::Client;
 use portcullis_client::pb::v1::BackupRequest;
+use portcullis_model::text::printable;
 
 use super::download;
 use super::input::{can_ask, confirm};
@@ -82,6 +83,7 @@ async fn back_up_once(client: &Client, path: &Path) -> anyhow::Result<()> {
         ""
     };
     note(&format!("A restore needs the root key {}{hint}.", header.root_key_id));
+    note_secrets(&header.needed_secrets);
     if header.stale {
         note("warning: the node has no quorum, so the backup can lack the latest changes");
     }
@@ -100,10 +102,15 @@ pub(super) async fn restore(options: RestoreOptions) -> anyhow::Result<ExitCode>
     let failed = |error| anyhow!("cannot restore `{}`: {error}", options.source.display());
     if options.check {
         let description = check_backup(source).map_err(failed)?;
+        let mut secrets = None;
         if let Some(key_source) = &options.root_key {
-            check_root_key(source, key_source).await.map_err(failed)?;
+            secrets = Some(check_root_key(source, key_source).await.map_err(failed)?);
         }
         print(&format!("The backup is intact: {description}"))?;
+        match secrets {
+            Some(names) => note_secrets(&names),
+            None => note("Add --root-key to check the key, and to list the secrets that the backup lacks."),
+        }
         return Ok(ExitCode::SUCCESS);
     }
 
@@ -118,6 +125,7 @@ pub(super) async fn restore(options: RestoreOptions) -> anyhow::Result<ExitCode>
         .await
         .map_err(failed)?;
     print(&format!("Found {}", pending.description))?;
+    note_secrets(&pending.needed_secrets);
     if let Some(warning) = &pending.warning {
         note(&format!("warning: {warning}"));
     }
@@ -136,6 +144,17 @@ pub(super) async fn restore(options: RestoreOptions) -> anyhow::Result<ExitCode>
     print(&format!("Restored as cluster {cluster_id}."))?;
     print(next_steps(has_other_initial_nodes))?;
     Ok(ExitCode::SUCCESS)
+}
+
+fn note_secrets(names: &[String]) {
+    if names.is_empty() {
+        return;
+    }
+    note("Each node also needs these secrets, which no backup contains:");
+    for name in names {
+        note(&format!("  {}", printable(name)));
+    }
+    note("Save them, and keep the folder `secrets` when you empty a data folder.");
 }
 
 /// Only initial nodes find the restored node by themselves. The old join tokens of the others are used up.

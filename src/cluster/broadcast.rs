@@ -48,6 +48,10 @@ pub trait NodeServices: Send + Sync {
         Vec::new()
     }
 
+    fn missing_secrets(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Keys of the configuration that weaken the protection.
     fn weak_settings(&self) -> Vec<String> {
         Vec::new()

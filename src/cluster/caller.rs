@@ -75,7 +75,7 @@ pub(super) fn check_sender(caller: &Caller, is_removed: bool, member_incarnation
 
 fn wiped(id: u64) -> String {
     format!(
-        "node {id} lost its data and came back under its old id; remove it, empty its data folder and let it join again"
+        "node {id} lost its data and came back under its old id; remove it, empty its data folder except `secrets`, and let it join again"
     )
 }
 

@@ -382,6 +382,7 @@ impl Inner {
             refused_keys: self.services.refused_keys(),
             undecided: self.services.undecided(),
             memory: self.services.memory(),
+            missing_secrets: self.services.missing_secrets(),
             certificates: self
                 .services
                 .certificates()

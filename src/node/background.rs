@@ -13,7 +13,8 @@ use portcullis_server::login::{LoginCaches, LoginService};
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
-use super::{control, format};
+use super::local_node::LocalNode;
+use super::{control, format, missing_secrets};
 use crate::config::Settings;
 
 /// Starts the tasks. They end when the returned set is dropped.
@@ -21,7 +22,7 @@ pub(super) fn start(
     settings: &Settings,
     admin: &Admin,
     login: &Arc<LoginService>,
-    audit: &Arc<AuditLog>,
+    local: &Arc<LocalNode>,
     rehash: RehashWorker,
     nats: Option<NatsCallout>,
 ) -> JoinSet<()> {
@@ -35,6 +36,10 @@ pub(super) fn start(
         reconciler.run(changes)
     }));
     set.spawn(supervise("reopen", reconciler.clone(), Reconciler::reopen_periodically));
+    let state = (local.clone(), settings.backends.secrets_dir(&settings.node.data_dir));
+    set.spawn(supervise("missing-secrets", state, |(local, folder)| {
+        missing_secrets::keep_checking(local, folder.into())
+    }));
     let state = (reconciler.clone(), cluster.watch_ready(), changes());
     set.spawn(supervise("backend-files", state, |(reconciler, ready, changes)| {
         reconciler.remove_old_files(ready, changes)
@@ -57,7 +62,7 @@ pub(super) fn start(
     }
 
     set.spawn(supervise("first-admin", admin.clone(), Admin::found_cluster));
-    set.spawn(supervise("audit-files", audit.clone(), AuditLog::keep_writing));
+    set.spawn(supervise("audit-files", local.audit.clone(), AuditLog::keep_writing));
     set.spawn(supervise("audit-checkpoints", admin.clone(), Admin::audit_other_nodes));
     set.spawn(supervise("key-use", admin.clone(), Admin::keep_recording_key_use));
     set.spawn(supervise("denials", admin.clone(), Admin::keep_collecting_denials));

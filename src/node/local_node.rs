@@ -17,6 +17,7 @@ use portcullis_server::audit::AuditLog;
 use portcullis_server::login::{LoginCaches, LoginLog, test_login};
 use portcullis_server::telemetry::resident_bytes;
 use portcullis_store::Store;
+use tokio::sync::watch;
 
 /// Timeout of a backend that is tested.
 const TEST_TIMEOUT: Duration = Duration::from_secs(18);
@@ -34,6 +35,7 @@ pub(super) struct LocalNode {
     pub(super) bulk_changes: Arc<BulkJobs>,
     pub(super) site_contacts: Arc<ContactBook>,
     pub(super) connections: Connections,
+    pub(super) missing_secrets: watch::Sender<Vec<String>>,
     pub(super) weak_settings: Vec<String>,
     pub(super) adapters_url: String,
 }
@@ -183,6 +185,10 @@ impl NodeServices for LocalNode {
         known
             .map(|(port, status)| (port.to_owned(), status.expires_at))
             .collect()
+    }
+
+    fn missing_secrets(&self) -> Vec<String> {
+        self.missing_secrets.borrow().clone()
     }
 
     fn weak_settings(&self) -> Vec<String> {

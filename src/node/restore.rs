@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use portcullis_cluster::raft::Member;
 use portcullis_cluster::{RootKeys, SecretsSettings, raft};
 use portcullis_model::auth::{Clock as _, ClusterKey, SystemClock};
+use portcullis_server::admin::needed_secrets;
 use portcullis_store::disk::write_private;
 use portcullis_store::{Envelope, SNAPSHOT_FORMAT, Store, WriteOptions, command};
 use tempfile::TempDir;
@@ -38,11 +39,12 @@ pub fn check_backup(file: &Path) -> Result<String> {
     ))
 }
 
-/// Fails unless the root key from `key_source` decrypts the backup.
-pub async fn check_root_key(file: &Path, key_source: &str) -> Result<()> {
+/// Fails unless the root key from `key_source` decrypts the backup. Returns the files and variables that its settings name.
+pub async fn check_root_key(file: &Path, key_source: &str) -> Result<Vec<String>> {
     let folder = tempfile::tempdir()?;
     let (store, _) = Store::open(&folder.path().join("state"), 1, Some(file), &Default::default())?;
-    open_with_given_key(key_source, folder.path(), &store).await
+    open_with_given_key(key_source, folder.path(), &store).await?;
+    Ok(needed_secrets(&store))
 }
 
 /// A restore that has not changed the node yet. All methods block.
@@ -51,6 +53,8 @@ pub struct PendingRestore {
     pub description: String,
     /// What the source lacks.
     pub warning: Option<String>,
+    /// The files and variables that its settings name.
+    pub needed_secrets: Vec<String>,
     pub cluster_id: String,
     data_dir: PathBuf,
     folder: TempDir,
@@ -114,10 +118,12 @@ impl PendingRestore {
             store.applied().index,
             store.user_count()
         );
+        let needed_secrets = needed_secrets(&store);
         let cluster_id = found_cluster(&settings, store, old_cluster).await?;
         Ok(Self {
             description,
             warning,
+            needed_secrets,
             cluster_id,
             data_dir,
             folder,

@@ -73,7 +73,7 @@ impl Node {
         let login = login_service(&local, &cluster, traces.clone());
         let nats = connect_to_nats(settings, &login).await?;
         let admin = builder.admin(&local, &cluster)?;
-        let background = background::start(settings, &admin, &login, &audit, rehash_worker, nats);
+        let background = background::start(settings, &admin, &login, &local, rehash_worker, nats);
 
         let mut node = Self {
             audit,
@@ -209,6 +209,7 @@ impl PartsBuilder<'_> {
             site_contacts: Arc::default(),
             caches,
             connections: self.connections.clone(),
+            missing_secrets: Default::default(),
             weak_settings: settings.weak_settings(),
             adapters_url: self.listeners.adapters_url(settings),
         }))

@@ -35,6 +35,8 @@ const PACKAGE: &str = "One node";
 const THREE_MACHINES: &str = "Three nodes";
 /// The tests build their images, with names of their own.
 const RELEASE_FILES: &str = "Load the images";
+/// The tests in `years::restore` run its command, without a container.
+const EMPTY_FOLDER: &str = "Empty a data folder";
 
 /// A script prints these lines around the output of each command of the manual.
 const OUTPUT_START: &str = "-- output";
@@ -162,7 +164,8 @@ fn no_section_with_commands_is_left_out() -> Result<()> {
         for block in Page::read(page)?.blocks.iter().filter(|block| block.language != "toml") {
             let title = block.section.as_str();
             ensure!(
-                titles.contains(&title) || [MOSQUITTO, PACKAGE, THREE_MACHINES, RELEASE_FILES].contains(&title),
+                titles.contains(&title)
+                    || [MOSQUITTO, PACKAGE, THREE_MACHINES, RELEASE_FILES, EMPTY_FOLDER].contains(&title),
                 "{page}: add `{title}` to `STORY`"
             );
         }

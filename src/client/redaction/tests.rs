@@ -44,6 +44,7 @@ const PRINTED_FIELDS: &[&str] = &[
     "ImportRepetition.session",
     "ImportReport.passwords_for",
     "MembershipResponse.deleted_keys",
+    "NodeReport.missing_secrets",
     "NodeReport.root_key_error",
     "RefusedKey.key_id",
     "RotateRootKeyResponse.secrets_to_change",

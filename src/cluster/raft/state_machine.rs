@@ -69,7 +69,7 @@ impl StateMachine {
         if applied < purged {
             let why = format!(
                 "the state ends at entry {applied}, the journal begins after entry {purged}, and no intact snapshot fills the gap: \
-                 remove this node from the cluster, empty its data folder and add it with a new id"
+                 remove this node from the cluster, empty its data folder except `secrets`, and add it with a new id"
             );
             return Err(io::Error::new(io::ErrorKind::InvalidData, why));
         }

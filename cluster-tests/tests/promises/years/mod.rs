@@ -5,4 +5,5 @@ mod data_keys;
 mod fixture;
 mod login_table;
 mod peer_certificates;
+mod restore;
 mod secret_files;

@@ -139,8 +139,7 @@ fn check_state(reports: &[&NodeReport]) -> Finding {
     if let Some((index, nodes)) = by_index.iter().find(|(_, nodes)| differ(nodes)) {
         let ids: Vec<_> = nodes.iter().map(|report| report.id).collect();
         let found = format!("the state of {} differs at revision {index}", node_list(&ids));
-        let advice =
-            "Take a backup. Remove the node that differs from the majority, empty its data folder and add it again.";
+        let advice = "Take a backup. Remove the node that differs from the majority, empty its data folder except `secrets`, and add it again.";
         return Finding::new(Severity::Failure, "state", CLUSTER, found, advice);
     }
     let found = if by_index.values().any(|nodes| nodes.len() > 1) {
@@ -174,6 +173,11 @@ pub fn check_node(node: &NodeStatus, leader_log_index: u64, max_staleness: Durat
         check_disk(report, about),
     ];
     findings.extend(check_memory(report, about));
+    if !report.missing_secrets.is_empty() {
+        let found = format!("cannot read `{}`", report.missing_secrets.join("`, `"));
+        let advice = "Put each file into `secrets` in its data folder, or into its `backends.secrets_dir`. A variable needs a restart.";
+        findings.push(Finding::new(Severity::Warning, "secrets", about, found, advice));
+    }
     if !report.snapshot_error.is_empty() {
         let found = format!("the last snapshot failed: {}", report.snapshot_error);
         let advice = "Check its disk. The node tries again; until then its log grows.";

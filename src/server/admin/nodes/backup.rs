@@ -8,6 +8,7 @@ use tokio::io::AsyncReadExt as _;
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
+use crate::admin::needed_secrets;
 
 const CHUNK_BYTES: usize = 64 << 10;
 
@@ -26,6 +27,7 @@ impl Admin {
             root_key_id: self.store.wrapped_keys().unwrap_or_default().root_id,
             root_key_is_stored: self.cluster.report().stores_root_key,
             stale,
+            needed_secrets: needed_secrets(&self.store),
             ..BackupResponse::default()
         };
         let chunks = stream::try_unfold((file, self.cluster.clone()), move |(mut file, cluster)| async move {
