@@ -6,4 +6,5 @@ mod fixture;
 mod login_table;
 mod peer_certificates;
 mod restore;
+mod routine;
 mod secret_files;
