@@ -216,3 +216,13 @@ tests:
       - { series: 'portcullis_remembered_logins_dropped_total{job="portcullis",instance="n1"}', values: 7x90 }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="PortcullisLoginTableFull"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_backend_warning{job="portcullis",instance="n1"}', values: 1x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisBackendWarning",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_backend_warning{job="portcullis",instance="n1"}', values: 0x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisBackendWarning"})', eval_time: 88m, exp_samples: [] }

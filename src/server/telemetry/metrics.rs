@@ -40,6 +40,7 @@ portcullis_authorizations_total{decision} counter Decisions about topics.
 portcullis_backend_failing{chain,authenticator} gauge Whether the logins of an enabled authenticator fail although this node reaches its backend.
 portcullis_backend_logins{chain,authenticator,state} gauge Logins that the backend is checking (asking) and that wait for it (waiting).
 portcullis_backend_up{chain,authenticator} gauge Whether this node can use the backend of an enabled authenticator.
+portcullis_backend_warning{chain,authenticator} gauge Whether an authenticator works but needs attention, for example because its CA expires or its changed secret is refused.
 portcullis_build_info{version} gauge Version of this node.
 portcullis_cache_entries{chain,authenticator} gauge Approximate number of cached backend results.
 portcullis_cache_lookups_total{chain,authenticator,result} counter Lookups in the cache of backend results.
@@ -384,6 +385,8 @@ fn add_authenticator(exposition: &mut Exposition, report: &AuthenticatorReport) 
     let is_up = health.status == ProviderStatus::Connected;
     if health.status != ProviderStatus::Disabled {
         exposition.add("portcullis_backend_up", &[chain, id], u8::from(is_up));
+        let has_warning = is_up && !health.error.is_empty();
+        exposition.add("portcullis_backend_warning", &[chain, id], u8::from(has_warning));
         let is_failing = health.status == ProviderStatus::Failing;
         exposition.add("portcullis_backend_failing", &[chain, id], u8::from(is_failing));
     }

@@ -7,12 +7,14 @@ use cluster_tests::auth_server::{AuthServer, Reply, Request};
 use cluster_tests::authority::Authority;
 use cluster_tests::calls::{create_authenticator, is_allowed};
 use cluster_tests::conformance::{Server as _, User};
+use cluster_tests::guesses::metric;
 use cluster_tests::servers::postgresql::{PASSWORD, PostgreSql};
 use cluster_tests::{Cluster, Options, node_binary, wait_for};
 use serde_json::json;
 
 use super::fixture::AgeingCluster;
 
+const WARNING: &str = r#"portcullis_backend_warning{chain="global",authenticator="password_based:postgresql"}"#;
 const OUTDATED: &str = "still uses their old content";
 
 pub(super) fn write_secret(cluster: &Cluster, name: &str, content: &str) -> Result<()> {
@@ -64,6 +66,7 @@ async fn a_new_password_waits_for_the_database_and_a_new_ca_does_not() -> Result
     cluster.wait_for_log(1, "authenticator reopened").await?;
     wait_for_login(true).await?;
     test.wait_for_finding(1, OUTDATED).await?;
+    assert!(metric(cluster, 1, WARNING).await? > 0.0);
 
     database
         .execute("ALTER ROLE portcullis PASSWORD 'the-next-password'")
@@ -73,6 +76,7 @@ async fn a_new_password_waits_for_the_database_and_a_new_ca_does_not() -> Result
     })
     .await?;
     assert!(is_allowed(&client, "ada", "lovelace").await?);
+    assert!(metric(cluster, 1, WARNING).await? < 1.0);
 
     write_secret(cluster, "database-ca.pem", &other_ca)?;
     wait_for_login(false).await?;

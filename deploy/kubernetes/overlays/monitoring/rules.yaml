@@ -105,6 +105,12 @@ spec:
           labels: { severity: warning }
           annotations:
             summary: "{{ $labels.instance }} forgets logins early. Raise `node.remembered_logins_mib`."
+        - alert: PortcullisBackendWarning
+          expr: max by (job, chain, authenticator) (portcullis_backend_warning) == 1
+          for: 1h
+          labels: { severity: warning }
+          annotations:
+            summary: "{{ $labels.authenticator }} needs attention, for example for an expiring CA. Run `portcullis doctor`."
         - alert: PortcullisApiKeyExpires
           expr: min by (job) (portcullis_api_key_expiry_timestamp_seconds) - time() < 14 * 86400
           for: 5m
