@@ -146,4 +146,6 @@ pub struct Context {
     /// Folder with the secrets that settings name as `file:NAME`.
     pub secrets_dir: SecretFolder,
     pub secret_hosts: Arc<SecretHosts>,
+    /// The authenticator tries new credentials beside the running one. Until they have worked, its failures are no outage to log.
+    pub is_trial: bool,
 }

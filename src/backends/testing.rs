@@ -65,6 +65,7 @@ pub(super) fn context(clock: &Arc<TestClock>, dir: &Path) -> Context {
         upgrades: Arc::new(EmptyCluster),
         cache_dir: dir.to_owned(),
         secrets_dir: dir.into(),
+        is_trial: false,
         secret_hosts: Arc::default(),
     }
 }

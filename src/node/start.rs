@@ -191,6 +191,7 @@ impl PartsBuilder<'_> {
             keys: shared.clone(),
             upgrades: upgrades.clone(),
             cache_dir: backend_files,
+            is_trial: false,
             secret_hosts: Arc::new(settings.backends.secret_hosts.clone()),
             secrets_dir: settings.backends.secrets_dir(&settings.node.data_dir).into(),
         };

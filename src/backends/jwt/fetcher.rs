@@ -186,10 +186,11 @@ impl Fetcher {
             Err(error) => error,
         };
 
+        let is_trial = self.context.is_trial && last_success.is_none();
         let is_changed = status != before.status;
         if is_changed && status == ProviderStatus::Connected {
             tracing::info!(%chain, authenticator = %id, "key set available");
-        } else if is_changed && status == ProviderStatus::Disconnected {
+        } else if is_changed && status == ProviderStatus::Disconnected && !is_trial {
             tracing::warn!(%chain, authenticator = %id, error, "key set unavailable");
         }
         let health = Health {

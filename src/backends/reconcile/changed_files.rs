@@ -50,7 +50,7 @@ impl Reconciler {
         let folder = self.context.secrets_dir.clone();
         let settings = entry.record.settings.clone();
         let files = run_blocking(move || folder.holding_all(&settings)).await;
-        let reopened = self.open_with(&entry.record, files).await;
+        let reopened = open(&entry.record, self.context_with(files)).await;
         if reopened.error() != entry.instance.error() {
             self.replace(&mut entry, reopened);
         }
@@ -67,7 +67,7 @@ impl Reconciler {
 
         if !changes.trust.is_empty() {
             let files = entry.instance.secrets.lock().holding(&changes.trust);
-            let reopened = self.open_with(&entry.record, files).await;
+            let reopened = open(&entry.record, self.context_with(files)).await;
             match reopened.error() {
                 Some(error) => problems.push(error.detail.clone()),
                 None => self.replace(&mut entry, reopened),
@@ -75,7 +75,11 @@ impl Reconciler {
         }
         if !changes.credentials.is_empty() {
             let files = entry.instance.secrets.lock().holding(&changes.credentials);
-            let candidate = self.open_with(&entry.record, files).await;
+            let trial = Context {
+                is_trial: true,
+                ..self.context_with(files)
+            };
+            let candidate = open(&entry.record, trial).await;
             match timeout(PROBE_TIMEOUT, check_credentials(&candidate, &entry.instance)).await {
                 Ok(Ok(())) => self.replace(&mut entry, candidate),
                 Ok(Err(why)) => problems.push(format!("a test of the new content has failed ({why})")),
@@ -90,13 +94,11 @@ impl Reconciler {
         }
     }
 
-    async fn open_with(&self, record: &AuthenticatorRecord, secrets_dir: SecretFolder) -> Arc<Instance> {
-        let record = record.clone();
-        let context = Context {
+    fn context_with(&self, secrets_dir: SecretFolder) -> Context {
+        Context {
             secrets_dir,
             ..self.context.clone()
-        };
-        run_blocking(move || Instance::open_now(&record, &context)).await
+        }
     }
 
     fn replace(&self, entry: &mut RunningAuthenticator, reopened: Arc<Instance>) {
@@ -113,6 +115,11 @@ impl Reconciler {
             tracing::info!(%chain, authenticator = %id, "authenticator reopened");
         }
     }
+}
+
+async fn open(record: &AuthenticatorRecord, context: Context) -> Arc<Instance> {
+    let record = record.clone();
+    run_blocking(move || Instance::open_now(&record, &context)).await
 }
 
 async fn check_credentials(candidate: &Instance, running: &Instance) -> Result<(), String> {

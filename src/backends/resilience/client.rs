@@ -88,6 +88,7 @@ struct SharedBackend<L> {
     lookup_timeout: Duration,
     probe_timeout: Duration,
     probe_interval: Duration,
+    is_trial: bool,
 }
 
 impl<L: Lookup> SharedBackend<L> {
@@ -133,6 +134,7 @@ impl<L: Lookup> BackendClient<L> {
             lookup_timeout: *timeout,
             probe_timeout: *settings.connect_timeout + *timeout,
             probe_interval: *settings.probe_interval,
+            is_trial: context.is_trial,
         });
         let state = (key.clone(), Arc::clone(&backend));
         let probes = supervise("backend-probes", state, |(key, backend)| probe(key, backend));
@@ -391,6 +393,7 @@ async fn probe<L: Lookup>(key: AuthenticatorKey, backend: Arc<SharedBackend<L>>)
     let SharedBackend {
         breaker, probe_timeout, ..
     } = &*backend;
+    let mut is_trial = backend.is_trial;
     loop {
         let result = timeout(*probe_timeout, backend.lookup.probe()).await;
         let result = result.unwrap_or_else(|_| {
@@ -399,8 +402,10 @@ async fn probe<L: Lookup>(key: AuthenticatorKey, backend: Arc<SharedBackend<L>>)
         });
         match breaker.record_probe(result) {
             Some(health) if health.status == ProviderStatus::Connected => {
+                is_trial = false;
                 tracing::info!(%chain, authenticator = %id, "backend available");
             }
+            Some(_) if is_trial => {}
             Some(Health { error, .. }) => {
                 tracing::warn!(%chain, authenticator = %id, error, "backend unavailable");
             }

@@ -67,6 +67,7 @@ async fn a_new_password_waits_for_the_database_and_a_new_ca_does_not() -> Result
     wait_for_login(true).await?;
     test.wait_for_finding(1, OUTDATED).await?;
     assert!(metric(cluster, 1, WARNING).await? > 0.0);
+    assert!(!cluster.node(1)?.log().contains("backend unavailable"));
 
     database
         .execute("ALTER ROLE portcullis PASSWORD 'the-next-password'")

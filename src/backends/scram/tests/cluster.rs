@@ -131,6 +131,7 @@ impl InMemoryCluster {
             keys: self.clone(),
             upgrades: self.clone(),
             cache_dir: std::path::PathBuf::new(),
+            is_trial: false,
             secret_hosts: Arc::default(),
             secrets_dir: crate::SecretFolder::default(),
             credential_cache: Arc::new(crate::CredentialCache::new(

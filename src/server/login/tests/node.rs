@@ -113,6 +113,7 @@ impl TestNode {
             upgrades: Arc::new(rehash_queue(1).0),
             cache_dir: folder.path().to_owned(),
             secrets_dir: folder.path().into(),
+            is_trial: false,
             secret_hosts: Arc::default(),
         };
         let mut node = Self {
