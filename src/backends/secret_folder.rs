@@ -14,16 +14,16 @@ use crate::secrets::{SecretField, SecretSource, named_secrets, secret_fields};
 pub struct SecretFolder {
     path: PathBuf,
     held: FileContents,
-    /// The settings whose files are held name any file or variable.
+    /// Whether the authenticator's settings have a `file:` or `env:` value.
     pub(super) is_in_use: bool,
 }
 
 /// The files of an authenticator that differ from their held contents.
 #[derive(Default)]
 pub(super) struct ChangedFiles {
-    /// Keys, CAs and CRLs. They say whom this node trusts.
+    /// Keys, CAs and CRLs say whom this node trusts, so they apply at once.
     pub(super) trust: FileContents,
-    /// Passwords, tokens and client certificates. The backend must accept them.
+    /// Passwords, tokens and client certificates apply when the backend has accepted them.
     pub(super) credentials: FileContents,
     pub(super) unreadable: Vec<PathBuf>,
 }

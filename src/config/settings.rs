@@ -43,7 +43,7 @@ pub struct NodeSettings {
     pub min_free_bytes: u64,
     /// How long a node behind a load balancer goes on answering after it was told to stop.
     pub drain_ms: u64,
-    /// The memory for the logins of clients whose brokers keep no ticket.
+    /// The memory for the logins that answer later questions without a ticket.
     pub remembered_logins_mib: NonZeroUsize,
 }
 

@@ -1,8 +1,8 @@
 //! Keeps a client from gaining rights when its login is forgotten.
 //!
-//! A login with denials stays in the table after its time, and then only refuses its names. When the table needs that room too,
-//! it stores a *mark* for the login's API key, whose forgotten clients are all refused from then on. A mark is an ordinary entry, so
-//! it is copied and saved like the logins.
+//! An expired login with denials stays in the table, and denies everything to a client with its names. A full table drops it, and
+//! stores a *mark* for its API key instead. The mark denies all forgotten clients of that key. It is an ordinary entry, so it is
+//! copied and saved like the logins.
 
 use portcullis_model::auth::{CacheTag, GROUPS_ATTRIBUTE, LoginEntry, LoginEntryKey, Timestamp};
 

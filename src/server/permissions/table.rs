@@ -35,7 +35,7 @@ struct TableEntries {
     /// The keys in the order in which they were written.
     by_position: BTreeMap<u64, LoginEntryKey>,
     by_end: BTreeSet<SlotEnd>,
-    /// Of the entries before this one, only those with denials are left.
+    /// The search for expired entries goes on here. It has kept the earlier ones because they have denials.
     next_to_expire: SlotEnd,
     next_position: u64,
     bytes: usize,

@@ -124,7 +124,7 @@ impl Definition for RestoreUser {
     }
 }
 
-/// Drops the deleted users that can no longer be restored. Apply calls this before every command whose time is certain.
+/// Drops the deleted users that can no longer be restored. Apply calls this before every command, unless its clock was in doubt.
 pub(crate) fn drop_expired(tx: &mut Transaction<'_>) -> Result<(), StoreError> {
     for key in tx.keys_with(&[DELETED_USERS])? {
         let deleted_at = Timestamp(key::number(&key).unwrap_or_default());
