@@ -22,6 +22,7 @@ const PRELOAD_VARIABLE: &str = if cfg!(target_os = "macos") {
 #[derive(Debug)]
 pub struct ShiftedClock {
     offset_seconds: AtomicI64,
+    skipped_seconds: AtomicI64,
     offset_file: File,
     _folder: TempDir,
 }
@@ -37,23 +38,34 @@ impl ShiftedClock {
         node.set_environment("CLOCK_OFFSET_FILE", &path);
         let clock = Self {
             offset_seconds: AtomicI64::new(0),
+            skipped_seconds: AtomicI64::new(0),
             offset_file: File::create(path)?,
             _folder: folder,
         };
         clock.move_to(SignedDuration::from_secs(
             time.as_second() - Timestamp::now().as_second(),
         ))?;
+        clock.skip(SignedDuration::ZERO)?;
         Ok(clock)
     }
 
-    /// Puts the clock this far ahead of the real one, also while the node runs.
+    /// Sets the wall clock this far ahead of the right time, also while the node runs.
     pub fn move_to(&self, offset: SignedDuration) -> Result<()> {
         self.offset_seconds.store(offset.as_secs(), Ordering::Relaxed);
         Ok(self.offset_file.write_all_at(&offset.as_secs().to_ne_bytes(), 0)?)
     }
 
+    /// Lets this time pass at once, also on the monotonic clock.
+    pub fn skip(&self, time: SignedDuration) -> Result<()> {
+        let skipped = self.skipped_seconds.fetch_add(time.as_secs(), Ordering::Relaxed) + time.as_secs();
+        Ok(self
+            .offset_file
+            .write_all_at(&skipped.to_ne_bytes(), size_of::<i64>() as u64)?)
+    }
+
     /// The time that the node has now.
     pub fn now(&self) -> Timestamp {
-        Timestamp::now() + SignedDuration::from_secs(self.offset_seconds.load(Ordering::Relaxed))
+        let ahead = self.offset_seconds.load(Ordering::Relaxed) + self.skipped_seconds.load(Ordering::Relaxed);
+        Timestamp::now() + SignedDuration::from_secs(ahead)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rustix::time::{ClockId, clock_gettime};
+use nix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
 /// Wall time, in milliseconds since the Unix epoch.
@@ -80,12 +80,13 @@ impl Clock for SystemClock {
 
 /// On Linux, only this clock counts the time while the machine is suspended. On macOS, the monotonic clock does.
 #[cfg(target_os = "linux")]
-const ELAPSED_TIME: ClockId = ClockId::Boottime;
+const ELAPSED_TIME: ClockId = ClockId::CLOCK_BOOTTIME;
 #[cfg(not(target_os = "linux"))]
-const ELAPSED_TIME: ClockId = ClockId::Monotonic;
+const ELAPSED_TIME: ClockId = ClockId::CLOCK_MONOTONIC;
 
+/// Reads through the C library, where a test can move the time of a running node. rustix would bypass that.
 fn read(clock: ClockId) -> Instant {
-    Instant(Duration::try_from(clock_gettime(clock)).unwrap_or_default())
+    Instant(clock_gettime(clock).map(Duration::from).unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -94,7 +95,7 @@ mod tests {
 
     #[test]
     fn the_clock_of_this_system_and_the_portable_one_count_elapsed_time() {
-        for clock in [ELAPSED_TIME, ClockId::Monotonic] {
+        for clock in [ELAPSED_TIME, ClockId::CLOCK_MONOTONIC] {
             let before = read(clock);
             let started = std::time::Instant::now();
             while started.elapsed() < Duration::from_millis(5) {

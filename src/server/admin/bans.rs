@@ -27,6 +27,7 @@ const MAX_BANS: u64 = 1_000_000;
 const MAX_VALUE_BYTES: usize = 1024;
 const MAX_REASON_BYTES: usize = 256;
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub struct AddedBans {
@@ -268,13 +269,17 @@ impl Admin {
 
     /// Lets the leader remove expired bans, which no longer apply but still take memory.
     pub async fn keep_removing_expired_bans(self) {
-        let mut ticks = tokio::time::interval(EXPIRY_INTERVAL);
+        let mut ticks = tokio::time::interval(CHECK_INTERVAL);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut last_search = self.clock.instant();
         loop {
             ticks.tick().await;
             let now = self.clock.now();
-            if !self.cluster.is_leader() || !self.store.has_bans() || self.clock.is_doubtful() {
+            let is_due = self.clock.instant().since(last_search) >= EXPIRY_INTERVAL;
+            if !is_due || !self.cluster.is_leader() || !self.store.has_bans() || self.clock.is_doubtful() {
                 continue;
             }
+            last_search = self.clock.instant();
             let store = self.store.clone();
             let expired = spawn_blocking(move || {
                 let mut expired = Vec::new();
@@ -298,6 +303,7 @@ impl Admin {
                 if self.cluster.write(&WriteOptions::system(), command).await.is_err() {
                     break;
                 }
+                tracing::info!(count = bans.len(), "expired bans removed");
             }
         }
     }
