@@ -27,6 +27,7 @@ use super::expression::Precondition;
 use super::failures::FailedClients;
 use super::secret_folder::SecretFolder;
 use super::site::{ScopeGuard, Withheld};
+use super::ssl::CertificateEnd;
 use super::tenants::confine;
 use super::{catalog, login_age};
 
@@ -46,6 +47,7 @@ pub(super) struct OpenAuthenticator {
     /// A rule list looks nothing up, so its precondition alone chooses who gets its rules.
     is_conditional_list: bool,
     max_login_age: Option<Duration>,
+    certificates: Vec<CertificateEnd>,
     scope: ScopeGuard,
     clock: Arc<dyn Clock>,
     failed: FailedClients,
@@ -84,6 +86,7 @@ impl OpenAuthenticator {
             precondition,
             timeout: record.timeout,
             max_login_age: login_age::max_age_of(record),
+            certificates: CertificateEnd::all_in(&record.settings, &context.secrets_dir),
             scope: ScopeGuard {
                 key: record.key.clone(),
                 users: Arc::clone(&context.users),
@@ -431,11 +434,16 @@ impl Provider for Instance {
             Some(Err(error)) => return Health::new(ProviderStatus::Disconnected, error.to_string(), self.since),
         };
         let mut health = opened.failed.health(opened.provider.health());
-        if let Some(outdated) = self.outdated.lock().as_deref() {
+        let outdated = self.outdated.lock().clone();
+        let expiries = opened
+            .certificates
+            .iter()
+            .filter_map(|end| end.warning(opened.clock.now()));
+        for warning in outdated.into_iter().chain(expiries) {
             if !health.error.is_empty() {
                 health.error.push_str("; ");
             }
-            health.error.push_str(outdated);
+            health.error.push_str(&warning);
         }
         health
     }

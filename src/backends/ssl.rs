@@ -2,6 +2,7 @@
 
 mod certificate;
 mod errors;
+mod expiry;
 mod material;
 #[cfg(test)]
 mod tests;
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 pub(super) use self::errors::explain_tls_error;
+pub(super) use self::expiry::CertificateEnd;
 pub(super) use self::material::{TlsClient, TlsMaterial};
 use super::secrets::SecretSource;
 use crate::SecretFolder;

@@ -42,6 +42,7 @@ fn instance(silent: Option<Reason>, precondition: &str) -> (Arc<Instance>, Arc<T
     let authenticator = OpenAuthenticator {
         is_conditional_list: false,
         max_login_age: None,
+        certificates: Vec::new(),
         clock: Arc::new(TestClock::at(0)),
         provider: provider.clone(),
         precondition: Some(Precondition::compile(precondition).unwrap()),
