@@ -86,11 +86,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory, and can be killed while it catches up."
       - alert: PortcullisCertificateExpires
-        expr: (portcullis_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
+        expr: (portcullis_certificate_expiry_timestamp_seconds > 0) - time() < 15 * 86400
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The certificate of the {{ $labels.port }} port of {{ $labels.instance }} expires within 14 days."
+          summary: "The certificate of the {{ $labels.port }} port of {{ $labels.instance }} expires within 15 days."
       - alert: PortcullisLoginTableFull
         expr: increase(portcullis_remembered_logins_dropped_total[1h]) > 0
         for: 5m
@@ -104,11 +104,11 @@ groups:
         annotations:
           summary: "{{ $labels.authenticator }} needs attention, for example for an expiring CA. Run `portcullis doctor`."
       - alert: PortcullisApiKeyExpires
-        expr: min by (job) (portcullis_api_key_expiry_timestamp_seconds) - time() < 14 * 86400
+        expr: min by (job) (portcullis_api_key_expiry_timestamp_seconds) - time() < 15 * 86400
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "An API key expires within 14 days. `portcullis status` names it."
+          summary: "An API key expires within 15 days. `portcullis status` names it."
       - alert: PortcullisClockSkew
         expr: max by (job) (abs(portcullis_clock_offset_seconds)) > 1
         for: 5m
