@@ -33,6 +33,7 @@ pub struct Connect<'a> {
     pub username: &'a str,
     pub password: &'a str,
     pub will_topic: Option<&'a str>,
+    pub retains_will: bool,
     /// MQTT 5 only.
     pub auth_method: Option<&'a str>,
     /// The first message of `auth_method`.
@@ -89,13 +90,17 @@ impl<'a> Connect<'a> {
             .will_topic
             .map(|topic| [properties(Vec::new()), text(topic), text("")].concat());
         let (version, will_flag) = (4 + u8::from(self.is_mqtt_5), u8::from(will.is_some()) << 2);
+        let retain_flag = u8::from(self.retains_will) << 5;
         let username_flag = u8::from(!self.omits_username) << 7;
         let is_anonymous = self.omits_username && self.password.is_empty();
         let password_flag = if is_anonymous { 0 } else { PASSWORD_FLAG };
         let clean_flag = u8::from(!self.keeps_session) << 1;
         let parts = [
             text("MQTT"),
-            vec![version, username_flag | password_flag | will_flag | clean_flag],
+            vec![
+                version,
+                username_flag | password_flag | will_flag | retain_flag | clean_flag,
+            ],
             KEEP_ALIVE_SECONDS.to_be_bytes().to_vec(),
             properties(self.properties()),
             text(self.client_id),

@@ -69,6 +69,7 @@ void forget_client(struct plugin *plugin, struct mosquitto *connection) {
     }
     clear_expiry(client);
     release_client_id(client);
+    leave_first_session(plugin, client, false);
     free_lease(plugin, client->lease);
     free_client(client);
 }
@@ -135,12 +136,18 @@ void admit_client(struct plugin *plugin, struct client *client, const cJSON *res
     /* The polls have shown that no revocation concerns a readmission. */
     if (!is_readmission(response)) {
         note_login(plugin, client);
+    } else if (has_flag(response, "prefers_node")) {
+        /* A node that has forgotten the login takes it from the ticket in this check. */
+        suspect_client(plugin, client);
     }
     read_expiry(plugin, client, response);
     if (is_first_login) {
         begin_session(plugin, client);
     } else {
         client->may_have_subscriptions = true;
+    }
+    if (is_first_login && plugin->has_ticks && !is_readmission(response) && has_flag(response, "is_first_session")) {
+        begin_first_session(plugin, client);
     }
     begin_lease(plugin, client, response);
     check_shares_soon(plugin, client->lease);
@@ -232,6 +239,9 @@ void end_connection(struct plugin *plugin, struct mosquitto *connection, int eve
     /* A login that has not ended only claims its client ID. */
     bool only_claims_id = client && client->pending_address && !client->is_revoked;
     bool keeps_session = !only_claims_id && leave_session(plugin, connection, event_kind);
+    if (client) {
+        leave_first_session(plugin, client, !may_outlast(connection, event_kind));
+    }
     if (client && client->lease) {
         hand_over_lease(plugin, client->lease, keeps_session);
     }

@@ -209,6 +209,13 @@ struct queues {
     bool is_second_check;
 };
 
+struct first_sessions {
+    /* A tree of struct first_session. Those that have ended are also in the list, the earliest first. */
+    void *by_id;
+    struct list ended;
+    size_t ended_bytes;
+};
+
 struct sessions {
     /* Each struct session is in this tree, and in the list. The least recently used one comes first. */
     void *by_id;
@@ -291,6 +298,7 @@ struct plugin {
     struct disconnects disconnects;
     struct queues queues;
     struct sessions sessions;
+    struct first_sessions first_sessions;
     struct budget budget;
     struct undecided undecided;
     struct reloads reloads;
@@ -485,11 +493,19 @@ void free_logins(struct plugin *plugin);
 int log_in(struct plugin *plugin, cJSON *request, struct mosquitto *connection, bool may_delay, cJSON **response);
 bool continue_logins(struct plugin *plugin);
 
+/* first_sessions.c */
+void start_first_sessions(struct plugin *plugin);
+void keep_login(struct plugin *plugin, const char *id);
+void begin_first_session(struct plugin *plugin, const struct client *client);
+void leave_first_session(struct plugin *plugin, const struct client *client, bool has_ended);
+void report_ended_sessions(struct plugin *plugin, cJSON *poll);
+void free_first_sessions(struct plugin *plugin);
+
 /* readmissions.c */
 bool start_readmissions(struct plugin *plugin);
 bool wants_readmissions(const struct plugin *plugin);
 void end_readmission(struct plugin *plugin, const char *id);
-void note_queue_of_readmission(struct plugin *plugin, const char *id);
+void keep_readmission_for_outages(struct plugin *plugin, const char *id);
 void open_readmission_window(struct plugin *plugin, const cJSON *response, int64_t asked_at);
 bool is_readmission(const cJSON *response);
 int64_t time_of_response(const cJSON *response);

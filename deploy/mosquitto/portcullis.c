@@ -99,6 +99,7 @@ int mosquitto_plugin_init(mosquitto_plugin_id_t *id, void **userdata, struct mos
     plugin->broker_thread = pthread_self();
     start_clients(plugin);
     start_sessions(plugin);
+    start_first_sessions(plugin);
     if (!read_options(&plugin->options, options, count)) {
         return MOSQ_ERR_INVAL;
     }
@@ -136,6 +137,7 @@ int mosquitto_plugin_cleanup(void *userdata, struct mosquitto_opt *options, int 
     free_revocations(plugin);
     free_leases(plugin);
     free_clients(plugin);
+    free_first_sessions(plugin);
     free_sessions(plugin);
     free_late_answers(plugin);
     free_readmissions(plugin);

@@ -61,7 +61,7 @@ int decide_for_queue(struct plugin *plugin, const struct mosquitto_evt_acl_check
     }
     enum verdict verdict = ask_last_list(plugin, event);
     if (verdict == ALLOW) {
-        note_queue_of_readmission(plugin, id);
+        keep_readmission_for_outages(plugin, id);
         return MOSQ_ERR_SUCCESS;
     }
     /* Without ticks or leases, no list will come in the background. */

@@ -22,8 +22,8 @@ struct readmission {
     const char *response;
     int64_t answered_at;
     int64_t until;
-    /* The session has queued a message since the login. */
-    bool has_queue;
+    /* Since the login, the session has queued a message, or the nodes were told to forget it. */
+    bool prefers_node;
     struct list_node by_use;
     size_t bytes;
     char text[];
@@ -69,10 +69,10 @@ void end_readmission(struct plugin *plugin, const char *id) {
     free_readmission(plugin->readmissions, find_readmission(plugin->readmissions, id));
 }
 
-void note_queue_of_readmission(struct plugin *plugin, const char *id) {
+void keep_readmission_for_outages(struct plugin *plugin, const char *id) {
     struct readmission *readmission = find_readmission(plugin->readmissions, id);
     if (readmission) {
-        readmission->has_queue = true;
+        readmission->prefers_node = true;
     }
 }
 
@@ -131,7 +131,7 @@ void open_readmission_window(struct plugin *plugin, const cJSON *response, int64
 /* A list can lack a change of the last second. That must not release a whole queue while a node can decide. */
 static bool is_window_open(const struct plugin *plugin, const struct readmission *readmission, int64_t now) {
     const struct readmissions *state = plugin->readmissions;
-    if (now < state->window_end && !readmission->has_queue) {
+    if (now < state->window_end && !readmission->prefers_node) {
         return true;
     }
     return now < state->outage_window_end && do_all_polls_fail(plugin);
@@ -177,6 +177,9 @@ cJSON *readmit(struct plugin *plugin, const char *id, const struct login *login)
     list_remove(&readmission->by_use);
     list_append(&state->by_use, &readmission->by_use, readmission);
     note_use(state, response);
+    if (readmission->prefers_node) {
+        cJSON_AddTrueToObject(response, "prefers_node");
+    }
     return response;
 }
 

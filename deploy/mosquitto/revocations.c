@@ -210,6 +210,9 @@ static void begin_request(struct plugin *plugin, int index) {
     }
     watch->has_undecided_report = watch->is_current && begin_undecided_report(plugin, request);
     watch->has_readmission_report = watch->is_current && begin_readmission_report(plugin, request);
+    if (watch->is_current) {
+        report_ended_sessions(plugin, request);
+    }
     watch->is_current = false;
     watch->body = cJSON_PrintUnformatted(request);
     cJSON_Delete(request);

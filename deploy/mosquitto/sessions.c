@@ -104,6 +104,7 @@ bool is_offline(struct plugin *plugin, struct mosquitto *connection) {
 /* A connection takes the session of its ID. Without a login, the plugin learns of that only at its first topic. */
 void begin_session(struct plugin *plugin, struct client *client) {
     struct session *session = find_session(plugin, client->id);
+    keep_login(plugin, client->id);
     client->may_have_subscriptions = !client->starts_clean;
     if (!client->starts_clean) {
         begin_queue_check(plugin, client, session);
@@ -144,7 +145,7 @@ void note_disconnect(struct plugin *plugin, const struct client *client) {
 
 /* Mosquitto 2.0 does not tell whether a session of MQTT 5 outlasts its connection. Its Clean Start says nothing about
  * that. */
-static bool may_outlast(struct mosquitto *connection, int event_kind) {
+bool may_outlast(struct mosquitto *connection, int event_kind) {
     if (is_mosquitto_2_1()) {
         return event_kind == EVT_CLIENT_OFFLINE;
     }

@@ -36,6 +36,7 @@ void measure_session(struct plugin *plugin, struct session *session);
 bool is_offline(struct plugin *plugin, struct mosquitto *connection);
 void begin_session(struct plugin *plugin, struct client *client);
 void note_disconnect(struct plugin *plugin, const struct client *client);
+bool may_outlast(struct mosquitto *connection, int event_kind);
 bool leave_session(struct plugin *plugin, struct mosquitto *connection, int event_kind);
 void free_sessions(struct plugin *plugin);
 

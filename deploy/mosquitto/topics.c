@@ -49,6 +49,9 @@ static int result_for_broker(struct plugin *plugin, const struct question *quest
         if (question->client) {
             note_allowed(plugin, question);
         }
+        if (question->event->access == MOSQ_ACL_WRITE && question->event->retain) {
+            keep_login(plugin, names_of(question->event->client).id);
+        }
         return MOSQ_ERR_SUCCESS;
     }
     if (answer == UNDECIDED_BY_SOURCE || answer == UNDECIDED_BY_NODES) {

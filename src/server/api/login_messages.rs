@@ -405,6 +405,7 @@ mod tests {
             retry_after: None,
             ticket: String::new(),
             is_tagged: false,
+            has_known_names: false,
             readmission: None,
         })
     }

@@ -146,7 +146,11 @@ impl<'a> Decider<'a> {
 
     /// Finds out who a client is that has logged in earlier, and what it may do.
     pub(super) fn permissions(&self, request: &LoginRequest, chain: &Chain, expiry: ExpiryCheck) -> ClientPermissions {
-        self.caches.memory.permissions(Question {
+        self.caches.memory.permissions(self.question(request, chain, expiry))
+    }
+
+    pub(super) fn question(&self, request: &'a LoginRequest, chain: &'a Chain, expiry: ExpiryCheck) -> Question<'a> {
+        Question {
             view: self.view(&request.credentials),
             chain,
             past: &request.login,
@@ -155,7 +159,7 @@ impl<'a> Decider<'a> {
             only_chain: request.only_chain.as_deref(),
             expiry,
             is_check: request.is_check,
-        })
+        }
     }
 
     /// The terms on which rule sources are asked about the client of a request.

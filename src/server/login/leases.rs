@@ -80,6 +80,14 @@ impl LoginService {
         })
     }
 
+    /// Forgets a login soon whose session has left nothing behind. After an error it only stays longer.
+    pub(crate) async fn end_session(&self, mut request: LoginRequest) {
+        if let Ok((chain, _)) = self.admit(&mut request).await {
+            let question = self.decider().question(&request, &chain, ExpiryCheck::Exact);
+            self.caches.memory.end_session(question);
+        }
+    }
+
     /// Has the sources answer each request, so that its next question is quick. Returns a source that has not. It logs nothing.
     pub(crate) async fn prepare_answers(&self, requests: Vec<LoginRequest>) -> Option<MissingSource> {
         let answers = requests.into_iter().map(async |mut request| {

@@ -57,6 +57,8 @@ pub struct LoginResponse {
     pub ticket: String,
     /// The client has sent another name than it has proved. A broker that passes tags on must tag its connection.
     pub is_tagged: bool,
+    /// An earlier login with the names of this one is remembered.
+    pub(crate) has_known_names: bool,
     pub(crate) readmission: Option<Readmission>,
 }
 
@@ -241,6 +243,7 @@ impl LoginService {
                 freshness,
                 ticket: added.ticket,
                 is_tagged: added.is_tagged,
+                has_known_names: added.has_known_names,
                 readmission,
             },
             detailed_reasons: start.settings.detailed_reasons,
@@ -398,6 +401,7 @@ mod tests {
             retry_after: None,
             ticket: String::new(),
             is_tagged: false,
+            has_known_names: false,
             readmission: None,
             decision: Decision {
                 outcome: LoginOutcome::Deny(reason),

@@ -20,18 +20,12 @@ const CLOCK_MARGIN: Duration = Duration::from_secs(3);
 impl LoginMemory {
     pub(crate) fn permissions(&self, question: Question<'_>) -> ClientPermissions {
         if !question.past.ticket.is_empty() {
-            // Mosquitto will ask about the last will and the queue of this client without its ticket.
-            if question.past.keeps_tickets {
-                remembered::keep_latest(
-                    &self.table,
-                    LoginPlace::of(question),
-                    question.operator,
-                    question.view.now,
-                );
-            }
             // A ticket that does not open is no reason to believe the names.
             let candidate = match self.holder_of_ticket(question) {
-                Ok(client) => Candidate::from(client),
+                Ok(client) => {
+                    self.keep_session(&client, question);
+                    Candidate::from(client)
+                }
                 Err(reason) => Candidate::refused(question, reason),
             };
             return ClientPermissions::new(Basis::Ticket, vec![candidate], question);
@@ -69,7 +63,7 @@ impl LoginMemory {
         ClientPermissions::new(Basis::Names, candidates, question)
     }
 
-    fn holder_of_ticket(&self, question: Question<'_>) -> Result<Client, Reason> {
+    pub(super) fn holder_of_ticket(&self, question: Question<'_>) -> Result<Client, Reason> {
         let view = question.view;
         let key = self.key(view.store).ok_or(Reason::TicketInvalid)?;
         let tickets = Tickets {

@@ -46,6 +46,8 @@ pub(crate) struct AddedLogin {
     pub(crate) ticket: String,
     /// The broker must tag the connection, and send that tag with each question.
     pub(crate) is_tagged: bool,
+    /// An earlier login with the names of this one is remembered.
+    pub(crate) has_known_names: bool,
     /// Without these entries, another node would give the client the rights of an earlier login with its names.
     pub(crate) urgent_entries: Vec<LoginEntry>,
 }
@@ -92,7 +94,7 @@ impl LoginMemory {
         let key = self.key(view.store);
         let names = later_names(view.sent, login.allowed.identity);
         if login.later != LaterQuestions::ByTicket {
-            added.urgent_entries = self.remember(login, &names, view);
+            self.remember(login, &names, view, &mut added);
         }
         let takes_ticket = matches!(login.later, LaterQuestions::ByTicket | LaterQuestions::ByTicketOrNames);
         if !takes_ticket {
@@ -110,9 +112,7 @@ impl LoginMemory {
         added
     }
 
-    /// Returns the urgent entries.
-    fn remember(&self, login: NewLogin<'_>, names: &[ClientNames<'_>], view: StoreView<'_>) -> Vec<LoginEntry> {
-        let mut urgent = Vec::new();
+    fn remember(&self, login: NewLogin<'_>, names: &[ClientNames<'_>], view: StoreView<'_>, added: &mut AddedLogin) {
         let is_found_by_name = is_found_by_name(login, view);
         let without_client_id = ClientNames {
             username: &view.sent.username,
@@ -133,12 +133,11 @@ impl LoginMemory {
                     is_proven_name: false,
                 };
                 if !is_found_by_name || remembered::has_any(&self.table, place, view.now) {
-                    urgent.extend(remembered::add(&self.table, place, login, view));
+                    remembered::add(&self.table, place, login, view, added);
                 }
             }
         }
         self.remember_proven_name(login, view);
-        urgent
     }
 
     /// An operator knows the client of a token by the name in its claim, which the denials show.
@@ -157,7 +156,7 @@ impl LoginMemory {
                 chain: &login.chain.name,
                 is_proven_name: true,
             };
-            remembered::add(&self.table, place, login, view);
+            remembered::add(&self.table, place, login, view, &mut AddedLogin::default());
         }
     }
 }
@@ -197,7 +196,7 @@ fn later_names<'a>(sent: &'a Credentials, identity: &'a ClientIdentity) -> Vec<C
 }
 
 /// EMQX asks with the namespace that the login has returned.
-fn later_namespaces<'a>(sent: &'a Credentials, client: &'a Client) -> Vec<&'a str> {
+pub(super) fn later_namespaces<'a>(sent: &'a Credentials, client: &'a Client) -> Vec<&'a str> {
     let mut all = vec![sent.namespace.name.as_str()];
     if !client.namespace.is_empty() && client.namespace != sent.namespace.name {
         all.push(&client.namespace);

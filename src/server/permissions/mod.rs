@@ -60,6 +60,7 @@ mod remembered;
 mod removals;
 mod rule_sets;
 mod rules;
+mod sessions;
 mod table;
 mod ticket;
 

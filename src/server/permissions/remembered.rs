@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::client::{Client, LoginTime, Source, StoreView};
 use super::cut_off::cut_off;
 use super::facts::KeptLogin;
-use super::memory::NewLogin;
+use super::memory::{AddedLogin, NewLogin};
 use super::question::Question;
 use super::table::{LoginTable, digest};
 
@@ -19,6 +19,8 @@ use super::table::{LoginTable, digest};
 pub(super) const KEPT_FOR: Duration = Duration::from_secs(30 * 24 * 3600);
 /// An entry is written again at most this often while the table has room, so that most logins and questions write nothing.
 const EXTENDED_AFTER: Duration = Duration::from_secs(24 * 3600);
+/// The entry of an ended session stays for this time. It lets a device that calls each hour count as returning.
+const KEPT_AFTER_END: Duration = Duration::from_secs(2 * 3600);
 
 /// The bytes of an entry. An entry without bytes says that its client was dropped.
 #[derive(Serialize, Deserialize)]
@@ -141,12 +143,52 @@ pub(super) fn find(
     place.clients(table.find(place.tag(), operator.map(operator_digest), now))
 }
 
-/// Extends the latest login of an operator at this place.
-pub(super) fn keep_latest(table: &LoginTable, place: LoginPlace<'_>, operator: &str, now: Timestamp) {
+/// Extends the latest login of an operator at this place. Returns whether there is one.
+pub(super) fn keep_latest(table: &LoginTable, place: LoginPlace<'_>, operator: &str, now: Timestamp) -> bool {
     let entries = table.find(place.tag(), Some(operator_digest(operator)), now);
     let logins = entries.iter().filter(|entry| !entry.bytes.is_empty());
-    if let Some(latest) = logins.max_by_key(|entry| entry.written_at) {
-        extend(table, latest, now);
+    let Some(latest) = logins.max_by_key(|entry| entry.written_at) else {
+        return false;
+    };
+    extend(table, latest, now);
+    true
+}
+
+/// Remembers the client of a ticket again, whose entry is gone.
+pub(super) fn restore(table: &LoginTable, client: &Client, question: Question<'_>) {
+    let place = LoginPlace::of(question);
+    let now = question.view.now;
+    let key = LoginEntryKey {
+        names: place.tag(),
+        operator: operator_digest(question.operator),
+        client: number_of_session(client),
+    };
+    let Some(bytes) = encode(place, client) else {
+        return;
+    };
+    let entry = LoginEntry {
+        key,
+        bytes,
+        // The ticket can be older than a login that this node has not copied yet, which must win.
+        written_at: table.written_at(key).unwrap_or_default(),
+        kept_until: now.plus(KEPT_FOR),
+    };
+    table.put(entry, now);
+}
+
+/// Lets the entry of a client expire soon. Any use extends it again.
+pub(super) fn shorten(table: &LoginTable, place: LoginPlace<'_>, client: &Client, question: Question<'_>) {
+    let now = question.view.now;
+    for found in find(table, place, Some(question.operator), now) {
+        if has_same_rights(&found.client, client) {
+            let entry = LoginEntry {
+                // Otherwise the longer entry would win.
+                written_at: found.entry.written_at.plus(Duration::from_millis(1)),
+                kept_until: now.plus(KEPT_AFTER_END),
+                ..found.entry
+            };
+            table.put(entry, now);
+        }
     }
 }
 
@@ -156,19 +198,19 @@ pub(super) fn has_any(table: &LoginTable, place: LoginPlace<'_>, now: Timestamp)
 
 /// Replaces the earlier login of the same client. Other clients with these names stay, unless they are cut off: they would deny the new
 /// one everything.
-///
-/// Returns the new entry if it is urgent: a node that lacks it would give the client the rights of an earlier login.
 pub(super) fn add(
     table: &LoginTable,
     place: LoginPlace<'_>,
     login: NewLogin<'_>,
     view: StoreView<'_>,
-) -> Option<LoginEntry> {
+    added: &mut AddedLogin,
+) {
     let NewLogin { operator, client, .. } = login;
     let names = place.tag();
     let entries = table.find(names, None, view.now);
     // The earlier entry can come from a node with a fast clock.
     let latest = entries.iter().map(|entry| entry.written_at).max();
+    added.has_known_names |= latest.is_some();
     let mut earlier_logins = place.clients(entries);
     let key = LoginEntryKey {
         names,
@@ -217,16 +259,23 @@ pub(super) fn add(
         }
     }
     if is_known {
-        return None;
+        return;
     }
-    let login = StoredLogin {
+    let Some(bytes) = encode(place, client) else {
+        return;
+    };
+    let entry = new_entry(key, bytes);
+    if is_urgent {
+        added.urgent_entries.push(entry.clone());
+    }
+    table.put(entry, view.now);
+}
+
+fn encode(place: LoginPlace<'_>, client: &Client) -> Option<Vec<u8>> {
+    client.kept.encode_behind(&StoredLogin {
         listener: place.listener.to_owned(),
         client: client.clone(),
-    };
-    let entry = new_entry(key, client.kept.encode_behind(&login)?);
-    let urgent = is_urgent.then(|| entry.clone());
-    table.put(entry, view.now);
-    urgent
+    })
 }
 
 /// Remembers a client that is too long for a ticket. Returns the digest by which [`of_ticket`] finds it.

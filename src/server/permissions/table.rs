@@ -99,6 +99,11 @@ impl LoginTable {
         kept.map(|(key, slot)| slot.entry(*key)).collect()
     }
 
+    /// Also finds an entry that has expired.
+    pub(super) fn written_at(&self, key: LoginEntryKey) -> Option<Timestamp> {
+        self.entries.read().by_key.get(&key).map(|slot| slot.written_at)
+    }
+
     /// Whether a login with these names is idle for too long to count, and has had denials.
     pub(super) fn has_expired_denials(&self, names: CacheTag, operator: Option<u64>, now: Timestamp) -> bool {
         let entries = self.entries.read();

@@ -15,6 +15,7 @@ mod migrate_services;
 mod migrate_two_checks;
 mod more_programs;
 mod mosquitto;
+mod mosquitto_ended_sessions;
 mod mosquitto_http_api;
 mod mosquitto_lists;
 mod mosquitto_log;

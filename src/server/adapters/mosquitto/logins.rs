@@ -44,6 +44,9 @@ struct AdmissionFields<'a> {
     /// The earlier login in the request has admitted the client.
     #[serde(skip_serializing_if = "is_unset")]
     is_confirmation: bool,
+    /// No earlier session can need the remembered login, so the plugin may report the end of this one.
+    #[serde(skip_serializing_if = "is_unset")]
+    is_first_session: bool,
 }
 
 /// A login that is allowed, and that still lacks its rules.
@@ -54,6 +57,7 @@ struct Admission {
     ends_at: Option<Timestamp>,
     readmission: Option<Readmission>,
     is_confirmation: bool,
+    is_first_session: bool,
 }
 
 struct PluginLogin<'a> {
@@ -108,6 +112,7 @@ pub(super) async fn log_in(call: &mut AdapterCall<'_>, query: PluginQuery, reque
         freshness,
         ticket,
         readmission,
+        has_known_names,
         ..
     } = call.exchange(login.credentials(binary_password)?).await?;
     match decision.outcome {
@@ -126,6 +131,7 @@ pub(super) async fn log_in(call: &mut AdapterCall<'_>, query: PluginQuery, reque
                 auth_data: identity.auth_data,
                 readmission,
                 is_confirmation: false,
+                is_first_session: !has_known_names,
             };
             login.admit(admission).await
         }
@@ -170,6 +176,7 @@ impl PluginLogin<'_> {
             ends_at: None,
             readmission: None,
             is_confirmation: true,
+            is_first_session: false,
         };
         let confirmed = Box::pin(self.call.login.confirm_login(self.connected(&admission)?)).await;
         Ok(confirmed.map(|confirmed| Admission {
@@ -232,6 +239,7 @@ impl PluginLogin<'_> {
             lease: lease.map(|issued| LeaseFields::new(issued, self.query)),
             readmission,
             is_confirmation: admission.is_confirmation,
+            is_first_session: admission.is_first_session,
         }))
     }
 

@@ -14,7 +14,7 @@ use super::readmissions::{self, WindowFields};
 use super::{client, connected_client, take_list, unreadable_names};
 use crate::adapters::call::{AdapterCall, CallResult};
 use crate::adapters::messages::{RequestFields, json_response, read_body};
-use crate::login::RevocationFeed;
+use crate::login::{MAX_CHECKED_CLIENTS, RevocationFeed};
 use crate::permissions::Standing;
 use crate::telemetry::UndecidedKind;
 
@@ -83,6 +83,9 @@ pub(super) async fn poll(call: &AdapterCall<'_>, query: PluginQuery, request: Re
     if leases::is_wanted(&fields)? {
         response.changes = leases::changes(call.login, after, news.revision);
         response.leases = leases::of_clients(call, query, take_list(&mut fields, "leases")?).await?;
+    }
+    for ended in take_list(&mut fields, "ended")?.iter().take(MAX_CHECKED_CLIENTS) {
+        call.login.end_session(connected_client(call, ended)?).await;
     }
     // These come last, because the plugin repeats the reports of a poll that fails.
     record_undecided(call, &mut fields)?;

@@ -310,7 +310,6 @@ async fn column(version: u32, event: Event) -> Vec<String> {
     }
     let held = HeldLeases::issue(&node, &connections);
     event.happen(&mut node, &present).await;
-    held.check(&node, &format!("{event:?} at version {version}"));
     let cell = |Connection { names, session, .. }: &Connection| {
         let by_names = rights(&node, names, &PastLogin::default());
         let by_session = rights(&node, names, session);
@@ -323,8 +322,11 @@ async fn column(version: u32, event: Event) -> Vec<String> {
     let connection_of = |kind: &Kind| connections.iter().find(|connection| connection.names == kind.names);
     let cells = kinds()
         .into_iter()
-        .map(|kind| connection_of(&kind).map_or("-".to_owned(), cell));
-    cells.collect()
+        .map(|kind| connection_of(&kind).map_or("-".to_owned(), cell))
+        .collect();
+    // This comes last, because a question with a ticket restores a forgotten login.
+    held.check(&node, &format!("{event:?} at version {version}"));
+    cells
 }
 
 #[tokio::test]
