@@ -1,5 +1,6 @@
 //! Remembers requests by their ids: a retry gets the first outcome and changes nothing. Another change with that id is refused.
 
+use portcullis_model::auth::BoundedTable;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
@@ -90,7 +91,7 @@ impl RequestIndex {
         let key = key::numbered(key::REQUESTS, &[outcome.revision]);
         tx.set(key, Some(value::encode_unhashed(tx.version, &request)?));
         self.add(outcome.revision, request_name(&request.by, &request.request_id).into());
-        if self.oldest_first.len() > MAX_REMEMBERED
+        if BoundedTable::RequestIds.overflows(self.oldest_first.len(), MAX_REMEMBERED)
             && let Some((oldest, name)) = self.oldest_first.pop_front()
         {
             self.indexes.remove(&name);

@@ -1,6 +1,6 @@
 //! The log of changes after which connected clients must be disconnected. Apply writes it, so it is the same on every node.
 
-use portcullis_model::auth::{ClientSelector, Feature, Moment, Timestamp, UserKey, UserOwner};
+use portcullis_model::auth::{BoundedTable, ClientSelector, Feature, Moment, Timestamp, UserKey, UserOwner};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::error::StoreError;
@@ -9,7 +9,7 @@ use super::transaction::Transaction;
 use super::view::View;
 use super::{key, value};
 
-const MAX_REVOCATIONS: u64 = 100_000;
+const MAX_REVOCATIONS: usize = 100_000;
 /// A change of more users is recorded for their whole authenticator or namespace.
 pub(super) const MAX_NAMED_USERS: usize = 1000;
 
@@ -103,8 +103,9 @@ pub(super) fn record(tx: &mut Transaction<'_>, cause: RevocationCause, revoked: 
         key::numbered(key::REVOCATIONS, &[number]),
         Some(value::encode_for(tx.version, &revocation)?),
     );
-    if number > MAX_REVOCATIONS {
-        tx.remove(key::numbered(key::REVOCATIONS, &[number - MAX_REVOCATIONS]));
+    if number > kept_revocations() {
+        BoundedTable::Revocations.note_full();
+        tx.remove(key::numbered(key::REVOCATIONS, &[number - kept_revocations()]));
     }
     Ok(())
 }
@@ -158,9 +159,13 @@ fn read(view: &View, number: u64) -> Option<Revocation> {
     view.get(&key::numbered(key::REVOCATIONS, &[number])).ok().flatten()
 }
 
+fn kept_revocations() -> u64 {
+    BoundedTable::Revocations.limit(MAX_REVOCATIONS) as u64
+}
+
 /// Finds the first revocation after a revision by binary search. Returns `last + 1` if there is none.
 fn first_number_after(view: &View, revision: u64, last: u64) -> u64 {
-    let oldest = last.saturating_sub(MAX_REVOCATIONS) + 1;
+    let oldest = last.saturating_sub(kept_revocations()) + 1;
     let mut numbers = oldest..last + 1;
     while !numbers.is_empty() {
         let middle = numbers.start.midpoint(numbers.end);

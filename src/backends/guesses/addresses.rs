@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use ipnet::IpNet;
-use portcullis_model::auth::{GuessEvent, Timestamp};
+use portcullis_model::auth::{BoundedTable, GuessEvent, Timestamp};
 
 use super::tables::Times;
 
@@ -104,7 +104,8 @@ impl Addresses {
     pub(super) fn add_guess(&mut self, address: u64, guess: u64, at: Timestamp) {
         let refilled_at = self.refilled_at.get(address).unwrap_or(at).max(at).plus(REFILL);
         self.merge(address, refilled_at, at);
-        self.counted_at.raise(address ^ guess, at);
+        self.counted_at
+            .raise(BoundedTable::GuessingAddresses, address ^ guess, at);
     }
 
     /// Takes back a guess that the address has repeated. Returns whether that has changed anything.
@@ -118,7 +119,8 @@ impl Addresses {
         if refunds_refilled_at > at.plus(DAY) {
             return false;
         }
-        self.refunds_refilled_at.raise(address, refunds_refilled_at);
+        self.refunds_refilled_at
+            .raise(BoundedTable::GuessingAddresses, address, refunds_refilled_at);
         self.counted_at.lower(address ^ guess, NEVER);
         let refilled_at = self.refilled_at.get(address).unwrap_or(NEVER);
         let sooner = refilled_at.0.saturating_sub(REFILL.as_millis() as u64);
@@ -127,7 +129,11 @@ impl Addresses {
     }
 
     pub(super) fn merge(&mut self, address: u64, refilled_at: Timestamp, now: Timestamp) {
-        self.refilled_at.raise(address, refilled_at.min(now.plus(MAX_DEBT)));
+        self.refilled_at.raise(
+            BoundedTable::GuessingAddresses,
+            address,
+            refilled_at.min(now.plus(MAX_DEBT)),
+        );
     }
 
     /// Gives the address its whole budget again, unless it has been limited after `at`.
@@ -144,9 +150,9 @@ impl Addresses {
     pub(super) fn list(&mut self, address: CountedAddress, at: Timestamp) -> bool {
         match self.listed.get(&address.tag) {
             Some(listing) if at < listing.at.plus(LISTED_AGAIN_AFTER) => return false,
-            None if self.listed.len() >= MAX_LISTED => {
+            None if BoundedTable::ListedAddresses.overflows(self.listed.len() + 1, MAX_LISTED) => {
                 self.listed.retain(|_, listing| at < listing.at.plus(LISTED_FOR));
-                if self.listed.len() >= MAX_LISTED {
+                if self.listed.len() >= BoundedTable::ListedAddresses.limit(MAX_LISTED) {
                     return false;
                 }
             }

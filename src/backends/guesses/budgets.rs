@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use portcullis_model::auth::{GuessEvent, GuessLimit, Timestamp};
+use portcullis_model::auth::{BoundedTable, GuessEvent, GuessLimit, Timestamp};
 
 use super::budget::{Allowance, Guess, WINDOW, as_retry, is_retry};
 use super::budget_key::{BudgetKey, GuessTarget, Holder};
@@ -262,7 +262,8 @@ impl Budgets {
 
     fn change<T>(&mut self, key: BudgetKey, now: Timestamp, change: impl FnOnce(&mut Budget) -> T) -> T {
         // Room is made before the change, so that a new name survives its first guess.
-        if self.bytes + BUDGET_BYTES + GROWTH * size_of::<Guess>() > MAX_BYTES {
+        let needed = self.bytes + BUDGET_BYTES + GROWTH * size_of::<Guess>();
+        if BoundedTable::GuessBytesOfShard.overflows(needed, MAX_BYTES) {
             self.make_room(now);
         }
         self.bytes -= self.by_key.get(&key).map_or(0, Budget::bytes);
@@ -282,7 +283,7 @@ impl Budgets {
             .collect();
         ranked.sort_unstable();
         for (_, key) in ranked {
-            if self.bytes <= MAX_BYTES / 8 * 7 {
+            if self.bytes <= BoundedTable::GuessBytesOfShard.limit(MAX_BYTES) / 8 * 7 {
                 break;
             }
             self.bytes -= self.by_key.remove(&key).map_or(0, |budget| budget.bytes());

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use portcullis_model::auth::{
-    GuessCursor, GuessEvent, GuessPage, ListedEntry, NumberedEvent, Origin, PageLimits, Relayed,
+    BoundedTable, GuessCursor, GuessEvent, GuessPage, ListedEntry, NumberedEvent, Origin, PageLimits, Relayed,
 };
 
 use super::limiter::GuessLimiter;
@@ -46,7 +46,7 @@ impl EventLog {
     }
 
     fn push(&mut self, event: Relayed<NumberedEvent>) {
-        if self.events.len() == MAX_EVENTS {
+        if BoundedTable::GuessEvents.overflows(self.events.len() + 1, MAX_EVENTS) {
             self.events.pop_front();
             self.first += 1;
         }
@@ -55,7 +55,7 @@ impl EventLog {
 
     /// Returns whether the event comes for the first time.
     fn note_arrival(&mut self, event: &Relayed<NumberedEvent>) -> bool {
-        if self.next_numbers.len() >= MAX_ORIGINS {
+        if BoundedTable::GuessOrigins.overflows(self.next_numbers.len() + 1, MAX_ORIGINS) {
             self.next_numbers.clear();
         }
         let next = self.next_numbers.entry(event.origin).or_default();

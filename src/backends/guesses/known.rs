@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use portcullis_model::auth::{GuessEvent, Timestamp};
+use portcullis_model::auth::{BoundedTable, GuessEvent, Timestamp};
 
 use super::tables::{Shards, Times};
 
@@ -26,7 +26,10 @@ impl KnownClients {
     }
 
     pub(super) fn add(&self, client: u64, at: Timestamp) {
-        self.shards.of(client).lock().raise(client, at);
+        self.shards
+            .of(client)
+            .lock()
+            .raise(BoundedTable::KnownClientsOfShard, client, at);
     }
 
     /// The count includes expired entries, which stay until their room is needed.

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 
-use portcullis_model::auth::Timestamp;
+use portcullis_model::auth::{BoundedTable, Timestamp};
 
 /// Tables are split, so that threads rarely wait for each other and making room takes little time.
 pub(super) const SHARDS: usize = 64;
@@ -64,16 +64,17 @@ impl<const MAX: usize> Times<MAX> {
         }
     }
 
-    pub(super) fn raise(&mut self, tag: u64, time: Timestamp) {
+    pub(super) fn raise(&mut self, table: BoundedTable, tag: u64, time: Timestamp) {
         if let Some(known) = self.by_tag.get_mut(&tag) {
             *known = time.max(*known);
             return;
         }
-        if self.by_tag.len() >= MAX {
+        if table.overflows(self.by_tag.len() + 1, MAX) {
             // The table is drained and filled again, because deleted slots would make it grow.
             let mut all: Vec<_> = self.by_tag.drain().collect();
-            all.select_nth_unstable_by_key(MAX / 8, |(_, time)| *time);
-            self.by_tag.extend(all.into_iter().skip(MAX / 8));
+            let eighth = all.len() / 8;
+            all.select_nth_unstable_by_key(eighth, |(_, time)| *time);
+            self.by_tag.extend(all.into_iter().skip(eighth));
         }
         self.by_tag.insert(tag, time);
     }

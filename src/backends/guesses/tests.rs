@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::{FutureExt as _, poll};
 use portcullis_model::auth::{
-    ClusterKey, GuessCursor, GuessLimit, KeyRing, LookupName, LookupSource, Reason, SharedKeys, TestClock, Timestamp,
-    UserPresence,
+    BoundedTable, ClusterKey, GuessCursor, GuessLimit, KeyRing, LookupName, LookupSource, Reason, SharedKeys,
+    TestClock, Timestamp, UserPresence,
 };
 
 use super::budget_key::BudgetKey;
@@ -424,7 +424,7 @@ fn a_flood_of_names_stays_within_the_memory_and_does_not_lift_a_lock() {
 #[test]
 fn a_full_table_of_times_forgets_the_earliest_and_does_not_grow() {
     let mut times = Times::<896>::default();
-    (0..10_000).for_each(|tag| times.raise(tag, Timestamp(tag)));
+    (0..10_000).for_each(|tag| times.raise(BoundedTable::GuessingAddresses, tag, Timestamp(tag)));
     assert_eq!(times.by_tag.capacity(), 896);
     assert!((9300..10_000).all(|tag| times.get(tag).is_some()) && times.get(9000).is_none());
 }

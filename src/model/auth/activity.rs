@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{AuthenticatorKey, LoginOutcome, LoginStep, Reason, Timestamp, TopicDenial};
+use super::{AuthenticatorKey, BoundedTable, LoginOutcome, LoginStep, Reason, Timestamp, TopicDenial};
 
 const MAX_CHAINS: usize = 256;
 const MAX_DENIALS: usize = 50;
@@ -100,10 +100,13 @@ impl LoginActivity {
     }
 
     fn counts_of(&mut self, chain: &str) -> Option<&mut LoginCounts> {
-        if !self.chains.contains_key(chain) && self.chains.len() < MAX_CHAINS {
-            self.chains.insert(chain.to_owned(), LoginCounts::default());
+        if self.chains.contains_key(chain) {
+            return self.chains.get_mut(chain);
         }
-        self.chains.get_mut(chain)
+        // Deleted chains keep their counts. Further ones share a row without a name, so that the sum stays right.
+        let is_full = BoundedTable::CountedChains.overflows(self.chains.len() + 1, MAX_CHAINS);
+        let row = if is_full { "" } else { chain };
+        Some(self.chains.entry(row.to_owned()).or_default())
     }
 
     pub fn add_denial(&mut self, login: DeniedLogin, at: Timestamp, steps: Arc<[LoginStep]>) {
@@ -151,6 +154,14 @@ impl LoginActivity {
 mod tests {
     use super::*;
     use crate::auth::StepVerdict;
+
+    #[test]
+    fn the_sum_has_the_logins_of_all_chains_that_have_ever_existed() {
+        let mut activity = LoginActivity::default();
+        (0..1000).for_each(|chain| activity.count_allowed(&chain.to_string()));
+        assert_eq!(activity.chains.len(), MAX_CHAINS + 1);
+        assert_eq!(activity.chains.values().flatten().sum::<u64>(), 1000);
+    }
 
     #[test]
     fn steps_travel_beside_the_encoding_of_the_first_release() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Action, PermissionOrigin, Timestamp};
+use super::{Action, BoundedTable, PermissionOrigin, Timestamp};
 
 /// A table keeps so many topics for each action of one client.
 const MAX_TOPICS_OF_CLIENT: usize = 20;
@@ -131,7 +131,7 @@ impl<T> TopicRows<T> {
         if of_client.clone().count() > MAX_TOPICS_OF_CLIENT {
             return Some(of_client.min_by_key(|row| row.last_at)?.key);
         }
-        if self.rows.len() <= self.max_rows {
+        if !BoundedTable::DeniedTopics.overflows(self.rows.len(), self.max_rows) {
             return None;
         }
         let of_tenant = largest_group(&self.rows, |key| key.tenant);

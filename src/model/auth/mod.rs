@@ -5,6 +5,7 @@ mod address;
 mod authenticator;
 mod ban;
 mod ban_doubt;
+mod bounded_tables;
 mod cause;
 mod chain;
 mod clock;
@@ -54,6 +55,7 @@ pub use self::authenticator::{
 };
 pub use self::ban::{Ban, ClientSelector, network_name, parse_network};
 pub use self::ban_doubt::BanDoubt;
+pub use self::bounded_tables::BoundedTable;
 pub use self::cause::FailureCause;
 pub use self::chain::{Chain, Decision, Link, LiveChains, LoginOutcome, LoginStep, StepVerdict};
 pub use self::clock::{Clock, Instant, Moment, SystemClock, Timestamp};

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
+use super::BoundedTable;
 use super::clock::Timestamp;
 use super::copies::{ListedEntry, Origin, Page, PageLimits, Relayed};
 use super::grant::Grant;
@@ -252,7 +253,8 @@ impl<V: Clone> SharedCache<V> {
         let mut removed = 0;
         while let Some((_, first)) = entries.by_position.first_key_value() {
             let oldest = first.tag;
-            let is_full = entries.by_tag.len() > self.max_entries || entries.bytes > MAX_BYTES;
+            let is_full = BoundedTable::CacheEntries.overflows(entries.by_tag.len(), self.max_entries)
+                || entries.bytes > MAX_BYTES;
             let is_valid = entries.by_tag.get(&oldest).is_some_and(|slot| now < slot.expires_at);
             if !is_full && (is_valid || removed >= EXPIRED_PER_INSERT) {
                 break;

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::{fs, io};
 
 use aws_lc_rs::hmac;
-use portcullis_model::auth::ClusterKey;
+use portcullis_model::auth::{BoundedTable, ClusterKey};
 
 use super::{AuditEvent, AuditFilter, millis};
 
@@ -55,6 +55,10 @@ impl<'a> AuditLine<'a> {
 
 /// The key of the MACs. Preparing it costs two blocks of SHA-256, so all lines of a write or a verification share it.
 struct MacKey(hmac::Key);
+
+fn full_file_bytes() -> u64 {
+    BoundedTable::AuditBytes.limit(FILE_BYTES as usize) as u64
+}
 
 impl MacKey {
     fn new(key: &ClusterKey) -> Self {
@@ -222,11 +226,14 @@ impl AuditFiles {
     fn newest_file(&self, sequence: u64) -> io::Result<File> {
         let paths = self.paths()?;
         if let Some(path) = paths.last()
-            && fs::metadata(path)?.len() < FILE_BYTES
+            && fs::metadata(path)?.len() < full_file_bytes()
         {
             return File::options().append(true).open(path);
         }
-        paths.iter().rev().skip(MAX_FILES - 1).try_for_each(fs::remove_file)?;
+        for old in paths.iter().rev().skip(MAX_FILES - 1) {
+            BoundedTable::AuditBytes.note_full();
+            fs::remove_file(old)?;
+        }
         let file = File::options()
             .append(true)
             .create(true)
@@ -308,7 +315,7 @@ impl AuditFiles {
         })?;
 
         let first = later_line.map_or(1, |line| line.sequence);
-        let may_have_rotated = bytes >= FILE_BYTES * (MAX_FILES as u64 - 1);
+        let may_have_rotated = bytes >= full_file_bytes() * (MAX_FILES as u64 - 1);
         if first > 1 && !may_have_rotated {
             problems.push(format!("the events before {first} are missing"));
         }

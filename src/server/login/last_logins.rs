@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use portcullis_model::auth::{BoxFuture, LastLogin, UserMatch, UserOwner};
+use portcullis_model::auth::{BoundedTable, BoxFuture, LastLogin, UserMatch, UserOwner};
 use portcullis_model::tasks::run_blocking;
 use portcullis_store::WriteOptions;
 use portcullis_store::command::{RecordLogins, RecordedLogin};
@@ -73,7 +73,7 @@ impl LastLogins {
             known.login = login;
             return;
         }
-        if waiting.by_tag.len() >= MAX_PENDING {
+        if BoundedTable::UnwrittenLastLogins.overflows(waiting.by_tag.len() + 1, MAX_PENDING) {
             return;
         }
 

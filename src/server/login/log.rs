@@ -9,9 +9,9 @@ use std::time::Duration;
 use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign};
 use parking_lot::Mutex;
 use portcullis_model::auth::{
-    Access, AuthenticatorKey, Chain, Clock, Credentials, Decision, DeniedLogin, FirstLogin, Instant, LoginActivity,
-    LoginOutcome, LoginStep, Permission, PermissionSource, Reason, StepVerdict, Timestamp, namespace_error,
-    without_token, without_tokens_in,
+    Access, AuthenticatorKey, BoundedTable, Chain, Clock, Credentials, Decision, DeniedLogin, FirstLogin, Instant,
+    LoginActivity, LoginOutcome, LoginStep, Permission, PermissionSource, Reason, StepVerdict, Timestamp,
+    namespace_error, without_token, without_tokens_in,
 };
 use portcullis_model::text::{first_chars, non_empty};
 use serde::{Deserialize, Serialize};
@@ -74,7 +74,7 @@ impl Activity {
             return;
         }
         if login.denial.is_none() {
-            if self.brokers.len() >= MAX_BROKERS {
+            if BoundedTable::KnownBrokers.overflows(self.brokers.len() + 1, MAX_BROKERS) {
                 self.brokers.clear();
             }
             self.brokers.insert(login.broker.clone());

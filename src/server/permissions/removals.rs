@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use parking_lot::RwLock;
 use portcullis_model::auth::{
-    AuthenticatorKey, Chain, Moment, NameKind, Timestamp, UserKey, UserName, UserOwner, is_separator,
+    AuthenticatorKey, BoundedTable, Chain, Moment, NameKind, Timestamp, UserKey, UserName, UserOwner, is_separator,
 };
 use portcullis_store::{Revocation, RevocationCause, Revoked, Store, Version1Change};
 
@@ -173,7 +173,7 @@ impl RemovalIndex {
     fn catch_up(&mut self, store: &Store, count: u64) {
         let entries =
             self.users.len() + self.revoked_users.len() + self.revoked_owners.len() + self.deleted_authenticators.len();
-        if entries > MAX_ENTRIES {
+        if BoundedTable::RemovedNames.overflows(entries, MAX_ENTRIES) {
             *self = Self::default();
         }
         let changes = store.change_count();

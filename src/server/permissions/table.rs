@@ -5,7 +5,8 @@ use std::ops::RangeInclusive;
 
 use parking_lot::RwLock;
 use portcullis_model::auth::{
-    CacheTag, ListedEntry, LoginEntry, LoginEntryKey, LoginPage, Origin, Page, PageLimits, Relayed, Timestamp,
+    BoundedTable, CacheTag, ListedEntry, LoginEntry, LoginEntryKey, LoginPage, Origin, Page, PageLimits, Relayed,
+    Timestamp,
 };
 use sha2::{Digest as _, Sha256};
 
@@ -81,7 +82,7 @@ impl Default for LoginTable {
 impl LoginTable {
     pub(crate) fn with_limit(max_bytes: usize) -> Self {
         Self {
-            max_bytes,
+            max_bytes: BoundedTable::RememberedLoginBytes.limit(max_bytes),
             entries: RwLock::default(),
         }
     }
@@ -245,7 +246,7 @@ impl TableEntries {
 
     fn limit_namesakes(&mut self, key: LoginEntryKey) {
         let namesakes = self.by_key.range(keys_with(key.names, Some(key.operator)));
-        if namesakes.clone().count() > MAX_NAMESAKES
+        if BoundedTable::LoginsWithEqualNames.overflows(namesakes.clone().count(), MAX_NAMESAKES)
             && let Some((oldest, _)) = namesakes.min_by_key(|(_, slot)| slot.written_at)
         {
             self.remove(*oldest);
@@ -253,7 +254,7 @@ impl TableEntries {
     }
 
     fn make_room(&mut self, max_bytes: usize, now: Timestamp) {
-        while self.bytes > max_bytes
+        while BoundedTable::RememberedLoginBytes.overflows(self.bytes, max_bytes)
             && let Some(&key) = self.by_end.first().and_then(|end| self.by_position.get(&end.position))
             && let Some(slot) = self.remove(key)
         {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use portcullis_model::auth::Feature;
+use portcullis_model::auth::{BoundedTable, Feature};
 
 use crate::actor::Actor;
 use crate::command::Command;
@@ -14,7 +14,7 @@ use crate::requests::import_of;
 use crate::transaction::Transaction;
 use crate::{changed_values, key, value};
 
-const MAX_CHANGES: u64 = 10_000;
+const MAX_CHANGES: usize = 10_000;
 /// A batch is added to the record of its import, which is searched among this many of the newest changes.
 const IMPORT_SEARCH: usize = 100;
 const MAX_OF_ONE_OBJECT: usize = 50;
@@ -81,8 +81,10 @@ fn record_change(tx: &mut Transaction<'_>, command: &Command, users: u64) -> Res
     };
     let last = tx.last_number(key::CHANGES);
     tx.set(change_key(last + 1), Some(value::encode_unhashed(tx.version, &change)?));
-    if last >= MAX_CHANGES {
-        tx.remove(change_key(last + 1 - MAX_CHANGES));
+    let limit = BoundedTable::Changes.limit(MAX_CHANGES) as u64;
+    if last >= limit {
+        BoundedTable::Changes.note_full();
+        tx.remove(change_key(last + 1 - limit));
     }
     Ok(())
 }
@@ -149,13 +151,18 @@ fn drop_old_versions(tx: &mut Transaction<'_>) -> Result<(), StoreError> {
     for (key, version) in tx.list::<Version>(key::HISTORY)?.into_iter().rev() {
         let has_expired =
             tx.deletes_expired && version.content.is_none() && version.at.plus(KEPT_AFTER_DELETION) <= tx.at;
-        let left = left_by_object
-            .entry(version.object)
-            .or_insert(if has_expired { 0 } else { MAX_OF_ONE_OBJECT });
+        let left = left_by_object.entry(version.object).or_insert(if has_expired {
+            0
+        } else {
+            BoundedTable::VersionsOfObject.limit(MAX_OF_ONE_OBJECT)
+        });
         if *left > 0 {
             bytes += tx.read(&key, |value| value.map_or(0, <[u8]>::len));
         }
-        if *left == 0 || bytes > MAX_VERSION_BYTES {
+        if *left == 0 {
+            BoundedTable::VersionsOfObject.note_full();
+        }
+        if *left == 0 || BoundedTable::VersionBytes.overflows(bytes, MAX_VERSION_BYTES) {
             tx.remove(key);
         }
         *left = left.saturating_sub(1);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use portcullis_model::auth::{Moment, Timestamp, UserKey, UserRecord};
+use portcullis_model::auth::{BoundedTable, Moment, Timestamp, UserKey, UserRecord};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, users};
@@ -43,7 +43,7 @@ pub(super) fn keep(tx: &mut Transaction<'_>, user_key: &UserKey, user: UserRecor
     let mut own = kept.iter().filter(|(_, other)| other.deleted_by == deleted.deleted_by);
     let surplus = if own.clone().count() >= MAX_OF_ONE_OPERATOR {
         own.next()
-    } else if kept.len() >= MAX_KEPT {
+    } else if BoundedTable::RestorableUsers.overflows(kept.len() + 1, MAX_KEPT) {
         kept.first()
     } else {
         None

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use portcullis_model::auth::ClusterSettings;
+use portcullis_model::auth::{BoundedTable, ClusterSettings};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_note, sign_in};
@@ -87,8 +87,9 @@ fn make_room(tx: &mut Transaction<'_>, account: &str) -> Result<(), StoreError> 
         }
     }
     own.sort();
-    let surplus = (own.len() + 1).saturating_sub(MAX_OF_ONE_ACCOUNT);
+    let surplus = (own.len() + 1).saturating_sub(BoundedTable::SessionsOfAccount.limit(MAX_OF_ONE_ACCOUNT));
     for (_, key) in own.into_iter().take(surplus) {
+        BoundedTable::SessionsOfAccount.note_full();
         tx.remove(key);
     }
     Ok(())

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_backends::kinds;
-use portcullis_model::auth::{Denial, DeniedLogin, LoginStep, Reason, Timestamp, default_id};
+use portcullis_model::auth::{BoundedTable, Denial, DeniedLogin, LoginStep, Reason, Timestamp, default_id};
 use portcullis_model::fields::Violation;
 use sha2::{Digest as _, Sha256};
 use tokio::time::MissedTickBehavior;
@@ -208,7 +208,9 @@ impl RecentDenials {
 
     fn drop_old(&mut self, now: Timestamp) {
         let denials = self.newest_first().into_iter().enumerate();
-        let old = denials.filter(|(index, denial)| *index >= MAX_DENIALS || denial.last_at.plus(KEPT) <= now);
+        let old = denials.filter(|(index, denial)| {
+            BoundedTable::Denials.overflows(index + 1, MAX_DENIALS) || denial.last_at.plus(KEPT) <= now
+        });
         for id in old.map(|(_, denial)| denial.id.clone()).collect::<Vec<_>>() {
             if let Some(denial) = self.by_id.remove(&id) {
                 self.known_since = self.known_since.max(denial.last_at);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use portcullis_client::pb::v1::ImportUsersProgress;
 use portcullis_cluster::{ImportRepetition, ImportReport, ImportState, request};
-use portcullis_model::auth::{BoxFuture, Feature, UserOwner};
+use portcullis_model::auth::{BoundedTable, BoxFuture, Feature, UserOwner};
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -135,7 +135,7 @@ impl ImportJobs {
         let mut jobs = self.jobs.lock();
         let is_settled = |job: &ImportJob| job.has_ended() && job.passwords.waiting_session().is_none();
         let oldest = jobs.iter().position(is_settled);
-        if jobs.len() >= MAX_JOBS
+        if BoundedTable::ImportJobs.overflows(jobs.len() + 1, MAX_JOBS)
             && let Some(oldest) = oldest.or_else(|| jobs.iter().position(ImportJob::has_ended))
             && let Some(forgotten) = jobs.remove(oldest)
         {
