@@ -31,7 +31,15 @@ pub struct Authority {
 impl Authority {
     /// Creates an authority with this name.
     pub fn new(name: &str) -> io::Result<Self> {
-        let mut params = named(name, Vec::new())?;
+        Self::from_params(named(name, Vec::new())?)
+    }
+
+    /// Creates an authority whose certificate expires at this time.
+    pub fn until(name: &str, end: jiff::Timestamp) -> io::Result<Self> {
+        Self::from_params(ending_at(end, named(name, Vec::new())?))
+    }
+
+    fn from_params(mut params: CertificateParams) -> io::Result<Self> {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = new_key()?;
@@ -56,9 +64,7 @@ impl Authority {
 
     /// Issues a certificate for `localhost` that expires at this time.
     pub fn server_until(&self, end: jiff::Timestamp) -> io::Result<CertifiedKey> {
-        let mut params = named("localhost", vec!["localhost".to_owned()])?;
-        params.not_after =
-            rcgen::date_time_ymd(1970, 1, 1) + std::time::Duration::from_secs(end.as_second().unsigned_abs());
+        let params = ending_at(end, named("localhost", vec!["localhost".to_owned()])?);
         self.sign("localhost", params, ExtendedKeyUsagePurpose::ServerAuth)
     }
 
@@ -161,4 +167,10 @@ fn new_key() -> io::Result<KeyPair> {
 
 fn der(pem: &str) -> io::Result<CertificateDer<'static>> {
     CertificateDer::from_pem_slice(pem.as_bytes()).map_err(io::Error::other)
+}
+
+fn ending_at(end: jiff::Timestamp, mut params: CertificateParams) -> CertificateParams {
+    params.not_after =
+        rcgen::date_time_ymd(1970, 1, 1) + std::time::Duration::from_secs(end.as_second().unsigned_abs());
+    params
 }

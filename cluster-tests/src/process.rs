@@ -90,6 +90,17 @@ impl Node {
         Ok(total.context("`du` has printed nothing")?.parse()?)
     }
 
+    /// The disk space of a path in the data folder.
+    pub fn kib_of(&self, path: &str) -> Result<u64> {
+        let mut du = std::process::Command::new("du");
+        let text = String::from_utf8(du.arg("-sk").arg(self.data_dir().join(path)).output()?.stdout)?;
+        Ok(text
+            .split_whitespace()
+            .next()
+            .context("`du` has printed nothing")?
+            .parse()?)
+    }
+
     /// Configuration file.
     pub fn config_file(&self) -> PathBuf {
         self.folder.join("node.toml")

@@ -1,13 +1,12 @@
 //! A clock that jumps and returns leaves no damage.
 
 use anyhow::{Result, ensure};
-use cluster_tests::calls::{authenticate, credentials, get_user, is_allowed};
+use cluster_tests::calls::{get_user, is_allowed};
 use cluster_tests::{Options, node_binary, wait_for};
 use jiff::SignedDuration;
 use portcullis::wire::Client;
-use portcullis::wire::pb::v1;
 
-use super::fixture::{AgeingCluster, DAY};
+use super::fixture::{AgeingCluster, DAY, admits_from};
 
 const SETUP: &str = "
     user create rotated --password-stdin <<< old
@@ -37,11 +36,7 @@ async fn wait_for_last_login(client: &Client, time: jiff::Timestamp) -> Result<(
 }
 
 async fn admits_from_one_address(client: &Client, password: &str) -> Result<bool> {
-    let request = v1::AuthenticateRequest {
-        peer_host: "192.0.2.7".to_owned(),
-        ..credentials("guessed", password)
-    };
-    Ok(authenticate(client, request).await?.decision() == v1::Decision::Allow)
+    admits_from(client, "192.0.2.7", "guessed", password).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

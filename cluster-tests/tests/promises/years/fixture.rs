@@ -1,13 +1,15 @@
-//! A cluster whose wall clocks the test moves, and a broker without tickets.
+//! A cluster whose clocks the test moves, and a broker without tickets.
 
 use std::collections::BTreeMap;
 
-use anyhow::Result;
-use cluster_tests::calls::{import, sha256_file};
+use anyhow::{Result, ensure};
+use cluster_tests::browser::WebClient;
+use cluster_tests::calls::{authenticate, credentials, import, sha256_file};
 use cluster_tests::clock::ShiftedClock;
 use cluster_tests::token_fixtures::hs256_token;
 use cluster_tests::{Cluster, Options, wait_for};
 use jiff::{SignedDuration, Timestamp};
+use portcullis::wire::Client;
 use portcullis::wire::pb::v1;
 use serde_json::{Value, json};
 
@@ -15,6 +17,10 @@ use crate::shell::Shell;
 
 pub(super) const DAY: SignedDuration = SignedDuration::from_hours(24);
 pub(super) const PASSWORD: &str = "pw";
+pub(super) const ACCOUNT_PASSWORD: &str = "a long phrase for the dashboard";
+pub(super) const GUESSES_OF_ADDRESS: u32 = 3;
+/// The routine neither restarts nor replaces this node, so its memory has the age of the cluster.
+pub(super) const OLDEST_NODE: u64 = 1;
 /// The SHA-256 of `pwpw`: the password, and the same text as its salt.
 const HASH: &str = "74af43e6ac3509ef4035853a43b5ecf230612906c5ed9eaab28575971613ff74";
 
@@ -66,7 +72,7 @@ impl AgeingCluster {
     pub(super) fn start_new_node(&mut self, id: u64) -> Result<()> {
         let node = self.cluster.node_mut(id)?;
         let clock = ShiftedClock::set(node, Timestamp::now())?;
-        clock.move_to(self.age)?;
+        clock.skip(self.age)?;
         self.clocks.insert(id, clock);
         node.start()
     }
@@ -83,18 +89,21 @@ impl AgeingCluster {
         Shell::new(&self.cluster, id)
     }
 
-    /// Moves all clocks, and waits until each node has heard of the others' time.
+    /// Sets all clocks right, lets time pass, and waits until each node has heard of the others' time.
     pub(super) async fn advance(&mut self, time: SignedDuration) -> Result<()> {
         self.age += time;
         for clock in self.clocks.values() {
-            clock.move_to(self.age)?;
+            clock.move_to(SignedDuration::ZERO)?;
+            clock.skip(time)?;
         }
         for id in self.cluster.running() {
             wait_for("equal clocks", async || {
                 let nodes = cluster_tests::calls::list_nodes(&self.cluster.client(id).await?)
                     .await?
                     .nodes;
-                let is_equal = |node: &v1::Node| node.clock_offset.is_some_and(|offset| offset.seconds.abs() < 10);
+                let is_equal = |node: &v1::Node| {
+                    node.answered && node.ready && node.clock_offset.is_some_and(|offset| offset.seconds.abs() < 10)
+                };
                 Ok(nodes.iter().all(is_equal).then_some(()))
             })
             .await?;
@@ -152,13 +161,56 @@ impl AgeingCluster {
     async fn call_hook(&self, id: u64, hook: &str, mut fields: Value) -> Result<bool> {
         fields["mountpoint"] = json!("");
         fields["peer_addr"] = json!("192.0.2.1");
+        Ok(self.post(id, self.cluster.api_key(), "vernemq", hook, &fields).await?["result"] == "ok")
+    }
+
+    /// Sends a request of the Mosquitto plugin.
+    pub(super) async fn ask_as_plugin(&self, id: u64, key: &str, endpoint: &str, fields: Value) -> Result<Value> {
+        self.post(id, key, &format!("mosquitto/{endpoint}"), "", &fields).await
+    }
+
+    async fn post(&self, id: u64, key: &str, path: &str, hook: &str, fields: &Value) -> Result<Value> {
         let request = self
             .http
-            .post(format!("http://{}/vernemq", self.cluster.node(id)?.adapters))
+            .post(format!("http://{}/{path}", self.cluster.node(id)?.adapters))
             .header("vernemq-hook", hook)
-            .header("x-portcullis-key", self.cluster.api_key())
+            .header("x-portcullis-key", key)
             .body(fields.to_string());
-        let response = request.send().await?.error_for_status()?.text().await?;
-        Ok(serde_json::from_str::<Value>(&response)?["result"] == "ok")
+        Ok(serde_json::from_str(
+            &request.send().await?.error_for_status()?.text().await?,
+        )?)
     }
+
+    pub(super) async fn metrics(&self, id: u64) -> Result<String> {
+        let request = self.http.get(format!("http://{}/metrics", self.cluster.node(id)?.http));
+        Ok(request.send().await?.text().await?)
+    }
+
+    pub(super) fn browser(&self, id: u64) -> Result<WebClient> {
+        WebClient::new(format!("http://{}", self.cluster.node(id)?.http))
+    }
+
+    /// Counts the lines with this text in the logs of all nodes.
+    pub(super) fn count_in_logs(&self, text: &str) -> usize {
+        let nodes = self.cluster.ids().into_iter().flat_map(|id| self.cluster.node(id));
+        nodes.map(|node| node.log().matches(text).count()).sum()
+    }
+}
+
+/// Whether a client with this address gets in. Its client ID is the address too.
+pub(super) async fn admits_from(client: &Client, address: &str, name: &str, password: &str) -> Result<bool> {
+    let request = v1::AuthenticateRequest {
+        peer_host: address.to_owned(),
+        client_id: address.to_owned(),
+        ..credentials(name, password)
+    };
+    Ok(authenticate(client, request).await?.decision() == v1::Decision::Allow)
+}
+
+/// Sends wrong passwords until the address is limited.
+pub(super) async fn exhaust_address(client: &Client, address: &str) -> Result<()> {
+    for guess in 0..GUESSES_OF_ADDRESS + 2 {
+        ensure!(!admits_from(client, address, address, &format!("guess-{guess}")).await?);
+    }
+    Ok(())
 }

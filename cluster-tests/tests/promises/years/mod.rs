@@ -1,5 +1,6 @@
 //! Nodes that have run for a long time: with new keys, full tables, wrong clocks and expired certificates.
 
+mod announcements;
 mod clocks;
 mod data_keys;
 mod fixture;
@@ -8,3 +9,6 @@ mod peer_certificates;
 mod restore;
 mod routine;
 mod secret_files;
+mod tables;
+mod timer_list;
+mod timers;

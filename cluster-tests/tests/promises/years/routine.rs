@@ -1,46 +1,58 @@
-//! Three nodes repeat an operator's routine while their wall clocks move on. The routine must change nothing.
+//! Three nodes repeat an operator's routine with small tables, while their clocks move on. The routine must change nothing.
 
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use cluster_tests::authority::Authority;
 use cluster_tests::calls::{get_user, join_token, set_algorithm, wait_for_voters};
-use cluster_tests::guesses::metric;
-use cluster_tests::{Options, node_binary, wait_for};
-use jiff::{SignedDuration, Timestamp};
+use cluster_tests::guesses::set_limits;
+use cluster_tests::{Cluster, Options, node_binary, wait_for};
+use jiff::SignedDuration;
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::fixture::{AgeingCluster, DAY, PASSWORD, meters};
+use super::announcements::Renewables;
+use super::fixture::{AgeingCluster, DAY, GUESSES_OF_ADDRESS, OLDEST_NODE, PASSWORD, meters};
 use super::login_table::{connect_limited_clients, connect_newcomers};
-use super::peer_certificates::{issue, wait_for_certificate};
+use super::{tables, timers};
 
 /// A step is shorter than the 30 days after which an idle login ends.
 const STEP_DAYS: i32 = 25;
-/// At each fourth step, the certificates have 15 days left.
-const CERTIFICATE_DAYS: i32 = 4 * STEP_DAYS + 15;
+const DATA_KEY_DAYS: i32 = 90;
 const USERS: u64 = 300;
 
 struct Routine {
     test: AgeingCluster,
-    authority: Authority,
-    certificates_end: Timestamp,
+    renewables: Renewables,
+    renewals: u32,
+    full_tables: TempDir,
+    data_key_age: SignedDuration,
     files: TempDir,
     /// The revision at which a login has given `meter-1` its stronger hash.
     upgraded_at: u64,
 }
 
+#[derive(Debug)]
+struct Usage {
+    memory_kib: u64,
+    disk_kib: u64,
+    snapshots_kib: u64,
+}
+
 impl Routine {
     async fn start() -> Result<Self> {
         let options = Options::new(node_binary!(), 3)
-            .set("node", "remembered_logins_mib", 1)
+            .set("admin", "last_login_interval_s", 1)
+            // The reserve and the caches would hide the growth of everything else.
+            .set("node", "min_free_bytes", 1 << 20)
+            .set("store", "cache_bytes", 1 << 20)
+            .set("journal", "tail_bytes", 1 << 20)
             .with_small_snapshots();
         let mut cluster = options.prepare().await?;
-        let authority = Authority::new("nodes")?;
-        let certificates_end = Timestamp::now() + DAY * CERTIFICATE_DAYS;
+        let mut renewables = Renewables::new().await?;
+        let full_tables = tempfile::tempdir()?;
         for id in cluster.ids() {
-            issue(&authority, &mut cluster, id, certificates_end)?;
+            prepare_node(&mut cluster, id, &renewables, &full_tables)?;
         }
         let test = AgeingCluster::start_prepared(cluster).await?;
         let client = test.cluster.client(1).await?;
@@ -61,34 +73,102 @@ impl Routine {
         })
         .await?;
         shell.text("ban add --username meter-2").await?;
+        shell.text("settings set --session-lifetime 1h").await?;
+        set_limits(&client, [90, 10, GUESSES_OF_ADDRESS]).await?;
         shell.text(&format!("dump {}", files.path().display())).await?;
         name_user_file(&files.path().join("global.yaml"))?;
+        renewables.create(&test).await?;
         Ok(Self {
             test,
-            authority,
-            certificates_end,
+            renewables,
+            renewals: 0,
+            full_tables,
+            data_key_age: SignedDuration::ZERO,
             files,
             upgraded_at,
         })
     }
 
     async fn step(&mut self, number: u64) -> Result<()> {
-        self.test.advance(DAY * STEP_DAYS).await?;
+        let until_announcement = self.renewables.announced_at().duration_since(self.test.now());
+        let time = SignedDuration::from_secs(until_announcement.as_secs()).min(DAY * STEP_DAYS);
+        self.advance(time).await?;
+        if time < DAY * STEP_DAYS {
+            self.renewables.renew(&mut self.test).await?;
+            self.renewals += 1;
+        }
+        tables::fill(&self.test, number).await?;
+
         let id = self.test.cluster.ids()[number as usize % 3];
-        if number % 3 == 2 {
+        if number.is_multiple_of(2) {
             self.test.clock(id).move_to(DAY * 5000)?;
         }
         self.repeat_changes(id).await?;
         self.check_clients(id, number).await?;
         self.test.advance(SignedDuration::ZERO).await?;
-        if number.is_multiple_of(4) {
-            self.renew_certificates(id).await?;
+        self.test.shell(id)?.text("audit verify").await?;
+        if number > 1 {
+            self.expect_full_login_table(true).await?;
         }
+
+        let younger = self.test.cluster.others(OLDEST_NODE)[number as usize % 2];
         if number.is_multiple_of(10) {
-            self.replace_node(id).await
+            self.replace_node(younger).await
         } else {
-            self.test.restart(&[id]).await
+            self.test.restart(&[younger]).await
         }
+    }
+
+    /// Lets time pass, and expects a new data key exactly if that is due.
+    async fn advance(&mut self, time: SignedDuration) -> Result<()> {
+        let rotations = |test: &AgeingCluster| test.count_in_logs("all records use the newest data key");
+        let mut expected = rotations(&self.test);
+        self.test.advance(time).await?;
+        self.data_key_age += time;
+        if self.data_key_age >= DAY * DATA_KEY_DAYS {
+            self.data_key_age = SignedDuration::ZERO;
+            expected += 1;
+        }
+        wait_for("the data key", async || {
+            Ok((rotations(&self.test) == expected).then_some(()))
+        })
+        .await
+    }
+
+    async fn expect_full_login_table(&self, is_full: bool) -> Result<()> {
+        wait_for("the report about the table of logins", async || {
+            let findings = self.test.findings(OLDEST_NODE).await?;
+            Ok((findings.contains("the table of logins is full") == is_full).then_some(()))
+        })
+        .await
+    }
+
+    async fn fire_timers(&mut self, run: u8) -> Result<()> {
+        let started = self.test.now();
+        timers::fire_all(&mut self.test, run).await?;
+        self.data_key_age += self.test.now().duration_since(started);
+        self.expect_full_login_table(false).await?;
+        let clean_up = format!("apply -f {} --sync --yes", self.files.path().display());
+        self.test.shell(OLDEST_NODE)?.text(&clean_up).await.map(drop)
+    }
+
+    fn usage(&self) -> Result<Usage> {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.test.cluster.pid(OLDEST_NODE)?))?;
+        let mut words = status.split_whitespace().skip_while(|word| *word != "RssAnon:");
+        let node = self.test.cluster.node(OLDEST_NODE)?;
+        Ok(Usage {
+            memory_kib: words.nth(1).context("no memory")?.parse()?,
+            disk_kib: node.kib_of(".")?,
+            snapshots_kib: node.kib_of("snapshots")?,
+        })
+    }
+
+    async fn finish(self) -> Result<()> {
+        assert!(self.renewals > 0);
+        assert_eq!(tables::never_filled(self.full_tables.path()), []);
+        assert_eq!(self.test.count_in_logs("background task failed"), 0);
+        self.test.cluster.agree().await?;
+        self.test.cluster.passed()
     }
 
     async fn repeat_changes(&self, id: u64) -> Result<()> {
@@ -128,20 +208,6 @@ impl Routine {
         Ok(())
     }
 
-    async fn renew_certificates(&mut self, asked: u64) -> Result<()> {
-        self.test
-            .wait_for_finding(asked, "peer port expires within 15 days")
-            .await?;
-        self.certificates_end = self.test.now() + DAY * CERTIFICATE_DAYS;
-        let cluster = &mut self.test.cluster;
-        for id in cluster.ids() {
-            issue(&self.authority, cluster, id, self.certificates_end)?;
-            cluster.node(id)?.reload()?;
-            wait_for_certificate(cluster, id, self.certificates_end).await?;
-        }
-        Ok(())
-    }
-
     async fn replace_node(&mut self, old: u64) -> Result<()> {
         let new = self.test.cluster.ids()[2] + 1;
         let other = self.test.cluster.others(old)[0];
@@ -150,7 +216,7 @@ impl Routine {
             .cluster
             .prepare_to_join(new, &join_token(&client).await?)
             .await?;
-        issue(&self.authority, &mut self.test.cluster, new, self.certificates_end)?;
+        prepare_node(&mut self.test.cluster, new, &self.renewables, &self.full_tables)?;
         self.test.start_new_node(new)?;
         wait_for_voters(&client, &self.test.cluster.ids()).await?;
         self.test
@@ -172,36 +238,49 @@ fn name_user_file(chain_file: &Path) -> Result<()> {
     )?)
 }
 
-async fn run(steps: u64) -> Result<()> {
-    let mut routine = Routine::start().await?;
-    for number in 1..=steps {
-        routine.step(number).await.with_context(|| format!("step {number}"))?;
-    }
+fn prepare_node(cluster: &mut Cluster, id: u64, renewables: &Renewables, full_tables: &TempDir) -> Result<()> {
+    cluster
+        .node_mut(id)?
+        .set_environment("FULL_TABLES_FOLDER", full_tables.path());
+    renewables.issue_certificate(cluster, id)
+}
 
-    let cluster = &routine.test.cluster;
-    let id = cluster.leader().await?;
-    let changes = routine
-        .test
-        .shell(id)?
-        .json("audit changes --limit 1000")
-        .await?
-        .to_string();
-    assert_eq!(
-        changes.matches("rotated encryption keys").count() as u64,
-        steps / 4,
-        "{changes}"
-    );
-    assert!(metric(cluster, id, "portcullis_remembered_logins_dropped_total").await? > 0.0);
-    cluster.agree().await?;
-    routine.test.cluster.passed()
+/// The median of the last third may be `percent` above that of the second.
+fn assert_level(what: &str, percent: u64, values: impl Iterator<Item = u64>) {
+    let values: Vec<_> = values.collect();
+    let median = |part: &[u64]| *part.to_vec().select_nth_unstable(part.len() / 2).1;
+    let medians: Vec<_> = values.rchunks(values.len() / 3).map(median).collect();
+    println!("{what} in KiB: {values:?}");
+    assert!(medians[0] * 100 <= medians[1] * (100 + percent), "{what} still grows");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hundred_days_of_the_routine_change_nothing() -> Result<()> {
-    run(4).await
+async fn four_months_of_the_routine_change_nothing() -> Result<()> {
+    let mut routine = Routine::start().await?;
+    routine.fire_timers(0).await?;
+    for number in 1..=4 {
+        routine.step(number).await.with_context(|| format!("step {number}"))?;
+    }
+    routine.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_years_of_the_routine_change_nothing() -> Result<()> {
-    run(44).await
+    let mut routine = Routine::start().await?;
+    let end = routine.test.now() + DAY * 3 * 365;
+    routine.fire_timers(0).await?;
+    let mut usage = Vec::new();
+    // The timers need a month without a renewal.
+    while routine.test.now() < end || routine.renewables.announced_at() < routine.test.now() + DAY * 40 {
+        let number = usage.len() as u64 + 1;
+        routine.step(number).await.with_context(|| format!("step {number}"))?;
+        usage.push(routine.usage()?);
+    }
+    assert_level("memory", 8, usage.iter().map(|usage| usage.memory_kib));
+    // The file of logins grows for five steps, and is then written anew.
+    assert_level("disk", 25, usage.iter().map(|usage| usage.disk_kib));
+    assert_level("snapshots", 10, usage.iter().map(|usage| usage.snapshots_kib));
+    routine.advance(DAY * 2).await?;
+    routine.fire_timers(1).await?;
+    routine.finish().await
 }
