@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use cluster_tests::calls::{import, sha256_file};
-use cluster_tests::{Cluster, Options};
+use cluster_tests::{Cluster, Options, wait_at_most};
 use portcullis::wire::pb::v1::ImportUsersHeader;
 use portcullis::wire::pb::v1::import_users_header::{Format, PasswordType};
 use portcullis::wire::{Client, Connection};
@@ -187,6 +187,6 @@ pub(crate) async fn restart(cluster: &mut Cluster, id: u64) -> Result<(f64, f64)
     cluster.node_mut(id)?.exited(GRACE).await?;
     let started = Instant::now();
     cluster.node_mut(id)?.start()?;
-    cluster.node_ready(id).await?;
+    wait_at_most("the start", DEADLINE, async || cluster.node_ready(id).await.map(Some)).await?;
     Ok((started.elapsed().as_secs_f64(), resident_mib(cluster.pid(id)?)?))
 }

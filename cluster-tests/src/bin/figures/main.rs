@@ -9,6 +9,7 @@ mod brokers;
 mod bulk;
 mod callgrind;
 mod catch_up;
+mod churn;
 mod echo;
 mod etcd;
 mod fleet;
@@ -111,6 +112,10 @@ enum Section {
     /// A frozen follower misses new passwords for a quarter of `--users`, and catches up from the log. Then it misses new passwords
     /// for all, and installs a snapshot. The reference is its memory before each pause. At the end, all users are deleted.
     CatchUp,
+    /// Three nodes with `--users` users age for 1,800 times `--seconds`, so an hour. Each second brings 1,000 logins with new client
+    /// IDs, 100 wrong passwords, 100 denied topics, 100 new and 100 deleted users, 30 bans and 10 rotations. An authenticator
+    /// changes every 5 seconds, and a backup is taken every 5 minutes. The reference of the last sixth is the sixth before it.
+    Churn,
     /// One token each for HS256, RS256, ES256 and EdDSA, which the node checks at every login. The reference is an
     /// empty call and the signature check.
     Tokens,
@@ -171,6 +176,7 @@ impl Section {
             Self::Bulk => bulk::measure(table, users).await,
             Self::Scale => scale::measure(table, users).await,
             Self::CatchUp => catch_up::measure(table, span, users).await,
+            Self::Churn => churn::measure(table, span, users).await,
             Self::Tokens => tokens::measure(table, span).await,
             Self::Sql => sql::measure(table, span, users).await,
             Self::Redis => redis::measure(table, span, users).await,
