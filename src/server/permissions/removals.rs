@@ -1,6 +1,6 @@
 //! An index of the latest revocations. It only matters for a client that the node knows by its names alone, and it can only deny.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::time::Duration;
 
 use parking_lot::RwLock;
@@ -28,8 +28,23 @@ pub(super) struct RemovedName {
     pub(super) user_id: String,
 }
 
-/// Until when each owner denies a name.
-type DenyingOwners = BTreeMap<UserOwner, Timestamp>;
+/// Until when each owner denies a name, sorted by owner. Most names have one owner, for which a map would take ten times the memory.
+#[derive(Default)]
+struct DenyingOwners(Vec<(UserOwner, Timestamp)>);
+
+impl DenyingOwners {
+    /// A new owner gets a time that is over.
+    #[expect(clippy::indexing_slicing, reason = "the entry has just been found or inserted")]
+    fn end_mut(&mut self, owner: UserOwner) -> &mut Timestamp {
+        let found = self.0.binary_search_by(|(known, _)| known.cmp(&owner));
+        let index = found.unwrap_or_else(|index| {
+            self.0.reserve_exact(1);
+            self.0.insert(index, (owner, Timestamp::default()));
+            index
+        });
+        &mut self.0[index].1
+    }
+}
 
 #[derive(Default)]
 struct RemovalIndex {
@@ -203,13 +218,13 @@ impl RemovalIndex {
 
     /// The owners whose user of this name stays denied, also if its record is gone.
     fn owners_of(&self, user: UserName<'_>, now: Timestamp) -> impl Iterator<Item = &UserOwner> {
-        let named = self.users.get(user.user_id).into_iter().flatten();
+        let named = self.users.get(user.user_id).into_iter().flat_map(|owners| &owners.0);
         let named = named.filter(move |(owner, _)| owner.namespace() == user.namespace);
         let unnamed = ["", user.namespace]
             .into_iter()
             .filter_map(|namespace| self.all_users.get(namespace));
-        let all = named.chain(unnamed.flatten());
-        all.filter(move |(_, end)| now < **end).map(|(owner, _)| owner)
+        let all = named.chain(unnamed.flat_map(|owners| &owners.0));
+        all.filter(move |(_, end)| now < *end).map(|(owner, _)| owner)
     }
 
     fn add_removal(&mut self, revocation: &Revocation) {
@@ -220,11 +235,11 @@ impl RemovalIndex {
             // The log does not say whether a disabled user was enabled again, so each deletion replaces the earlier mark.
             (UserDeleted | AuthenticatorDeleted | NamespaceDeleted, Revoked::User(user)) => {
                 let owners = self.users.entry(user.user_id.clone()).or_default();
-                owners.insert(user.owner(), end);
+                *owners.end_mut(user.owner()) = end;
             }
             (UserDeleted, Revoked::Owner(owner)) => {
                 let owners = self.all_users.entry(owner.namespace().to_owned()).or_default();
-                owners.insert(owner.clone(), end);
+                *owners.end_mut(owner.clone()) = end;
             }
             (AuthenticatorDeleted, Revoked::Owner(owner)) => {
                 self.deleted_authenticators
@@ -256,7 +271,7 @@ impl RemovalIndex {
             Version1Change::UserDeleted(user) => self.deny(&user, moment.at.plus(DENIED_FOR)),
             Version1Change::UserEnabled(user) => {
                 if let Some(owners) = self.users.get_mut(&user.user_id) {
-                    owners.remove(&user.owner());
+                    *owners.end_mut(user.owner()) = Timestamp::default();
                 }
             }
         }
@@ -264,7 +279,7 @@ impl RemovalIndex {
 
     fn deny(&mut self, user: &UserKey, end: Timestamp) {
         let owners = self.users.entry(user.user_id.clone()).or_default();
-        let known = owners.entry(user.owner()).or_default();
+        let known = owners.end_mut(user.owner());
         *known = end.max(*known);
     }
 }
