@@ -80,7 +80,7 @@ impl LoginService {
         })
     }
 
-    /// Forgets a login soon whose session has left nothing behind. After an error it only stays longer.
+    /// Lets the login of an ended session expire soon. If the request is refused, the login keeps its usual time.
     pub(crate) async fn end_session(&self, mut request: LoginRequest) {
         if let Ok((chain, _)) = self.admit(&mut request).await {
             let question = self.decider().question(&request, &chain, ExpiryCheck::Exact);

@@ -154,7 +154,7 @@ pub(super) fn keep_latest(table: &LoginTable, place: LoginPlace<'_>, operator: &
     true
 }
 
-/// Remembers the client of a ticket again, whose entry is gone.
+/// Writes a missing entry again, from the ticket of its client.
 pub(super) fn restore(table: &LoginTable, client: &Client, question: Question<'_>) {
     let place = LoginPlace::of(question);
     let now = question.view.now;

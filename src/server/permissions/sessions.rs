@@ -1,8 +1,8 @@
 //! Keeps the login of a Mosquitto client for as long as its session needs it.
 //!
-//! The plugin asks about the last will, the queue and the retained messages of a client without its ticket. It reports a session that
-//! has left none of them behind, if that was the first one with its names. So random client IDs do not fill the table, and a device
-//! that returns causes no writes.
+//! The plugin has no ticket when it asks about a last will, a queue or a retained message, so those need the remembered login.
+//! It reports the end of a session that leaves none of them, which keeps random client IDs from filling the table. It reports only
+//! the first session of a client, because an earlier one can have retained a message.
 
 use portcullis_model::auth::ClientNames;
 

@@ -277,7 +277,7 @@ async fn three_years_of_the_routine_change_nothing() -> Result<()> {
         usage.push(routine.usage()?);
     }
     assert_level("memory", 8, usage.iter().map(|usage| usage.memory_kib));
-    // The file of logins grows for five steps, and is then written anew.
+    // The disk gets more room, because it rises and falls with each rewrite of the file of logins.
     assert_level("disk", 25, usage.iter().map(|usage| usage.disk_kib));
     assert_level("snapshots", 10, usage.iter().map(|usage| usage.snapshots_kib));
     routine.advance(DAY * 2).await?;
