@@ -155,6 +155,16 @@ fn unknown_clients_wait_ever_longer_and_get_ninety_guesses_a_day() {
 }
 
 #[test]
+fn a_client_stays_known_while_it_logs_in() {
+    let node = Node::new();
+    for _ in 0..3 {
+        assert_eq!(node.log_in("ada", RIGHT, HOME), Ok(true));
+        node.clock.advance(20 * DAY);
+        assert!(node.begin("ada", &attempt(RIGHT, HOME)).is_known());
+    }
+}
+
+#[test]
 fn a_known_client_has_its_own_ten_guesses_in_its_network_for_thirty_days() {
     let node = Node::new();
     assert_eq!(node.log_in("ada", RIGHT, HOME), Ok(true));

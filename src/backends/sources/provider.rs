@@ -415,3 +415,30 @@ impl<L: Lookup<Output = SourceAnswer>> Provider for RuleProvider<L> {
         self.source.backend.purge();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unreadable_row_and_slow_answers_leave_the_status_after_a_while() {
+        let mut state = SourceState {
+            broker_wait: Some(Duration::ZERO),
+            fault: Some(RowFault {
+                client: None,
+                text: "unreadable".to_owned(),
+                at: Instant::now(),
+            }),
+            ..SourceState::default()
+        };
+        tokio::time::advance(FAULT_SHOWN_FOR / 2).await;
+        for _ in 0..SLOW_ANSWERS {
+            state.note_answer_time(Duration::from_secs(1));
+        }
+        for shown in ["unreadable", "an answer takes 1000 ms"] {
+            assert!(state.problem().unwrap().starts_with(shown));
+            tokio::time::advance(FAULT_SHOWN_FOR / 2).await;
+        }
+        assert_eq!(state.problem(), None);
+    }
+}

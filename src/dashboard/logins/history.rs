@@ -79,6 +79,9 @@ impl Series {
         // A bucket from a clock that was ahead would take all logins until that time.
         let present = self.buckets.partition_point(|bucket| bucket.at.0 <= now.0 + BUCKET_MS);
         self.buckets.truncate(present);
+        while self.buckets.front().is_some_and(|oldest| oldest.at.plus(KEPT) < now) {
+            self.buckets.pop_front();
+        }
         let samples = self.nodes.entry(node).or_default();
         let at = Timestamp(now.0 / BUCKET_MS * BUCKET_MS);
         match samples.back() {
@@ -175,9 +178,6 @@ impl History {
 
         self.series.retain(|key, series| {
             series.nodes.retain(|node, _| reported.contains(&(key.clone(), *node)));
-            while series.buckets.front().is_some_and(|oldest| oldest.at.plus(KEPT) < now) {
-                series.buckets.pop_front();
-            }
             !series.nodes.is_empty()
         });
 
@@ -238,6 +238,20 @@ mod tests {
             series.record(sample.at, 1, sample);
         }
         assert_eq!(series.between(0, BUCKET_MS).counts, [1, 0, 0, 0]);
+    }
+
+    #[test]
+    fn a_series_keeps_the_logins_of_one_day() {
+        let mut series = Series::default();
+        for hour in 0..100 {
+            let sample = Sample {
+                at: Timestamp(hour * 3_600_000 + 1),
+                counts: [hour, 0, 0, 0],
+                reasons: Vec::new(),
+            };
+            series.record(sample.at, 1, sample);
+        }
+        assert_eq!(series.between(0, u64::MAX).counts, [24, 0, 0, 0]);
     }
 
     #[test]

@@ -56,6 +56,7 @@ bounded_tables! {
     CountedChains: 2,
     KnownBrokers: 2,
     ImportJobs: 1,
+    BulkJobs: 1,
     /// The limit is that of one file. The table is full when the oldest file is deleted.
     AuditBytes: 2 << 10,
 }

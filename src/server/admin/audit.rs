@@ -19,7 +19,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(8);
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The method of events that record the last MAC of another node.
 const CHECKPOINT: &str = "Checkpoint";
-const CHECKPOINT_SECONDS: u64 = 3600;
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Names an authenticator as the object of the running call in its audit event.
 pub fn audit_authenticator(key: &AuthenticatorKey) {
@@ -137,15 +137,19 @@ impl Admin {
                 ..self.event_by(Actor::SYSTEM_NAME)
             });
         };
-        for second in 1.. {
+        let mut hour_began = self.clock.instant();
+        loop {
             ticks.tick().await;
             let nodes = self.cluster.nodes();
+            let is_hour_over = self.clock.instant().since(hour_began) >= CHECKPOINT_INTERVAL;
+            if is_hour_over {
+                hour_began = self.clock.instant();
+            }
             for node in nodes.iter().filter(|node| node.id != self.cluster.node_id()) {
                 let earlier = before.iter().find(|earlier| earlier.id == node.id);
                 if earlier.is_none() && self.cluster.is_leader() {
                     record("Join", node.id, &node.member.peer_address);
                 }
-                let is_hour_over = second % CHECKPOINT_SECONDS == 0;
                 if let Some(earlier) = earlier
                     && let Some(head) = head_to_record(earlier, node, is_hour_over)
                 {

@@ -28,6 +28,7 @@ mod authenticators;
 mod first_admin;
 mod interfaces;
 mod invitations;
+mod jobs;
 mod key_holders;
 mod keys;
 mod mock_provider;

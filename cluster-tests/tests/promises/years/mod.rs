@@ -4,6 +4,7 @@ mod announcements;
 mod clocks;
 mod data_keys;
 mod fixture;
+mod hourly;
 mod login_table;
 mod peer_certificates;
 mod restore;

@@ -40,7 +40,15 @@ async fn use_dashboard(test: &AgeingCluster, client: &Client) -> Result<()> {
     sign_in().await?;
     let form = format!("/authenticators/{BUILT_IN}/users/import");
     let file = ("users.csv", "user_id,password\nsilo,pw\n");
-    let started = sign_in().await?.upload(&form, &[("check_only", "on")], file).await?;
+    let browser = sign_in().await?;
+    let started = browser.upload(&form, &[("check_only", "on")], file).await?;
+    ensure!(started.status == 303, "{started:?}");
+
+    let form = format!("/authenticators/{BUILT_IN}/bulk");
+    let mut fields = vec![("prefix", "meter-29"), ("do", "enable")];
+    let counted = browser.post(&form, &fields).await?.hidden_field("counted")?;
+    fields.push(("counted", &counted));
+    let started = browser.post(&format!("{form}/start"), &fields).await?;
     ensure!(started.status == 303, "{started:?}");
     Ok(())
 }

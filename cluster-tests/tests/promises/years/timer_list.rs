@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use super::timers::TIMERS;
 
@@ -41,7 +42,9 @@ fn add_long_durations(path: &Path, found: &mut BTreeSet<String>) {
     let text = fs::read_to_string(path).unwrap_or_default();
     for line in text.lines().take_while(|line| *line != "mod tests {") {
         if let Some((_, constant)) = line.split_once("const ")
-            && let Some((name, value)) = constant.split_once(": Duration = ")
+            && let Some((name, value)) = constant
+                .split_once(": Duration = ")
+                .or(constant.split_once(": Seal = "))
             && name != "DAY"
             && is_long(value)
         {
@@ -50,13 +53,21 @@ fn add_long_durations(path: &Path, found: &mut BTreeSet<String>) {
     }
 }
 
+fn has_test(name: &str) -> bool {
+    let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/tests");
+    let search = Command::new("grep")
+        .args(["-rqF", &format!("fn {name}()"), SOURCE, tests])
+        .status();
+    search.unwrap().success()
+}
+
 #[test]
 fn each_long_duration_of_a_node_is_listed() {
     let mut listed = BTreeSet::new();
     for line in LIST.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let (constant, timer) = line.split_once(" = ").unwrap_or((line, ""));
         let is_fired = TIMERS.iter().any(|(known, _)| format!("{known:?}") == timer);
-        assert!(timer.is_empty() || is_fired, "{line}");
+        assert!(timer.is_empty() || is_fired || has_test(timer), "{line}");
         listed.insert(constant.to_owned());
     }
     let mut found = BTreeSet::new();

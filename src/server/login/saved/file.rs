@@ -6,9 +6,10 @@ use std::fs::File;
 use std::io::{BufReader, ErrorKind, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, io};
 
+use portcullis_model::auth::Instant;
 use portcullis_model::auth::encoding::{decode_frame, encode_frame};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -94,7 +95,7 @@ impl<C: SavedContent> SavedFile<C> {
     pub(super) fn save(&mut self, caches: &LoginCaches, key: &Arc<LoginKey>) -> io::Result<()> {
         // After an error the file can end in the middle of a part, so nothing may be appended.
         let open = match self.open.take() {
-            Some(mut open) if open.key.id == key.id && !open.is_due_for_rewrite() => {
+            Some(mut open) if open.key.id == key.id && !open.is_due_for_rewrite(caches.clock.instant()) => {
                 open.append_news(caches)?;
                 open
             }
@@ -111,7 +112,7 @@ impl<C: SavedContent> SavedFile<C> {
             key: Arc::clone(key),
             bytes: 0,
             first_bytes: 0,
-            rewritten_at: Instant::now(),
+            rewritten_at: caches.clock.instant(),
             written: C::default(),
         };
         if let Err(error) = open.append_news(caches) {
@@ -126,8 +127,8 @@ impl<C: SavedContent> SavedFile<C> {
 }
 
 impl<C: SavedContent> OpenFile<C> {
-    fn is_due_for_rewrite(&self) -> bool {
-        self.bytes > MIN_REWRITTEN_BYTES.max(2 * self.first_bytes) || self.rewritten_at.elapsed() > C::MAX_AGE
+    fn is_due_for_rewrite(&self, now: Instant) -> bool {
+        self.bytes > MIN_REWRITTEN_BYTES.max(2 * self.first_bytes) || now.since(self.rewritten_at) > C::MAX_AGE
     }
 
     fn append_news(&mut self, caches: &LoginCaches) -> io::Result<()> {

@@ -345,6 +345,23 @@ mod tests {
     }
 
     #[test]
+    fn an_unused_grant_and_a_revocation_end_after_a_day() {
+        for (hours, is_kept) in [(25, true), (27, false)] {
+            let grants = Grants::default();
+            grants.insert("revoked", NAMES, "", &superuser("jwt"), Timestamp(0));
+            grants.insert("unused", NAMES, "", &superuser("other"), Timestamp(0));
+            grants.revoke(&authenticator("jwt"), Timestamp(HOUR / 2));
+            for key in ["revoked", "unused"] {
+                assert_eq!(
+                    grants.get(key, NAMES, "", Timestamp(hours * HOUR)).is_some(),
+                    is_kept,
+                    "{key}"
+                );
+            }
+        }
+    }
+
+    #[test]
     fn a_revocation_reaches_a_node_that_missed_it_and_ends_with_the_next_login() {
         let here = Grants::default();
         let there = Grants::default();

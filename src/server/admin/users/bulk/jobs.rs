@@ -12,7 +12,7 @@ use portcullis_client::pb::v1::BatchUsersResponse;
 use portcullis_client::pb::v1::batch_update_users_request::Edit;
 use portcullis_cluster::{ImportState, request};
 use portcullis_hash::PasswordSeed;
-use portcullis_model::auth::{Secret, UserOwner};
+use portcullis_model::auth::{BoundedTable, Secret, UserOwner};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -121,7 +121,7 @@ impl BulkJobs {
     fn add(&self, report: BulkReport, is_of_tenant: bool) -> Result<watch::Receiver<bool>, String> {
         let mut jobs = self.0.lock();
         check_place(&jobs, is_of_tenant)?;
-        if jobs.len() >= MAX_JOBS {
+        if BoundedTable::BulkJobs.overflows(jobs.len() + 1, MAX_JOBS) {
             let ended = jobs
                 .iter()
                 .position(|job| !job.is_running() && !job.report.can_continue);

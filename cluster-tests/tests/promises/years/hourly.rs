@@ -1,0 +1,52 @@
+//! The hourly work of a node that nobody uses.
+
+use anyhow::Result;
+use cluster_tests::calls::{create_user, is_allowed, set_algorithm};
+use cluster_tests::{Options, node_binary, wait_for};
+use jiff::SignedDuration;
+use serde_json::json;
+
+use super::fixture::{AgeingCluster, DAY, PASSWORD};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_saved_password_leaves_the_disk_when_it_has_expired() -> Result<()> {
+    let options = Options::new(node_binary!(), 1).set("hash", "cache_saved", true);
+    let mut test = AgeingCluster::start(options).await?;
+    let client = test.cluster.client(1).await?;
+    set_algorithm(&client, json!({"name": "bcrypt", "salt_rounds": 4})).await?;
+    create_user(&client, "ada", PASSWORD).await?;
+    assert!(is_allowed(&client, "ada", PASSWORD).await?);
+    let file = test.cluster.node(1)?.data_dir().join("passwords-1");
+    wait_for("the saved password", async || {
+        Ok((file.metadata()?.len() > 0).then_some(()))
+    })
+    .await?;
+    test.advance(DAY * 2).await?;
+    wait_for(
+        "an empty file",
+        async || Ok((file.metadata()?.len() == 0).then_some(())),
+    )
+    .await?;
+    test.cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_record_the_audit_logs_of_each_other_every_hour() -> Result<()> {
+    let mut test = AgeingCluster::start(Options::new(node_binary!(), 3)).await?;
+    let shell = test.shell(1)?;
+    for _ in 0..3 {
+        let since = test.now() + SignedDuration::from_mins(30);
+        test.advance(SignedDuration::from_mins(61)).await?;
+        for id in test.cluster.ids() {
+            wait_for("a checkpoint", async || {
+                let events = shell
+                    .json(&format!("audit list --all --object {id} --since {since}"))
+                    .await?;
+                Ok(events.to_string().contains("Checkpoint").then_some(()))
+            })
+            .await?;
+        }
+    }
+    shell.text("audit verify").await?;
+    test.cluster.passed()
+}
