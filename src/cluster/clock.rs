@@ -46,7 +46,7 @@ struct Bounds {
 struct ClockState {
     other_voters: BTreeMap<u64, ReportedClock>,
     is_voter: bool,
-    majority: usize,
+    voters: usize,
     /// The origin of the machine's clock at the last check.
     last_origin: Origin,
     /// The uptime at which the last start or jump is long enough ago.
@@ -58,6 +58,8 @@ struct ClockState {
 struct ReportedClock {
     time: Timestamp,
     origin: Origin,
+    /// That voter has seen a majority agree with it.
+    is_confirmed: bool,
     reported_at: Instant,
     /// Since this instant, all reports have had an earlier origin.
     earlier_since: Option<Instant>,
@@ -105,8 +107,15 @@ impl NodeClock {
         time.0.abs_diff(self.now().0) > TOLERANCE_MS
     }
 
+    /// Whether a majority of the voters agrees with the time that this machine has just shown.
+    pub(super) fn is_confirmed(&self, machine_time: Timestamp) -> bool {
+        let mut state = self.state.lock();
+        self.check_for_jump(&mut state, machine_time);
+        state.is_confirmed(state.last_origin)
+    }
+
     /// Records the time of another voter's machine. It counts from the next call of [`Self::compare`].
-    pub(super) fn record(&self, voter: u64, time: Timestamp) {
+    pub(super) fn record(&self, voter: u64, time: Timestamp, is_confirmed: bool) {
         let now = self.instant();
         let origin = self.origin_of(time);
         let mut state = self.state.lock();
@@ -116,11 +125,13 @@ impl NodeClock {
             && now.since(*known.earlier_since.get_or_insert(now)) < LATE_REPORTS
         {
             known.reported_at = now;
+            known.is_confirmed &= is_confirmed;
             return;
         }
         let clock = ReportedClock {
             time,
             origin,
+            is_confirmed,
             reported_at: now,
             earlier_since: None,
         };
@@ -140,7 +151,7 @@ impl NodeClock {
             state.other_voters.clear();
         }
         state.is_voter = voters.contains(&own_id);
-        state.majority = voters.len() / 2 + 1;
+        state.voters = voters.len();
         self.bounds.store(state.bounds().map(Arc::new));
 
         let machine_time = self.machine.now();
@@ -178,13 +189,22 @@ impl NodeClock {
 impl ClockState {
     /// One clock proves nothing, even if it belongs to the only voter.
     fn needed_clocks(&self) -> usize {
-        self.majority.max(2)
+        (self.voters / 2 + 1).max(2)
     }
 
     fn bounds(&self) -> Option<Bounds> {
         let mut origins: Vec<_> = self.other_voters.values().map(|clock| clock.origin).collect();
         origins.sort_unstable();
         let last_needed = self.needed_clocks() - 1;
+        let has_unheard_voter = origins.len() + usize::from(self.is_voter) < self.voters;
+        // A node that has started while a voter is silent lacks that clock, but another voter can still have it.
+        if origins.len() <= last_needed && has_unheard_voter {
+            let witness = self.other_voters.values().find(|clock| clock.is_confirmed)?;
+            return Some(Bounds {
+                earliest: witness.origin,
+                latest: witness.origin,
+            });
+        }
         Some(Bounds {
             earliest: *origins.iter().nth_back(last_needed)?,
             latest: *origins.get(last_needed)?,
@@ -249,7 +269,7 @@ mod tests {
     /// This node is voter 1. The others report clocks that are so many hours ahead.
     fn report(clock: &NodeClock, voters: u64, hours: &[i64]) {
         for (id, hours) in (2..).zip(hours) {
-            clock.record(id, in_hours(*hours));
+            clock.record(id, in_hours(*hours), false);
         }
         clock.compare(1, &(1..=voters).collect());
     }
@@ -275,6 +295,17 @@ mod tests {
                 (in_hours(hours), is_doubtful),
                 "{others:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_voter_that_has_heard_a_majority_stands_in_for_a_silent_one() {
+        for (voters, hours) in [(3, 9), (2, 0)] {
+            let (_, clock) = start();
+            clock.record(2, in_hours(9), true);
+            report(&clock, voters, &[]);
+            assert_eq!(clock.now(), in_hours(hours));
+            assert!(clock.is_doubtful() && !clock.is_confirmed(NOW));
         }
     }
 

@@ -309,7 +309,8 @@ impl Inner {
             authenticator.metrics.counted_since = Some(Timestamp(since));
         }
         if self.raft.is_voter(sender) {
-            self.clock.record(sender, Timestamp(report.clock_ms));
+            self.clock
+                .record(sender, Timestamp(report.clock_ms), report.is_clock_confirmed);
             self.compare_clocks();
         }
         self.reports.record(report, authenticators, self.clock.instant());
@@ -363,6 +364,7 @@ impl Inner {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             uptime_ms: millis(self.clock.instant().since(self.started)),
             clock_ms: machine_time.0,
+            is_clock_confirmed: self.clock.is_confirmed(machine_time),
             clock_correction_ms: self.clock.correction_ms(machine_time),
             state_hash: applied.state_hash,
             users: self.store.user_count(),

@@ -64,6 +64,25 @@ async fn a_node_whose_clock_is_outvoted_decides_and_writes_with_the_right_time()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_starts_with_a_wrong_clock_beside_a_frozen_one_is_outvoted() -> Result<()> {
+    let mut test = start(3).await?;
+    test.advance(SignedDuration::ZERO).await?;
+    test.cluster.node(2)?.pause()?;
+    test.cluster.node_mut(1)?.kill().await?;
+    test.clock(1).move_to(DAY * 300)?;
+    test.cluster.node_mut(1)?.start()?;
+    test.cluster.node_ready(1).await?;
+    test.cluster
+        .wait_for_log(1, "using the time of the other voters")
+        .await?;
+    let client = test.cluster.client(1).await?;
+    assert!(is_allowed(&client, "rotated", "old").await?);
+    assert!(!is_allowed(&client, "banned", "right").await?);
+    test.cluster.node(2)?.resume()?;
+    test.cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_node_is_as_before_when_its_clock_returns() -> Result<()> {
     let test = start(1).await?;
     let client = test.cluster.client(1).await?;

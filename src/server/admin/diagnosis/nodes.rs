@@ -6,6 +6,7 @@ use std::time::Duration;
 use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_cluster::{LOST_MAJORITY_ADVICE, NodeReport, NodeRole, NodeStatus};
+use portcullis_model::fields::rough_duration;
 
 use crate::admin::diagnosis::resources::{check_disk, check_files, check_memory};
 use crate::admin::diagnosis::tasks::check_tasks;
@@ -245,9 +246,9 @@ fn check_lag(report: &NodeReport, about: &str, leader_log_index: u64, max_stalen
 
 fn check_clock(offset_ms: Option<i64>, correction_ms: i64, about: &str) -> Finding {
     if correction_ms != 0 {
-        let seconds = correction_ms.unsigned_abs() / 1000;
+        let difference = rough_duration(Duration::from_millis(correction_ms.unsigned_abs()));
         let direction = if correction_ms > 0 { "behind" } else { "ahead of" };
-        let found = format!("{seconds}s {direction} the clocks of most voters, so it uses their time");
+        let found = format!("{difference} {direction} the clocks of most voters, so it uses their time");
         return Finding::new(
             Severity::Failure,
             "clock",
