@@ -9,6 +9,14 @@ use portcullis_model::text::{MAX_PEM_BYTES, read_file};
 
 use crate::secrets::{SecretField, SecretSource, named_secrets, secret_fields};
 
+const UNREADABLE_FILE: &str = "cannot read the secret in";
+pub(crate) const MISSING_VARIABLE: &str = "this node has no variable";
+
+/// Whether a status says that a node lacks a `file:` or `env:` value. Nodes of all releases report their status as text.
+pub fn names_missing_secret(error: &str) -> bool {
+    error.contains(UNREADABLE_FILE) || error.contains(MISSING_VARIABLE)
+}
+
 /// A file that is *held* keeps its content, whatever happens on the disk. All others are read at each use.
 #[derive(Clone, Debug, Default)]
 pub struct SecretFolder {
@@ -56,7 +64,7 @@ impl SecretFolder {
     fn read_from_disk(&self, name: &Path, limit: usize) -> Result<Secret, String> {
         let path = self.path.join(name);
         let bytes = read_file(&path, limit).map(|bytes| Secret::new(bytes.as_slice()));
-        bytes.map_err(|error| format!("cannot read the secret in `{}`: {error}", path.display()))
+        bytes.map_err(|error| format!("{UNREADABLE_FILE} `{}`: {error}", path.display()))
     }
 
     /// Holds the present contents of all files that these settings name.

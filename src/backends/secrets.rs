@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::SecretFolder;
+use crate::secret_folder::{MISSING_VARIABLE, SecretFolder};
 
 /// Prefix of the variables that settings may name, so that they cannot read others.
 const VARIABLE_PREFIX: &str = "PORTCULLIS_SECRET_";
@@ -107,7 +107,7 @@ impl SecretSource {
             Self::Value(secret) => Ok(secret.clone()),
             Self::Variable(name) => std::env::var(name)
                 .map(Secret::new)
-                .map_err(|_| format!("this node has no variable `{name}`")),
+                .map_err(|_| format!("{MISSING_VARIABLE} `{name}`")),
             Self::File(name) => secrets_dir.read(name, limit),
         }
     }

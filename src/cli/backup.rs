@@ -154,6 +154,7 @@ fn note_secrets(names: &[String]) {
     for name in names {
         note(&format!("  {}", printable(name)));
     }
+    note("The files belong in the data folder's `secrets`, or in `backends.secrets_dir`.");
     note("Save them, and keep the folder `secrets` when you empty a data folder.");
 }
 

@@ -1,5 +1,6 @@
 //! Health checks of backends: which node cannot use which, and whether the backend or the node's network is the likely cause.
 
+use portcullis_backends::names_missing_secret;
 use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_model::auth::ProviderStatus;
@@ -83,7 +84,11 @@ impl<'a> BackendCheck<'a> {
         let error = node.health.as_ref().map_or("", |health| &health.error);
         let about = format!("{name} on node {}", node.node);
         if self.failing.contains(&node.node) {
-            let advice = self.likely_cause(node.node, all);
+            let advice = if names_missing_secret(error) {
+                format!("{name} lacks a secret. Give each node the files and variables that its settings name.")
+            } else {
+                self.likely_cause(node.node, all)
+            };
             return Some(Finding::new(Severity::Failure, "backend", &about, error, advice));
         }
         if self.connecting.contains(&node.node) {
@@ -149,11 +154,12 @@ mod tests {
 
     use super::*;
 
-    /// An authenticator on nodes from 1 on: `c`onnected, `o`pening, `f`ailing, with failing `l`ogins, with a `w`arning, or `s`ilent.
+    /// An authenticator on nodes from 1 on: `c`onnected, `o`pening, `f`ailing, `m`issing a secret, with failing `l`ogins, with a `w`arning, or `s`ilent.
     fn row(id: &str, is_external: bool, on: &str) -> (AuthenticatorView, AuthenticatorStatus) {
         let node = |(node, letter)| {
             let (status, error) = match letter {
                 'f' => (ProviderStatus::Disconnected, "connection refused"),
+                'm' => (ProviderStatus::Disconnected, "cannot read the secret in `redis`"),
                 'l' => (ProviderStatus::Failing, "status 503"),
                 'w' => (ProviderStatus::Connected, "a key is ignored"),
                 'o' => (ProviderStatus::Connecting, ""),
@@ -211,6 +217,10 @@ mod tests {
             (
                 &["fff", "fff"],
                 vec!["No node reaches any external backend. Check the network.".to_owned()],
+            ),
+            (
+                &["mmm"],
+                vec!["e1 lacks a secret. Give each node the files and variables that its settings name.".to_owned()],
             ),
             (&["ccf", "ccf"], vec![isolated.clone()]),
             (&["ccf", "fff"], vec![isolated.clone(), dead("e2"), isolated]),
