@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::ensure;
 use clap::Subcommand;
+use portcullis_model::auth::{Clock as _, SystemClock};
 use serde_json::json;
 
 use super::error::report;
@@ -74,6 +75,14 @@ fn check_tls(settings: &Settings) -> anyhow::Result<()> {
     ];
     let mut problems = Vec::new();
     for (section, tls) in sections {
+        if tls
+            .expires_at()
+            .is_some_and(|end| end < SystemClock.since_epoch().as_secs())
+        {
+            note(&format!(
+                "warning: the certificate of `{section}.tls` has expired. Renew it."
+            ));
+        }
         if let Err(error) = tls.check() {
             problems.push(format!("`{section}.tls`: {error}"));
         } else if section != "peer" && tls.lacks_alternative_names() {

@@ -64,6 +64,32 @@ async fn config_check_warns_of_a_certificate_without_alternative_names() -> Resu
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_expired_certificate_is_named_by_config_check_and_by_a_new_node() -> Result<()> {
+    let authority = Authority::new("private")?;
+    let folder = tempfile::tempdir()?;
+    let expired = authority.server_until("2020-01-01T00:00:00Z".parse()?)?;
+    let (cert, key) = expired.write(folder.path(), "peer")?;
+    let ca = folder.path().join("ca.pem");
+    std::fs::write(&ca, &authority.certificate)?;
+    let cluster = Options::new(node_binary!(), 1).prepare().await?;
+    let config = cluster.node(1)?.config_file().display().to_string();
+    let variables = [
+        ("PORTCULLIS__PEER__TLS__CERT", cert.to_str().unwrap()),
+        ("PORTCULLIS__PEER__TLS__KEY", key.to_str().unwrap()),
+        ("PORTCULLIS__PEER__TLS__CA", ca.to_str().unwrap()),
+    ];
+    for (command, succeeds) in [
+        (["config", "check", &config], true),
+        (["serve", "--config", &config], false),
+    ] {
+        let output = run(&command, &variables, "").await?;
+        assert_eq!(output.status.success(), succeeds, "{output:?}");
+        assert!(format!("{output:?}").contains("` has expired"), "{output:?}");
+    }
+    cluster.passed()
+}
+
 /// OpenSSL 3.0 writes version 1 if a certificate gets no extension.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_of_version_1_is_refused_with_its_remedy() -> Result<()> {

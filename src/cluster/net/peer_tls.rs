@@ -236,6 +236,12 @@ fn configured(settings: &TlsSettings, in_use: Option<&str>) -> io::Result<Option
         let is_in_use = in_use.is_some_and(|in_use| in_use.trim() == pem.trim());
         match verifier.check_chain(own, intermediates, UnixTime::now()) {
             Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { .. })) if is_in_use => {}
+            Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { .. })) => {
+                let file = settings.cert.display();
+                return Err(io::Error::other(format!(
+                    "a certificate in `{file}` has expired: renew it"
+                )));
+            }
             checked => checked.map_err(io::Error::other)?,
         }
     }

@@ -13,7 +13,6 @@ use tokio::time::timeout;
 
 use super::connections::Connections;
 use super::tls::{ServerOptions, TlsSettings};
-use super::verifier::expiry_of;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
@@ -52,13 +51,13 @@ pub(super) async fn keep_reloading(
     let mut known = None;
     loop {
         let settings = settings.clone();
-        let read = run_blocking(move || (digest(&settings), settings.server(options), expiry(&settings)));
+        let read = run_blocking(move || (digest(&settings), settings.server(options), settings.expires_at()));
         let (digest, loaded, expires_at) = read.await;
         if known != Some(digest) {
             known = Some(digest);
             match loaded {
                 Ok(config) => {
-                    connections.record_certificate(port, expires_at);
+                    connections.record_certificate(port, expires_at.unwrap_or(0));
                     if let Some(config) = config {
                         current.store(config);
                     }
@@ -80,9 +79,4 @@ fn digest(settings: &TlsSettings) -> [u8; 32] {
         digest.update(read_file(file, MAX_PEM_BYTES).unwrap_or_default().as_slice());
     }
     digest.finalize().into()
-}
-
-/// Returns when the certificate expires, in seconds since 1970; 0 if that is unknown.
-fn expiry(settings: &TlsSettings) -> u64 {
-    settings.own_certificate().and_then(|own| expiry_of(&own)).unwrap_or(0)
 }

@@ -85,6 +85,11 @@ impl TlsSettings {
         }
     }
 
+    /// When the certificate expires, in seconds since 1970.
+    pub fn expires_at(&self) -> Option<u64> {
+        super::verifier::expiry_of(&self.own_certificate()?)
+    }
+
     /// The authorities in `ca`, if it is set.
     pub(super) fn roots(&self) -> Result<Option<RootCertStore>, TlsError> {
         if !is_given(&self.ca) {

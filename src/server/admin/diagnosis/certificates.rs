@@ -26,7 +26,10 @@ pub(super) fn check_certificates(report: &NodeReport, now: Timestamp) -> Vec<Fin
             Severity::Warning
         };
         let found = format!("the certificate of its {port} port {state}");
-        let advice = format!("Replace the files of `{port}.tls`. The node needs no restart.");
+        let mut advice = format!("Replace the files of `{port}.tls`. The node needs no restart.");
+        if port == "peer" {
+            advice += " A new key applies only while all voters are running.";
+        }
         findings.push(Finding::new(severity, "tls", &about, found, advice));
     }
     findings
