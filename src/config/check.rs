@@ -32,6 +32,8 @@ const fn at_least(key: &'static str, min: i64) -> NumberLimit {
 }
 
 const LIMITS: &[NumberLimit] = &[
+    // A larger number is probably meant as bytes.
+    between("node.remembered_logins_mib", 1, 1 << 18),
     at_least("api.max_connections_per_address", 1),
     at_least("api.max_streams", 1),
     at_least("api.max_pipelined", 1),

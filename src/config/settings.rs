@@ -1,6 +1,5 @@
 //! The sections of the configuration, and its reference.
 
-use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use portcullis_server::login::DEFAULT_TABLE_BYTES;
@@ -44,7 +43,7 @@ pub struct NodeSettings {
     /// How long a node behind a load balancer goes on answering after it was told to stop.
     pub drain_ms: u64,
     /// The memory for the logins that answer later questions without a ticket.
-    pub remembered_logins_mib: NonZeroUsize,
+    pub remembered_logins_mib: usize,
 }
 
 impl Default for NodeSettings {
@@ -54,7 +53,7 @@ impl Default for NodeSettings {
             data_dir: PathBuf::from("/var/lib/portcullis"),
             min_free_bytes: 256 << 20,
             drain_ms: 5000,
-            remembered_logins_mib: NonZeroUsize::new(DEFAULT_TABLE_BYTES >> 20).unwrap_or(NonZeroUsize::MIN),
+            remembered_logins_mib: DEFAULT_TABLE_BYTES >> 20,
         }
     }
 }

@@ -175,7 +175,7 @@ impl PartsBuilder<'_> {
         let credential_cache = Arc::new(CredentialCache::new(&settings.hash, shared.clone(), clock.clone()));
         let guesses = Arc::new(GuessLimiter::new(shared.clone(), clock.clone()));
         let caches = LoginCaches::new(credential_cache.clone(), guesses, saved_logins, clock.clone());
-        let table_bytes = settings.node.remembered_logins_mib.get().saturating_mul(1 << 20);
+        let table_bytes = settings.node.remembered_logins_mib.saturating_mul(1 << 20);
         let caches = Arc::new(caches.with_table_bytes(table_bytes));
 
         if !settings.site.centre.is_empty() {
