@@ -297,10 +297,15 @@ impl Instance {
             return false;
         }
         *outdated = Some(format!(
-            "its files have changed, but it still uses their old content: {}",
+            "its files have changed, but it still uses their old content, until a restart at most: {}",
             reasons.join("; ")
         ));
         was_current
+    }
+
+    pub(super) fn fails_with_old_files(&self) -> bool {
+        let is_outdated = self.outdated.lock().is_some();
+        is_outdated && self.health().status.is_faulty()
     }
 
     fn provider(&self) -> Option<&Arc<dyn Provider>> {

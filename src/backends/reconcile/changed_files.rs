@@ -18,17 +18,42 @@ use crate::secret_folder::SecretFolder;
 const REOPEN_INTERVAL: Duration = Duration::from_secs(10);
 /// A probe ends before the next round, so that a hanging backend delays no CRL.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(8);
+const FAILURE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const REOPENED_AT_ONCE: usize = 16;
 
 impl Reconciler {
     /// Never returns.
     pub async fn reopen_periodically(self: Arc<Self>) {
-        let mut ticks = interval(REOPEN_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        self.reopen_every(REOPEN_INTERVAL).await;
+    }
+
+    /// A backend that begins to refuse the old credential has probably got the new one, so that starts a round too. It starts only
+    /// one, because many wrong passwords can lock an account.
+    pub(super) async fn reopen_every(&self, period: Duration) {
+        let mut rounds = interval(period);
+        let mut checks = interval(FAILURE_CHECK_INTERVAL);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut known_failures = 0;
         loop {
-            ticks.tick().await;
-            self.reopen().await;
+            let is_due = tokio::select! {
+                _ = rounds.tick() => true,
+                _ = checks.tick() => false,
+            };
+            let failures = self.failures_with_old_files();
+            if is_due || failures > known_failures {
+                self.reopen().await;
+            }
+            known_failures = failures;
         }
+    }
+
+    fn failures_with_old_files(&self) -> usize {
+        let running = self.running.lock();
+        running
+            .iter()
+            .filter(|entry| entry.instance.fails_with_old_files())
+            .count()
     }
 
     pub(super) async fn reopen(&self) {

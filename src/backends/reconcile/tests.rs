@@ -16,6 +16,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
 use super::Reconciler;
+use crate::testing::auth_server::{AuthServer, Reply, Request};
 use crate::testing::context;
 
 /// Stored authenticators, and the number of their changes.
@@ -386,6 +387,50 @@ async fn the_old_secret_stays_in_use_if_the_new_one_is_missing_or_does_not_work(
     node.reconciler.reopen().await;
     assert!(!Arc::ptr_eq(&running(), &first));
     assert_eq!(running().health().error, "");
+}
+
+#[tokio::test]
+async fn a_waiting_secret_is_tested_again_as_soon_as_the_old_one_fails() {
+    let accepting = |token: &'static str, refusal: &'static str| {
+        move |request: &Request| {
+            let is_right = request.header("authorization") == token;
+            Reply::status(if is_right { "204 No Content" } else { refusal })
+        }
+    };
+    let service = AuthServer::start(accepting("first", "401 Unauthorized")).await.unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("token"), "first").unwrap();
+    let mut http = record("global", "http");
+    http.backend = "http".to_owned();
+    http.settings = serde_json::json!({
+        "method": "post", "url": service.url(), "headers": {"authorization": "file:token"}, "body": {"name": "${username}"},
+    })
+    .to_string();
+    let node = node_in(dir.path().into(), vec![http]);
+    node.wait_until_open().await;
+    let running = || Arc::clone(&node.global().links[0].provider);
+    fs::write(dir.path().join("token"), "second").unwrap();
+    let reconciler = Arc::clone(&node.reconciler);
+    tokio::spawn(async move { reconciler.reopen_every(Duration::from_secs(3600)).await });
+
+    let rotation = async {
+        let mut ticks = tokio::time::interval(Duration::from_millis(10));
+        while !running().health().error.contains("old content") {
+            ticks.tick().await;
+        }
+        service.decide(accepting("second", "500 Internal Server Error"));
+        let mut client = Credentials {
+            username: "u".to_owned(),
+            password: Some(Secret::new("p")),
+            ..Credentials::default()
+        };
+        while running().authenticate(&client).await.is_err() {
+            client.username.push('u');
+            ticks.tick().await;
+        }
+        assert!(!running().health().error.contains("old content"));
+    };
+    tokio::time::timeout(Duration::from_secs(30), rotation).await.unwrap();
 }
 
 #[tokio::test]
