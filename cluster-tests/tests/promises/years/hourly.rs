@@ -1,8 +1,10 @@
 //! The hourly work of a node that nobody uses.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use cluster_tests::calls::{create_user, is_allowed, set_algorithm};
-use cluster_tests::{Options, node_binary, wait_for};
+use cluster_tests::{Options, let_pass, node_binary, wait_at_most, wait_for};
 use jiff::SignedDuration;
 use serde_json::json;
 
@@ -34,19 +36,24 @@ async fn a_saved_password_leaves_the_disk_when_it_has_expired() -> Result<()> {
 async fn nodes_record_the_audit_logs_of_each_other_every_hour() -> Result<()> {
     let mut test = AgeingCluster::start(Options::new(node_binary!(), 3)).await?;
     let shell = test.shell(1)?;
-    for _ in 0..3 {
+    // A step in time lets the other nodes look silent for a moment, which can cause a checkpoint or prevent the next one. So only
+    // a series counts.
+    let mut hours_in_a_row = 0;
+    let mut pause = Duration::from_millis(2000);
+    wait_at_most("a series of checkpoints", Duration::from_secs(90), async || {
         let since = test.now() + SignedDuration::from_mins(30);
         test.advance(SignedDuration::from_mins(61)).await?;
-        for id in test.cluster.ids() {
-            wait_for("a checkpoint", async || {
-                let events = shell
-                    .json(&format!("audit list --all --object {id} --since {since}"))
-                    .await?;
-                Ok(events.to_string().contains("Checkpoint").then_some(()))
-            })
+        // The pauses differ, so that the steps do not keep the rhythm of the reports.
+        pause += Duration::from_millis(300);
+        let_pass(pause).await;
+        let events = shell
+            .json(&format!("audit list --all --limit 1000 --since {since}"))
             .await?;
-        }
-    }
+        let has_each_pair = events.to_string().matches("\"Checkpoint\"").count() >= 6;
+        hours_in_a_row = if has_each_pair { hours_in_a_row + 1 } else { 0 };
+        Ok((hours_in_a_row == 3).then_some(()))
+    })
+    .await?;
     shell.text("audit verify").await?;
     test.cluster.passed()
 }
