@@ -58,7 +58,7 @@ struct ClockState {
 struct ReportedClock {
     time: Timestamp,
     origin: Origin,
-    /// That voter has seen a majority agree with it.
+    /// The reporting voter has found that most voters agree with its clock.
     is_confirmed: bool,
     reported_at: Instant,
     /// Since this instant, all reports have had an earlier origin.

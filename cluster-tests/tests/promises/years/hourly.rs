@@ -1,4 +1,4 @@
-//! The hourly work of a node that nobody uses.
+//! An idle node still rewrites its saved passwords and records audit checkpoints every hour.
 
 use std::time::Duration;
 

@@ -29,7 +29,7 @@ async fn wait_until(condition: impl Fn() -> bool) {
     }
 }
 
-/// Also gives the tasks whose time has come a moment to run.
+/// Moves the time of tokio ahead, and then lets the tasks that are due run for a moment.
 async fn skip_minutes(minutes: u64) {
     tokio::time::pause();
     tokio::time::advance(Duration::from_mins(minutes)).await;
