@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::{Launch, ServerProcess, find};
@@ -70,7 +71,7 @@ impl Mosquitto {
             folder: folder.path().into(),
             user: "root",
         };
-        let listens = async || Ok(TcpStream::connect(address).await.map(drop)?);
+        let listens = async || check_serving(address).await;
         Ok(Self {
             process: ServerProcess::start(launch, listens).await?,
             address,
@@ -112,7 +113,7 @@ impl Mosquitto {
         let file = self.folder.path().join("mosquitto.conf");
         fs::write(&file, change(fs::read_to_string(&file)?))?;
         let address = self.address;
-        let listens = async || Ok(TcpStream::connect(address).await.map(drop)?);
+        let listens = async || check_serving(address).await;
         self.process.start_again(listens).await
     }
 
@@ -122,6 +123,14 @@ impl Mosquitto {
         ensure!(status.success(), "Mosquitto has ended with {status}:\n{}", self.log());
         Ok(())
     }
+}
+
+/// Mosquitto opens its listeners one after the other. It closes a connection only when it has opened them all.
+async fn check_serving(address: SocketAddr) -> Result<()> {
+    let mut stream = TcpStream::connect(address).await?;
+    stream.shutdown().await?;
+    tokio::time::timeout(crate::TIMEOUT, stream.read_to_end(&mut Vec::new())).await??;
+    Ok(())
 }
 
 /// Builds the plugin once for each state of its source, because a build takes longer than most tests.
