@@ -19,12 +19,30 @@ pub struct Nginx {
 impl Nginx {
     /// Starts nginx, and waits until it listens.
     pub async fn start(address: SocketAddr, lines: &str) -> Result<Self> {
+        Self::start_with_upstream(address, "", lines).await
+    }
+
+    /// Starts nginx as a load balancer. It answers with 502 or 504 if it reaches none of the servers.
+    pub async fn balance(address: SocketAddr, servers: &[SocketAddr]) -> Result<Self> {
+        let servers: String = servers
+            .iter()
+            .map(|server| format!("server {server} max_fails=0;"))
+            .collect();
+        let upstream = format!("upstream servers {{ {servers} keepalive 16; }}");
+        let lines = "location / { proxy_pass http://servers; proxy_http_version 1.1; proxy_set_header Connection ''; \
+                     proxy_read_timeout 4s; }";
+        Self::start_with_upstream(address, &upstream, lines).await
+    }
+
+    async fn start_with_upstream(address: SocketAddr, upstream: &str, lines: &str) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let temporary =
             ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|name| format!("{name}_temp_path temp;"));
         let temporary = temporary.concat();
         let process = "daemon off; master_process off; pid pid; error_log stderr; events {}";
-        let text = format!("{process} http {{ access_log off; {temporary} server {{ listen {address}; {lines} }} }}");
+        let text = format!(
+            "{process} http {{ access_log off; {temporary} {upstream} server {{ listen {address}; {lines} }} }}"
+        );
         fs::write(folder.path().join("nginx.conf"), text)?;
         let launch = Launch {
             name: "nginx",

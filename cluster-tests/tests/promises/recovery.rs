@@ -29,7 +29,7 @@ async fn wait_for_failure(cluster: &Cluster, id: u64, arguments: &[&str], text: 
 }
 
 /// Restores the folder of the stopped node 1 of `from` as node 1 of `to`.
-async fn restore(from: &Cluster, to: &Cluster) -> Result<()> {
+pub(crate) async fn restore(from: &Cluster, to: &Cluster) -> Result<()> {
     let [folder, config] = [from.node(1)?.data_dir(), to.node(1)?.config_file()].map(|path| path.display().to_string());
     let output = run(&["restore", &folder, "--yes", "--config", &config], &[], "").await?;
     ensure!(output.status.success(), "{}", printed(&output));

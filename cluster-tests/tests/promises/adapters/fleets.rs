@@ -22,15 +22,18 @@ pub(super) fn plugin_lines(test: &AdapterTest) -> Result<String> {
 
 /// The same with the default of each option.
 pub(super) fn default_plugin_lines(test: &AdapterTest) -> Result<String> {
-    let urls = test
+    let nodes = test
         .cluster
         .ids()
         .into_iter()
-        .map(|id| Ok(format!("http://{} ", test.cluster.node(id)?.adapters)));
-    let (plugin, urls) = (
-        Mosquitto::build_plugin(test.folder.path())?,
-        urls.collect::<Result<String>>()?,
-    );
+        .map(|id| Ok(test.cluster.node(id)?.adapters));
+    plugin_lines_for(test, &nodes.collect::<Result<Vec<_>>>()?)
+}
+
+/// The same for a plugin that asks these addresses.
+pub(super) fn plugin_lines_for(test: &AdapterTest, nodes: &[SocketAddr]) -> Result<String> {
+    let plugin = Mosquitto::build_plugin(test.folder.path())?;
+    let urls: String = nodes.iter().map(|node| format!("http://{node} ")).collect();
     Ok(format!(
         "plugin {}\nplugin_opt_url {urls}\nplugin_opt_api_key {}\n",
         plugin.display(),

@@ -117,6 +117,16 @@ impl AdapterTest {
         Ok(())
     }
 
+    /// Makes a new cluster of the data of the first node, and leaves all nodes stopped.
+    pub(super) async fn stop_and_restore(&mut self) -> Result<()> {
+        self.cluster.agree().await?;
+        self.stop_nodes().await?;
+        for id in self.cluster.ids().into_iter().skip(1) {
+            self.cluster.node(id)?.wipe()?;
+        }
+        crate::recovery::restore(&self.cluster, &self.cluster).await
+    }
+
     pub(super) fn passed(self) -> Result<()> {
         let log = self.cluster.node(1)?.log();
         ensure!(

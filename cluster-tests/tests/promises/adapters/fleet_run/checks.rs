@@ -4,6 +4,7 @@
 //! 2. Nothing lost: each acknowledged message has reached each receiver, unless one of the two was restricted meanwhile.
 //! 3. Everybody is back: after the faults, each device sends and receives a message.
 //! 4. Receipts hold: a returning device has not got in after the receipt of its ban.
+//! 5. Devices return: with `admit_during_outage`, each commuter gets in and has its subscription while the nodes are down.
 //!
 //! A message is decided between its creation and its arrival. So the checks need no margin for a slow machine.
 
@@ -14,6 +15,7 @@ use std::time::Instant;
 use cluster_tests::device::MessageEvent;
 
 use super::changes::Restriction;
+use super::deadlines::Deadlines;
 use super::members::{Fleet, SentMessage};
 use super::receipts::Receipts;
 
@@ -23,6 +25,8 @@ pub(super) struct History {
     /// The messages after the end of all faults and restrictions.
     pub(super) last_messages: Vec<SentMessage>,
     pub(super) receipts: Receipts,
+    pub(super) lockouts: Vec<String>,
+    pub(super) deadlines: Deadlines,
 }
 
 #[derive(Default)]
@@ -31,6 +35,7 @@ pub(super) struct Findings {
     pub(super) losses: Vec<String>,
     pub(super) absences: Vec<String>,
     pub(super) receipts: Receipts,
+    lockouts: Vec<String>,
     /// How many deliveries the second check has demanded.
     demanded: usize,
 }
@@ -54,15 +59,20 @@ impl Delivery<'_> {
     fn describe(&self, fleet: &Fleet) -> String {
         let [sender, receiver] =
             [self.message.sender, self.receiver].map(|member| &fleet.members[member].identity.name);
-        let age = self.message.created_at.elapsed();
+        let time = self.message.created_at - fleet.started_at;
         format!(
-            "message {} from {sender} to {receiver}, sent {age:.1?} ago",
+            "message {} from {sender} to {receiver}, sent at {time:.1?}",
             self.message.number
         )
     }
 }
 
 impl History {
+    /// From this time on, the device must have its topics again.
+    pub(super) fn settled_at(&self, restriction: &Restriction) -> Instant {
+        self.deadlines.of(restriction.measure, restriction.lifted_at)
+    }
+
     pub(super) fn send_last_messages(&mut self, fleet: &Fleet) {
         for device in fleet.devices() {
             let number = self.messages.len() + self.last_messages.len();
@@ -72,9 +82,14 @@ impl History {
 
     pub(super) fn check(&self, fleet: &Fleet) -> Findings {
         let mut findings = Findings {
-            receipts: self.receipts,
+            receipts: self.receipts.clone(),
+            lockouts: self.lockouts.clone(),
             ..Findings::default()
         };
+        findings
+            .receipts
+            .later_logins
+            .retain(|time| !self.deadlines.is_excepted_from_receipts(*time));
         // A sender's messages arrive in their order. So a message was delivered or lost when a later one has arrived.
         let mut next_arrivals = HashMap::new();
         for delivery in deliveries(&self.messages, fleet).iter().rev() {
@@ -106,7 +121,7 @@ impl History {
         let arrived_at = delivery.arrived_at?;
         self.restrictions.iter().find(|restriction| {
             [delivery.message.sender, delivery.receiver].contains(&restriction.member)
-                && restriction.in_force_at < delivery.message.created_at
+                && self.deadlines.of(restriction.measure, restriction.imposed_at) < delivery.message.created_at
                 && arrived_at < restriction.lifting_at
         })
     }
@@ -120,7 +135,7 @@ impl History {
             self.restrictions.iter().any(|restriction| {
                 restriction.member == member
                     && until.is_none_or(|until| restriction.begun_at < until)
-                    && delivery.message.created_at < restriction.settled_at()
+                    && delivery.message.created_at < self.settled_at(restriction)
             })
         };
         !was_restricted(delivery.message.sender, Some(acknowledged_at))
@@ -154,8 +169,12 @@ fn deliveries<'a>(messages: &'a [SentMessage], fleet: &Fleet) -> Vec<Delivery<'a
 
 impl Findings {
     pub(super) fn is_empty(&self) -> bool {
-        let has_no_wrong_allow = self.wrong_allows.is_empty() && self.receipts.later_logins == 0;
-        has_no_wrong_allow && self.losses.is_empty() && self.absences.is_empty() && self.demanded > 0
+        let has_no_wrong_allow = self.wrong_allows.is_empty() && self.receipts.later_logins.is_empty();
+        has_no_wrong_allow
+            && self.losses.is_empty()
+            && self.absences.is_empty()
+            && self.lockouts.is_empty()
+            && self.demanded > 0
     }
 }
 
@@ -163,18 +182,20 @@ impl fmt::Display for Findings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} wrong allows, {} of {} deliveries lost, {} last messages missing, {} logins after {} receipts",
+            "{} wrong allows, {} of {} deliveries lost, {} last messages missing, {} locked out, {} logins after {} receipts",
             self.wrong_allows.len(),
             self.losses.len(),
             self.demanded,
             self.absences.len(),
-            self.receipts.later_logins,
+            self.lockouts.len(),
+            self.receipts.later_logins.len(),
             self.receipts.confirmed
         )?;
         for (kind, list) in [
             ("wrong allow", &self.wrong_allows),
             ("lost", &self.losses),
             ("missing", &self.absences),
+            ("locked out", &self.lockouts),
         ] {
             for finding in list.iter().take(8) {
                 write!(f, "\n  {kind}: {finding}")?;

@@ -3,11 +3,14 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use cluster_tests::calls::wait_for_voters;
 use cluster_tests::conformance::Server as _;
 use cluster_tests::let_pass;
 use cluster_tests::proxy::Fault;
 use fastrand::Rng;
 
+use super::changes::Operator;
+use super::deadlines::{Missing, Outage};
 use super::site::{Service, Site};
 
 #[derive(Clone, Copy, Debug)]
@@ -18,14 +21,41 @@ enum FleetFault {
     NodeFreezes,
     NodeFallsBehind,
     AllNodesDie,
+    /// The operator still reaches the nodes in these two outages.
+    LinksAreCut,
+    LinksHang,
+    ClusterIsRestored,
     DatabaseDies,
     DatabaseFreezes,
     ServiceIsSlow,
     ServiceIsDown,
+    ServiceHangs,
+}
+
+impl FleetFault {
+    /// A load balancer also sends requests to a node that has failed.
+    const fn missing(self, has_load_balancer: bool) -> Option<Missing> {
+        match self {
+            Self::NodeFreezes | Self::NodeFallsBehind if has_load_balancer => Some(Missing::Nodes),
+            Self::AllNodesDie | Self::LinksAreCut | Self::LinksHang | Self::ClusterIsRestored => Some(Missing::Nodes),
+            Self::DatabaseDies
+            | Self::DatabaseFreezes
+            | Self::ServiceIsSlow
+            | Self::ServiceIsDown
+            | Self::ServiceHangs => Some(Missing::Source),
+            Self::BrokerReloads | Self::BrokerRestarts | Self::NodeDies | Self::NodeFreezes | Self::NodeFallsBehind => {
+                None
+            }
+        }
+    }
 }
 
 const OF_BROKER: [FleetFault; 2] = [FleetFault::BrokerReloads, FleetFault::BrokerRestarts];
-const OF_SERVICE: [FleetFault; 8] = [
+const OF_SERVICE: [FleetFault; 12] = [
+    FleetFault::LinksAreCut,
+    FleetFault::LinksHang,
+    FleetFault::ClusterIsRestored,
+    FleetFault::ServiceHangs,
     FleetFault::NodeDies,
     FleetFault::NodeFreezes,
     FleetFault::NodeFallsBehind,
@@ -36,11 +66,16 @@ const OF_SERVICE: [FleetFault; 8] = [
     FleetFault::ServiceIsDown,
 ];
 
-/// Injects faults until `end`, and returns their number. Each kind comes once before any comes again.
-pub(super) async fn keep_injecting(site: &mut Site, end: Instant, mut rng: Rng) -> Result<usize> {
-    let started = Instant::now();
+/// Injects faults until `end`, and returns the outages among them. Each kind comes once before any comes again.
+pub(super) async fn keep_injecting(
+    site: &mut Site,
+    operator: Option<&Operator>,
+    started: Instant,
+    end: Instant,
+    mut rng: Rng,
+) -> Result<Vec<Outage>> {
     let mut waiting = Vec::new();
-    let mut count = 0;
+    let mut outages = Vec::new();
     while Instant::now() < end {
         let Some(fault) = waiting.pop() else {
             if site.service.is_some() {
@@ -53,8 +88,8 @@ pub(super) async fn keep_injecting(site: &mut Site, end: Instant, mut rng: Rng) 
             rng.shuffle(&mut waiting);
             continue;
         };
-        // One fault of four outlasts the cache of the sources and the plugin's `stale_ms`.
-        let seconds = if rng.usize(..4) == 0 {
+        // One fault of three outlasts the cache of the sources and the default `stale_ms`.
+        let seconds = if rng.usize(..3) == 0 {
             rng.u64(20..30)
         } else {
             rng.u64(1..8)
@@ -65,13 +100,26 @@ pub(super) async fn keep_injecting(site: &mut Site, end: Instant, mut rng: Rng) 
         match (fault, &mut site.service) {
             (FleetFault::BrokerReloads, _) => site.broker.reload()?,
             (FleetFault::BrokerRestarts, _) => site.broker.restart(|lines| lines).await?,
-            (_, Some(service)) => inject(fault, service, node, length).await?,
+            (_, Some(service)) => {
+                let _no_changes = match (fault, operator) {
+                    (FleetFault::ClusterIsRestored, Some(operator)) => Some(operator.restore.write().await),
+                    _ => None,
+                };
+                let begun_at = Instant::now();
+                inject(fault, service, node, length).await?;
+                let ended_at = Instant::now();
+                let missing = fault.missing(service.load_balancer.is_some());
+                outages.extend(missing.map(|missing| Outage {
+                    missing,
+                    begun_at,
+                    ended_at,
+                }));
+            }
             (_, None) => {}
         }
-        count += 1;
         let_pass(Duration::from_secs(rng.u64(2..6))).await;
     }
-    Ok(count)
+    Ok(outages)
 }
 
 async fn inject(fault: FleetFault, service: &mut Service, node: u64, length: Duration) -> Result<()> {
@@ -89,6 +137,23 @@ async fn inject(fault: FleetFault, service: &mut Service, node: u64, length: Dur
             let_pass(length).await;
             cluster.start_all()?;
             cluster.ready().await?;
+        }
+        FleetFault::LinksAreCut | FleetFault::LinksHang => {
+            let kind = if matches!(fault, FleetFault::LinksHang) {
+                Fault::Silence
+            } else {
+                Fault::Cut
+            };
+            service.links.iter().for_each(|link| link.set(kind));
+            let_pass(length).await;
+            service.links.iter().for_each(|link| link.set(Fault::None));
+        }
+        FleetFault::ClusterIsRestored => {
+            service.test.stop_and_restore().await?;
+            let_pass(length).await;
+            service.test.cluster.start_all()?;
+            service.test.cluster.ready().await?;
+            wait_for_voters(&service.test.cluster.client(1).await?, &[1, 2, 3]).await?;
         }
         FleetFault::NodeFreezes => {
             cluster.node(node)?.pause()?;
@@ -110,11 +175,14 @@ async fn inject(fault: FleetFault, service: &mut Service, node: u64, length: Dur
             let_pass(length).await;
             service.database.thaw()?;
         }
-        FleetFault::ServiceIsSlow => {
+        FleetFault::ServiceIsSlow | FleetFault::ServiceHangs => {
+            let delay = if matches!(fault, FleetFault::ServiceHangs) {
+                Duration::from_secs(60)
+            } else {
+                Duration::from_millis(400)
+            };
             let servers = [&service.http_users, &service.http_rules];
-            servers
-                .iter()
-                .for_each(|server| server.set_delay(Duration::from_millis(400)));
+            servers.iter().for_each(|server| server.set_delay(delay));
             let_pass(length).await;
             servers.iter().for_each(|server| server.set_delay(Duration::ZERO));
         }

@@ -11,11 +11,13 @@ use fastrand::Rng;
 use portcullis_model::auth::{Clock as _, SystemClock};
 use serde_json::json;
 
-use super::STEP;
 use super::site::Site;
+use super::{RECOVERY, STEP};
 
 pub(super) const PASSWORD: &str = "first-password";
 const DEVICES_OF_EACH_KIND: usize = 40;
+/// One of this many devices sleeps through the whole run.
+const DEVICES_PER_SLEEPER: usize = 13;
 const TOKEN_SECONDS: u64 = 25;
 /// Two collectors receive all messages of the devices, and two commanders send messages to them.
 pub(super) const SERVICES: [&str; 4] = ["collector-3", "collector-5", "commander-3", "commander-5"];
@@ -102,6 +104,8 @@ pub(super) struct SentMessage {
 
 pub(super) struct Fleet {
     pub(super) members: Vec<Member>,
+    /// The times in the output count from here.
+    pub(super) started_at: Instant,
 }
 
 impl Fleet {
@@ -119,11 +123,28 @@ impl Fleet {
                 device: settings.start(),
             });
         }
-        Ok(Self { members })
+        Ok(Self {
+            members,
+            started_at: Instant::now(),
+        })
     }
 
     pub(super) fn devices(&self) -> std::ops::Range<usize> {
         SERVICES.len()..self.members.len()
+    }
+
+    /// These devices get no message until the end, so the broker has no reason to think of them.
+    pub(super) fn sleepers(&self) -> impl Iterator<Item = usize> + use<> {
+        self.devices().step_by(DEVICES_PER_SLEEPER)
+    }
+
+    fn choose_awake(&self, among: std::ops::Range<usize>, rng: &mut Rng) -> usize {
+        loop {
+            let position = rng.usize(among.clone());
+            if self.sleepers().all(|sleeper| sleeper != position) {
+                return position;
+            }
+        }
     }
 
     pub(super) fn absent(&self) -> Vec<&str> {
@@ -147,9 +168,24 @@ impl Fleet {
             .sum()
     }
 
-    /// Ends the sleep of all members.
-    pub(super) fn call_back(&self) {
-        self.members.iter().for_each(|member| member.device.come_back());
+    /// Sends a message to each sleeper, and wakes them when the broker has taken these. The numbers begin with `first`.
+    pub(super) async fn wake_sleepers(&self, first: usize) -> Result<Vec<SentMessage>> {
+        let mut messages = Vec::new();
+        for sleeper in self.sleepers() {
+            messages.extend(self.exchange(sleeper, (first + messages.len()) as u64));
+        }
+        let is_taken = |message: &SentMessage| {
+            let record = self.members[message.sender].device.record();
+            record.acknowledged.iter().any(|event| event.number == message.number)
+        };
+        wait_at_most("the messages for the sleepers", RECOVERY, async || {
+            let mut commands = messages.iter().filter(|message| COMMANDERS.contains(&message.sender));
+            Ok(commands.all(is_taken).then_some(()))
+        })
+        .await?;
+        self.sleepers()
+            .for_each(|sleeper| self.members[sleeper].device.come_back());
+        Ok(messages)
     }
 
     /// Sends a message of a device with this number, and a message to it with the next one.
@@ -182,9 +218,9 @@ impl Fleet {
         let mut messages = Vec::new();
         let mut sleepers = std::collections::VecDeque::new();
         while Instant::now() < end {
-            messages.extend(self.exchange(rng.usize(self.devices()), messages.len() as u64));
+            messages.extend(self.exchange(self.choose_awake(self.devices(), &mut rng), messages.len() as u64));
             if rng.usize(..10) == 0 {
-                let sleeper = &self.members[rng.usize(..self.members.len())].device;
+                let sleeper = &self.members[self.choose_awake(0..self.members.len(), &mut rng)].device;
                 sleeper.go_away();
                 sleepers.push_back(sleeper);
             }
@@ -195,6 +231,7 @@ impl Fleet {
             }
             let_pass(STEP).await;
         }
+        sleepers.into_iter().for_each(Device::come_back);
         messages
     }
 }

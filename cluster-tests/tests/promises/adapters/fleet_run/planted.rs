@@ -8,6 +8,7 @@ use cluster_tests::manual::in_repository;
 use tempfile::TempDir;
 
 use super::checks::Findings;
+use super::settings::Settings;
 use super::site::Access;
 use super::{Plan, run};
 
@@ -47,6 +48,7 @@ impl PlantedFault {
         let plan = Plan {
             length: std::time::Duration::from_secs(60),
             seed: 1,
+            settings: Settings::default(),
         };
         run(plan, Access::PluginAt(folder.path().join("portcullis.so"))).await
     }
@@ -96,6 +98,6 @@ async fn a_readmission_that_outlasts_a_ban_is_found() -> Result<()> {
         right: "return !can_lack_change(leases, &lease);",
         wrong: "return leases != NULL;",
     };
-    assert!(fault.findings().await?.receipts.later_logins > 0);
+    assert!(!fault.findings().await?.receipts.later_logins.is_empty());
     Ok(())
 }

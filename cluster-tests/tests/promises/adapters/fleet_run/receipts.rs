@@ -15,11 +15,11 @@ use super::members::PASSWORD;
 pub(super) const RETURNER: &str = "r-returner";
 const PAUSE: Duration = Duration::from_millis(700);
 
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 pub(super) struct Receipts {
     /// The receipts that all nodes have confirmed.
     pub(super) confirmed: usize,
-    pub(super) later_logins: usize,
+    pub(super) later_logins: Vec<Instant>,
 }
 
 /// A broker that is down admits no device.
@@ -43,12 +43,17 @@ pub(super) async fn keep_banning(operator: Option<&Operator>, broker: SocketAddr
         if !gets_in(broker).await {
             continue;
         }
+        let no_restore = operator.restore.read().await;
         // A receipt with a silent node names a time that is minutes away.
         let ban = shell.run(&format!("ban add --username {RETURNER} --wait")).await?;
         if ban.status.success() {
             receipts.confirmed += 1;
-            receipts.later_logins += usize::from(gets_in(broker).await);
+            if gets_in(broker).await {
+                println!("a login after a receipt at {:.1}", jiff::Timestamp::now());
+                receipts.later_logins.push(Instant::now());
+            }
         }
+        drop(no_restore);
         operator.run(&format!("ban remove --username {RETURNER}")).await?;
     }
     Ok(receipts)

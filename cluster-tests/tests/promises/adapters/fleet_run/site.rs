@@ -9,19 +9,24 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use cluster_tests::auth_server::{AuthServer, Reply, Request};
-use cluster_tests::calls::{SCRAM, create_authenticator, create_scram_with_user, create_user, create_user_of};
+use cluster_tests::calls::{
+    SCRAM, create_authenticator, create_scram_with_user, create_user, create_user_of, set_algorithm,
+};
 use cluster_tests::conformance::{Server as _, User, merge};
+use cluster_tests::proxy::Proxy;
 use cluster_tests::servers::postgresql::PostgreSql;
-use cluster_tests::servers::{Mosquitto, find};
+use cluster_tests::servers::{Mosquitto, Nginx, find};
 use cluster_tests::{Options, node_binary};
 use portcullis::wire::Client;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::changes::Operator;
+use super::commuters;
 use super::members::{LoginKind, PASSWORD, RightsOrigin, SERVICES, identities};
 use super::receipts::RETURNER;
-use crate::adapters::fleets::default_plugin_lines;
+use super::settings::Settings;
+use crate::adapters::fleets::plugin_lines_for;
 use crate::adapters::setup::AdapterTest;
 use crate::adapters::transports::TlsListener;
 use crate::shell::Shell;
@@ -48,6 +53,9 @@ pub(super) struct Service {
     pub(super) http_users: AuthServer,
     pub(super) http_rules: AuthServer,
     pub(super) tls: TlsListener,
+    /// The network links from the broker to the nodes.
+    pub(super) links: Vec<Proxy>,
+    pub(super) load_balancer: Option<Nginx>,
     denied: DeniedNames,
 }
 
@@ -59,7 +67,7 @@ pub(super) struct Site {
 }
 
 impl Site {
-    pub(super) async fn start(access: Access) -> Result<Self> {
+    pub(super) async fn start(access: Access, settings: &Settings) -> Result<Self> {
         let files = tempfile::tempdir()?;
         if matches!(access, Access::OwnFiles) {
             let broker = Mosquitto::start(&own_files(&files)?).await?;
@@ -69,8 +77,15 @@ impl Site {
                 _files: files,
             });
         }
-        let service = Service::start().await?;
-        let lines = [BROKER_LINES, &default_plugin_lines(&service.test)?, &service.tls.lines].concat();
+        let mut service = Service::start(settings).await?;
+        let mut nodes: Vec<_> = service.links.iter().map(Proxy::address).collect();
+        if settings.has_load_balancer {
+            let address = service.test.ports.take()?;
+            service.load_balancer = Some(Nginx::balance(address, &nodes).await?);
+            nodes = vec![address];
+        }
+        let plugin = plugin_lines_for(&service.test, &nodes)?;
+        let lines = [BROKER_LINES, &plugin, &settings.plugin_lines(), &service.tls.lines].concat();
         if let Access::PluginAt(plugin) = access {
             std::fs::copy(plugin, service.test.folder.path().join("portcullis.so"))?;
         }
@@ -90,6 +105,7 @@ impl Site {
         Ok(Some(Operator {
             shells: shells.collect::<Result<_>>()?,
             denied: Arc::clone(&service.denied),
+            restore: tokio::sync::RwLock::default(),
         }))
     }
 
@@ -104,11 +120,17 @@ impl Site {
 }
 
 impl Service {
-    async fn start() -> Result<Self> {
+    async fn start(settings: &Settings) -> Result<Self> {
         let mut test = AdapterTest::start_with(Options::new(node_binary!(), 3)).await?;
         let denied = DeniedNames::default();
         let names = Arc::clone(&denied);
+        let mut links = Vec::new();
+        for id in test.cluster.ids() {
+            links.push(Proxy::open(test.cluster.node(id)?.adapters).await?);
+        }
         let service = Self {
+            links,
+            load_balancer: None,
             tls: TlsListener::prepare(&mut test, "")?,
             test,
             database: PostgreSql::start().await?,
@@ -120,8 +142,12 @@ impl Service {
         create_scram_with_user(&client, "unused", PASSWORD).await?;
         create_user(&client, RETURNER, PASSWORD).await?;
         service.add_users(&client).await?;
+        add_built_in_users(&client, settings).await?;
+        Shell::new(&service.test.cluster, 1)?
+            .text(&settings.cluster_command())
+            .await?;
         service.add_authenticators(&client).await?;
-        service.add_sources(&client).await?;
+        service.add_sources(&client, settings.keeps_old_answers).await?;
         service.test.cluster.agree().await?;
         Ok(service)
     }
@@ -133,10 +159,9 @@ impl Service {
         for identity in identities() {
             let name = &identity.name;
             match identity.login {
-                LoginKind::BuiltIn => drop(create_user(client, name, PASSWORD).await?),
                 LoginKind::Scram => drop(create_user_of(client, "", SCRAM, name, PASSWORD).await?),
                 LoginKind::Sql => self.database.put(&User::new(name, PASSWORD)).await?,
-                LoginKind::Token | LoginKind::Certificate | LoginKind::Http => {}
+                LoginKind::BuiltIn | LoginKind::Token | LoginKind::Certificate | LoginKind::Http => {}
             }
             if identity.rights == RightsOrigin::SqlSource {
                 let topic = if SERVICES.contains(&name.as_str()) {
@@ -167,11 +192,14 @@ impl Service {
         Ok(())
     }
 
-    async fn add_sources(&self, client: &Client) -> Result<()> {
+    async fn add_sources(&self, client: &Client, keeps_old_answers: bool) -> Result<()> {
         let mut sql = self.database.settings();
         sql["query"] = json!("SELECT permission, action, topic FROM acl WHERE username = ${username}");
         let http = json!({"method": "post", "url": self.http_rules.url(), "body": {"username": "${username}"}});
         for (backend, mut settings) in [("postgresql", sql), ("http", http)] {
+            if keeps_old_answers {
+                settings["max_stale"] = json!("1h");
+            }
             settings["cache"] = json!({"ttl": format!("{}s", SOURCE_TTL.as_secs())});
             create_authenticator(
                 client,
@@ -181,6 +209,21 @@ impl Service {
         }
         cluster_tests::calls::set_rules(client, "", &["allow all +/${username}"]).await
     }
+}
+
+async fn add_built_in_users(client: &Client, settings: &Settings) -> Result<()> {
+    let members = identities().into_iter().filter(|one| one.login == LoginKind::BuiltIn);
+    let names: Vec<_> = members.map(|one| one.name).chain(commuters::names()).collect();
+    for name in names.iter().step_by(2) {
+        create_user(client, name, PASSWORD).await?;
+    }
+    if settings.has_slow_hashes {
+        set_algorithm(client, json!({"name": "argon2id"})).await?;
+    }
+    for name in names.iter().skip(1).step_by(2) {
+        create_user(client, name, PASSWORD).await?;
+    }
+    Ok(())
 }
 
 fn field(request: &Request, name: &str) -> String {
