@@ -28,6 +28,8 @@ const SLOW_ANSWERS: u32 = 2;
 const MAX_RENEWALS: usize = 4096;
 /// A broker keeps a stale answer for this time before it asks again.
 const STALE_ANSWER_LASTS: Duration = Duration::from_secs(5);
+/// A source hangs if it has had lookups for this time, and has answered none.
+const HANGS_AFTER: Duration = Duration::from_secs(2);
 
 /// An answer counts as one entry of the cache for each of these sizes that it begins.
 const ENTRY_BYTES: usize = 2048;
@@ -69,6 +71,8 @@ struct SharedSource<L: Lookup> {
 #[derive(Default)]
 struct SourceState {
     running: HashMap<AnswerKey, RunningLookup>,
+    /// Since then the source has had lookups, and none has ended except by its timeout.
+    silent_since: Option<Instant>,
     /// The clients for which a broker has waited in vain since the backend last answered.
     late_clients: Vec<Option<u64>>,
     fault: Option<RowFault>,
@@ -162,7 +166,7 @@ impl<L: Lookup<Output = SourceAnswer>> RuleProvider<L> {
         Ok(SourceReply::ForClient { answer, valid_for })
     }
 
-    async fn answer(&self, request: SourceRequest) -> LookupEnd {
+    async fn answer(&self, mut request: SourceRequest) -> LookupEnd {
         if request.patience.broker_wait.is_some() {
             self.source.state.lock().broker_wait = request.patience.broker_wait;
         }
@@ -174,8 +178,15 @@ impl<L: Lookup<Output = SourceAnswer>> RuleProvider<L> {
         let time_left = cached.time_left();
         let ttl = cache.ttl().unwrap_or_default();
         if time_left.is_zero() {
+            if !self.keeps_stale_answers {
+                return self.wait_for_lookup(key, request).await;
+            }
+            let hangs_at = self.source.state.lock().hangs_at();
+            request.patience.deadline = request.patience.deadline.min(hangs_at.into_std());
             return match self.wait_for_lookup(key, request).await {
-                Err(error) if self.keeps_stale_answers && is_outage(&error) => {
+                Err(error)
+                    if is_outage(&error) || error.reason == Reason::BackendTimeout && Instant::now() >= hangs_at =>
+                {
                     self.note_outage(error);
                     Ok(cached.lasting(STALE_ANSWER_LASTS.min(ttl)))
                 }
@@ -232,11 +243,14 @@ impl<L: Lookup<Output = SourceAnswer>> RuleProvider<L> {
             Reason::BackendTimeout,
             "no answer within the time that the caller waits",
         );
+        if Instant::now() >= source.state.lock().hangs_at() {
+            return Err(error.about(FailureScope::Backend));
+        }
         Err(error.about(FailureScope::Login))
     }
 }
 
-/// Whether the backend itself has failed. A slow answer, a full queue and an unreadable row do not revive an old answer.
+/// Whether the backend itself has failed. A short wait, a full queue and an unreadable row do not revive an old answer.
 fn is_outage(error: &ProviderError) -> bool {
     error.scope == FailureScope::Backend && error.reason != Reason::Overloaded
 }
@@ -270,6 +284,9 @@ impl<L: Lookup<Output = SourceAnswer>> SharedSource<L> {
             end: receiver.clone(),
             awaited: Arc::clone(&awaited),
         };
+        if state.is_idle() {
+            state.silent_since = Some(Instant::now());
+        }
         state.running.insert(key.clone(), running);
         drop(state);
 
@@ -298,6 +315,9 @@ impl<L: Lookup<Output = SourceAnswer>> SharedSource<L> {
 
         let mut state = self.state.lock();
         state.running.remove(key);
+        if !matches!(&end, Err(error) if error.reason == Reason::BackendTimeout) {
+            state.silent_since = Some(Instant::now());
+        }
         match &end {
             Ok(_) => {
                 state.late_clients.clear();
@@ -330,6 +350,20 @@ impl<L: Lookup<Output = SourceAnswer>> SharedSource<L> {
 }
 
 impl SourceState {
+    /// A short break between the lookups of an outage does not count, or callers would wait again after each.
+    fn is_idle(&self) -> bool {
+        let is_recent = |outage: &BridgedOutage| outage.last_failed_at.elapsed() < HANGS_AFTER;
+        self.running.is_empty() && !self.outage.as_ref().is_some_and(is_recent)
+    }
+
+    /// When the source hangs, unless it answers before.
+    fn hangs_at(&self) -> Instant {
+        match self.silent_since {
+            Some(since) if !self.is_idle() => since + HANGS_AFTER,
+            _ => Instant::now() + HANGS_AFTER,
+        }
+    }
+
     fn note_answer_time(&mut self, took: Duration) {
         let earlier = self.slow_answers.take().map_or(0, |slow| slow.count);
         if let Some(broker_wait) = self.broker_wait
