@@ -37,11 +37,7 @@ impl PendingCheck {
     pub(super) fn complete(mut self, is_correct: bool) {
         *self.result = Some(is_correct);
         if is_correct {
-            // The lifetime varies from 90 to 110 %, so that the entries of a fleet do not expire together.
-            let [random, ..] = self.tag;
-            let ttl = self.cache.ttl.mul_f64(0.9 + 0.2 * f64::from(random) / 255.0);
-            let now = self.cache.clock.now();
-            self.cache.verified.insert(self.tag, (), now.plus(ttl), now);
+            self.cache.add_verified(self.tag);
         }
     }
 }
@@ -88,6 +84,23 @@ impl CredentialCache {
         let keys = self.keys_if_enabled();
         let tag = keys.and_then(|keys| tag(&keys.cache, &[stored.as_bytes(), password]));
         tag.is_some_and(|tag| self.verified.get(&tag, self.clock.now()).is_some())
+    }
+
+    fn add_verified(&self, tag: CacheTag) {
+        // The lifetime varies from 90 to 110 %, so that the entries of a fleet do not expire together.
+        let [random, ..] = tag;
+        let ttl = self.ttl.mul_f64(0.9 + 0.2 * f64::from(random) / 255.0);
+        let now = self.clock.now();
+        self.verified.insert(tag, (), now.plus(ttl), now);
+    }
+
+    /// Adds a hash that this node has just computed from the password of a built-in user.
+    pub fn add_new_hash(&self, stored: &str, password: &[u8]) {
+        let keys = self.keys_if_enabled();
+        if let Some(tag) = keys.and_then(|keys| tag(&keys.cache, &[stored.as_bytes(), password])) {
+            self.add_verified(tag);
+            self.save(stored, password);
+        }
     }
 
     /// Marks the verified password of a built-in user for saving. It keeps its expiry, also if another node has verified it.

@@ -94,9 +94,13 @@ pub(super) fn start(
     set.spawn(supervise("control-socket", state, |(folder, admin)| {
         control::serve(folder, admin)
     }));
-    let state = (Arc::new(Mutex::new(rehash)), admin.clone());
-    set.spawn(supervise("rehash", state, |(worker, admin)| async move {
-        worker.lock().await.run(admin).await
+    let state = (
+        Arc::new(Mutex::new(rehash)),
+        admin.clone(),
+        Arc::clone(&login.caches.passwords),
+    );
+    set.spawn(supervise("rehash", state, |(worker, admin, passwords)| async move {
+        worker.lock().await.run(admin, &passwords).await
     }));
     let state = (
         admin.clone(),

@@ -129,6 +129,26 @@ async fn saved_passwords_of_built_in_users_outlast_a_restart_until_the_operator_
     cluster.passed()
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_password_whose_hash_was_just_replaced_is_saved_too() -> Result<()> {
+    let mut cluster = Options::new(node_binary!(), 1)
+        .set("hash", "cache_saved", true)
+        .start()
+        .await?;
+    let client = cluster.client(1).await?;
+    let created = create_user(&client, "ada", "lovelace").await?;
+    set_algorithm(&client, json!({"name": "argon2id"})).await?;
+    assert!(log_in(&cluster, 1, "ada", "lovelace").await?.0);
+    cluster_tests::wait_for("the new hash", async || {
+        let user = cluster_tests::calls::get_user(&client, "ada").await?;
+        Ok((user.revision > created.revision).then_some(()))
+    })
+    .await?;
+    restart(&mut cluster).await?;
+    assert_eq!(log_in(&cluster, 1, "ada", "lovelace").await?, (true, 0));
+    cluster.passed()
+}
+
 async fn only_a_denial_costs_a_dummy_hash(cluster: &Cluster) -> Result<()> {
     let client = cluster.client(1).await?;
     let slow = json!({"password_hash_algorithm": {"name": "bcrypt", "salt_rounds": 4}});

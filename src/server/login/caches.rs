@@ -34,7 +34,7 @@ pub struct LoginCaches {
     pub(super) saved: SavedLogins,
     pub(crate) last_logins: LastLogins,
     pub(super) readmission_windows: Windows,
-    pub(super) passwords: Arc<CredentialCache>,
+    pub passwords: Arc<CredentialCache>,
     /// Identifies this process.
     pub(super) run: Origin,
     is_filled: AtomicBool,

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use portcullis_backends::CredentialCache;
 use portcullis_hash::{HashError, Lane, StoredHash};
 use portcullis_model::auth::{PasswordRecord, Rehasher, Secret, UserDirectory as _, UserKey};
 use portcullis_store::{PasswordUpgrade, WriteOptions, command};
@@ -127,7 +128,7 @@ impl RehashState {
 
 impl RehashWorker {
     /// Runs until the queue is dropped.
-    pub async fn run(&mut self, admin: Admin) {
+    pub async fn run(&mut self, admin: Admin, passwords: &CredentialCache) {
         // After a panic, the user of the interrupted request would never be queued again.
         self.state.pending.lock().clear();
         let Some(pace) = Duration::from_secs(1).checked_div(self.per_second) else {
@@ -136,14 +137,19 @@ impl RehashWorker {
         let mut ticks = interval(pace);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while let Some(request) = self.requests.recv().await {
-            let result = rehash(&admin, &request, &mut ticks).await;
+            let result = rehash(&admin, passwords, &request, &mut ticks).await;
             self.state.finish(&request.user, result);
         }
     }
 }
 
 /// Replaces the hash if it is weaker than the authenticator's algorithm, which may have changed since the login.
-async fn rehash(admin: &Admin, request: &RehashRequest, ticks: &mut Interval) -> RehashResult {
+async fn rehash(
+    admin: &Admin,
+    passwords: &CredentialCache,
+    request: &RehashRequest,
+    ticks: &mut Interval,
+) -> RehashResult {
     let UserKey {
         chain,
         authenticator,
@@ -177,6 +183,7 @@ async fn rehash(admin: &Admin, request: &RehashRequest, ticks: &mut Interval) ->
             };
         }
     };
+    passwords.add_new_hash(password.expose(), request.password.expose());
     let command = command::UpgradePasswords {
         owner: request.user.owner(),
         upgrades: vec![PasswordUpgrade {
