@@ -387,6 +387,10 @@ impl Provider for Instance {
     }
 
     fn passes_on_alike(&self, reason: Reason) -> bool {
+        let depends_on_key = matches!(reason, Reason::TokenBadSignature | Reason::TokenUnknownKey);
+        if depends_on_key && self.secrets.lock().is_in_use {
+            return false;
+        }
         self.provider().is_some_and(|provider| provider.passes_on_alike(reason))
     }
 

@@ -181,7 +181,7 @@ impl Provider for JwtAuthenticator {
     }
 
     fn passes_on_alike(&self, reason: Reason) -> bool {
-        reason == Reason::TokenMalformed
+        reason == Reason::TokenMalformed || matches!(self.keys, KeySource::Settings(_))
     }
 
     fn health(&self) -> Health {

@@ -385,6 +385,7 @@ fn chains_of(running: &[RunningAuthenticator]) -> HashMap<String, Arc<Chain>> {
             };
             chain.sources.push(Arc::new(SourceLink {
                 id: record.key.id.clone(),
+                revision: record.revision,
                 place,
                 uses_sent_username: uses_sent_username(record),
                 reads: AuthenticatorTexts::of(record).connection_values(),
@@ -403,6 +404,7 @@ fn chains_of(running: &[RunningAuthenticator]) -> HashMap<String, Arc<Chain>> {
 pub(super) fn link(record: &AuthenticatorRecord, provider: Arc<dyn Provider>, metrics: Arc<LoginMetrics>) -> Link {
     Link {
         id: record.key.id.clone(),
+        revision: record.revision,
         enabled: record.enabled,
         needs_password: catalog::needs_password(record),
         users: catalog::user_source(record),

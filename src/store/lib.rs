@@ -59,7 +59,7 @@ pub use self::bans::BannedNames;
 pub use self::changed_values::ChangedValue;
 pub use self::cipher::{ClusterKeys, OpenKeys, WrappedKeys};
 pub use self::command::{
-    AuthenticatorChange, Command, ImportCounts, OnConflict, PasswordUpgrade, Position, SettingsChange,
+    AuthenticatorChange, Command, ImportCounts, OnConflict, PasswordUpgrade, Position, SettingsChange, password_digest,
 };
 pub use self::entry::{CommittedEntry, Envelope, Origin, Payload, WriteOptions};
 pub use self::error::StoreError;

@@ -27,6 +27,8 @@ use super::{AnonymousRights, NameProof, SourceLink, SourceStep};
 pub struct Link {
     /// The authenticator's id.
     pub id: String,
+    /// The revision of the authenticator's last change.
+    pub revision: u64,
     /// Whether the authenticator is asked.
     pub enabled: bool,
     /// Whether the authenticator checks passwords. Then it is skipped without a password, and in MQTT 5 enhanced authentication.

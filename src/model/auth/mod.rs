@@ -110,7 +110,7 @@ pub use self::standing::{GuessRefusal, GuessStanding};
 pub use self::status::{AuthenticatorReport, BackendUsage, CacheUsage, Health, ProviderStatus, TrustedAuthority};
 pub use self::testing::TestClock;
 pub use self::topic::{covers, overlaps};
-pub use self::topic_list::topic_list;
+pub use self::topic_list::{subscription_list, topic_list};
 pub use self::trace::{LoginTrace, Phase, PhaseTimer, StepTimes};
 pub use self::user::{Rehasher, UserDirectory, UserKey};
 pub use self::user_fields::{NewUser, UserChange, UserRecord};

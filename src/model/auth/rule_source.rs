@@ -29,6 +29,8 @@ pub enum SourcePlace {
 /// An enabled rule source of a chain.
 pub struct SourceLink {
     pub id: String,
+    /// The revision of the source's last change.
+    pub revision: u64,
     pub place: SourcePlace,
     /// The source gets the user name that the client has sent, also if its login has not proved that name.
     pub uses_sent_username: bool,

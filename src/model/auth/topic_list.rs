@@ -5,6 +5,9 @@
 //! every topic. The first line that matches decides.
 //!
 //! If the node is not sure who a client is, the list has a section for each possibility, and all must allow. An empty line ends a section.
+//!
+//! The list of subscriptions has the same form. Its bits 0 to 2 stand for the QoS of a subscription, and bit 3 says that the filter is
+//! compared as text. It keeps the bit of deliveries, which decides whether a part of a subscription can be allowed.
 
 use super::permissions::ClientRules;
 use super::rule::{Access, AclRule, Action, ClientNames};
@@ -14,6 +17,30 @@ const MAX_LIST_BYTES: usize = 64 << 10;
 const DELIVERY: u8 = 1 << 6;
 const PUBLICATIONS: u8 = DELIVERY - 1;
 const EVERY_MESSAGE: u8 = PUBLICATIONS | DELIVERY;
+const AS_TEXT: u8 = 1 << 3;
+const EVERY_SUBSCRIPTION: u8 = (AS_TEXT - 1) | DELIVERY;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ListKind {
+    Messages,
+    Subscriptions,
+}
+
+impl ListKind {
+    const fn all_bits(self) -> u8 {
+        match self {
+            Self::Messages => EVERY_MESSAGE,
+            Self::Subscriptions => EVERY_SUBSCRIPTION,
+        }
+    }
+
+    fn bits_of(self, rule: &AclRule) -> u8 {
+        match self {
+            Self::Messages => messages_of(rule),
+            Self::Subscriptions => subscriptions_of(rule),
+        }
+    }
+}
 
 #[derive(Clone, Copy)]
 enum ListVerdict {
@@ -38,17 +65,26 @@ impl ListVerdict {
 
 /// Writes the list that allows a message if [`ClientRules::decide`] allows it for each of the clients.
 pub fn topic_list(clients: &[ClientRules], names: ClientNames<'_>) -> String {
+    write_list(ListKind::Messages, clients, names)
+}
+
+/// Writes the list that decides about subscriptions like [`ClientRules::decide`] and [`ClientRules::allows_part_of`].
+pub fn subscription_list(clients: &[ClientRules], names: ClientNames<'_>) -> String {
+    write_list(ListKind::Subscriptions, clients, names)
+}
+
+fn write_list(kind: ListKind, clients: &[ClientRules], names: ClientNames<'_>) -> String {
     let mut list = String::new();
     for rules in clients {
-        let otherwise = add_rules(&mut list, rules, names);
-        add_line(&mut list, otherwise, EVERY_MESSAGE, "");
+        let otherwise = add_rules(&mut list, kind, rules, names);
+        add_line(&mut list, otherwise, kind.all_bits(), "");
         list.push('\n');
     }
     list
 }
 
 /// Returns the verdict for the messages that no added line matches.
-fn add_rules(list: &mut String, rules: &ClientRules, names: ClientNames<'_>) -> ListVerdict {
+fn add_rules(list: &mut String, kind: ListKind, rules: &ClientRules, names: ClientNames<'_>) -> ListVerdict {
     if rules.blocked.is_some() {
         return ListVerdict::Deny;
     }
@@ -56,20 +92,23 @@ fn add_rules(list: &mut String, rules: &ClientRules, names: ClientNames<'_>) -> 
         return ListVerdict::Allow;
     }
     for (rule, values) in rules.in_order(names) {
+        let messages = kind.bits_of(rule);
+        if messages == 0 {
+            continue;
+        }
         if rule.is_wide_denial() {
-            add_line(list, ListVerdict::Deny, messages_of(rule), "");
+            add_line(list, ListVerdict::Deny, messages, "");
             continue;
         }
         let Some(filter) = rule.filter(values) else {
             continue;
         };
-        let messages = messages_of(rule);
-        // No message has an empty topic.
-        if messages == 0 || filter.is_empty() {
+        // No message has an empty topic, but a wildcard of a subscription matches it.
+        if filter.is_empty() && kind == ListKind::Messages {
             continue;
         }
         // A client's name must not begin a line of its own, or end the text.
-        if filter.contains(['\n', '\0']) || list.len() + filter.len() > MAX_LIST_BYTES {
+        if filter.is_empty() || filter.contains(['\n', '\0']) || list.len() + filter.len() > MAX_LIST_BYTES {
             return ListVerdict::AskNode;
         }
         add_line(list, ListVerdict::of(rule.allows()), messages, &filter);
@@ -108,4 +147,25 @@ fn messages_of(rule: &AclRule) -> u8 {
         messages |= DELIVERY;
     }
     messages
+}
+
+/// The bits of the subscriptions that a rule can match.
+fn subscriptions_of(rule: &AclRule) -> u8 {
+    let mut bits = 0;
+    for qos in 0..=2 {
+        let subscription = Access {
+            qos: Some(qos),
+            ..Access::new(Action::Subscribe, "")
+        };
+        if rule.applies_to(&subscription) {
+            bits |= 1 << qos;
+        }
+    }
+    if rule.applies_to(&Access::new(Action::Receive, "")) {
+        bits |= DELIVERY;
+    }
+    if bits != 0 && rule.compares_text(Action::Subscribe) {
+        bits |= AS_TEXT;
+    }
+    bits
 }

@@ -104,8 +104,9 @@ async fn authorize(call: &mut AdapterCall<'_>, query: PluginQuery, request: Requ
         let mut client = connected_client(call, &fields)?;
         // The decision has got the answers that it needs, and the broker should not wait for others.
         client.patience = Some(Patience::of(Waiter::Broker, Duration::ZERO));
+        let note = readmissions::note_in(&fields)?;
         // The decision holds without a lease, so errors are dropped.
-        let issued = call.login.lease(client, lease_expiry).await.ok().flatten();
+        let issued = call.login.lease(client, lease_expiry, note).await.ok().flatten();
         response.lease = issued.map(|issued| LeaseFields::new(issued, query));
     }
     Ok(json_response(&response))

@@ -103,7 +103,7 @@ impl LimitedChain<'_> {
 
     /// A ban of the sent names, also in the namespaces that they claim. A banned client must not get a password checked.
     /// A ban that spares tenants usually waits for the login, which shows who the client is.
-    fn ban_before_login(&self, credentials: &Credentials) -> Option<Ban> {
+    pub(super) fn ban_before_login(&self, credentials: &Credentials) -> Option<Ban> {
         let sent = sent_names(credentials);
         let ban = self.ban_of_names(sent, credentials)?;
         if !ban.spares_tenants || self.is_password_of_own_user(credentials) {

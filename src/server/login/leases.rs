@@ -7,12 +7,16 @@ use portcullis_cluster::ReadRequirement;
 use portcullis_model::auth::{Access, ClientIdentity, ClientRules, Reason, SourcePurpose, Timestamp};
 
 use super::authorize::BrokerChecks;
+use super::readmissions::Readmission;
 use super::request::LoginRequest;
 use super::service::{LoginError, LoginService};
-use crate::permissions::{Basis, ExpiryCheck, Lease, MissingSource};
+use crate::permissions::{Basis, ExpiryCheck, Lease, MissingSource, PastLogin};
 
 /// A node that is behind a broker gets this time to catch up. Then the broker asks another one.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(100);
+/// A user loses its shared subscriptions this long before it expires, so that no message of the group meets the expiry.
+/// `deploy/mosquitto/renewals.c` asks within that time.
+const SHARES_END_EARLIER: Duration = Duration::from_secs(3);
 
 /// A lease, and the state that it comes from.
 pub(crate) struct IssuedLease {
@@ -25,6 +29,9 @@ pub(crate) struct IssuedLease {
     pub(crate) is_guess: bool,
     /// The topics of those accesses of the request that are denied for certain.
     pub(crate) lost_topics: Vec<String>,
+    /// An operator has ended the login, and only the next one can show whether the client has a valid credential.
+    pub(crate) can_be_locked_out: bool,
+    pub(crate) readmission: Option<Readmission>,
 }
 
 /// A login that a broker has given up, and that still holds.
@@ -103,12 +110,14 @@ impl LoginService {
     }
 
     /// Issues the lease of a client that is given like an authorization. It counts and logs nothing.
+    /// `note` is that of the readmission to renew, or empty.
     ///
     /// Returns `None` if the broker must ask about the client's next message.
     pub(crate) async fn lease(
         &self,
         mut request: LoginRequest,
         expiry: ExpiryCheck,
+        note: &str,
     ) -> Result<Option<IssuedLease>, LoginError> {
         let Some(epoch) = self.lease_epoch() else {
             return Ok(None);
@@ -121,7 +130,21 @@ impl LoginService {
             }
         };
         let decider = self.decider();
-        let mut client = decider.permissions(&request, &chain, expiry);
+        // A lease with a readmission also serves the next connection, so it has every expiry.
+        let first_check = if note.is_empty() { expiry } else { ExpiryCheck::Exact };
+        let mut client = decider.permissions(&request, &chain, first_check);
+        let mut readmission = None;
+        if !note.is_empty() {
+            readmission = self.renew_readmission(note, &client, &chain, &request.credentials);
+        }
+        if readmission.is_none() && first_check != expiry {
+            client = decider.permissions(&request, &chain, expiry);
+        }
+        // A session outlasts a restore, and its ticket does not.
+        if expiry == ExpiryCheck::Stored && client.basis == Basis::Ticket && client.has_unknown_login() {
+            request.login = PastLogin::parse("");
+            client = decider.permissions(&request, &chain, expiry);
+        }
         // The client has logged in at a node that is ahead.
         if client.login_revision > freshness.revision {
             return Ok(None);
@@ -131,15 +154,19 @@ impl LoginService {
         }
         let is_guess = expiry == ExpiryCheck::Stored && client.is_guess(&chain);
         let is_certain = !(is_guess || client.must_log_in() && client.cut_off().is_some());
+        let view = decider.view(&request.credentials);
         let is_lost = |access: &&Access| {
             let permission = client.decide(access, request.credentials.names(), false);
-            is_certain && permission.denial.is_some() && permission.failure().is_none()
+            let is_denied = permission.denial.is_some() && permission.failure().is_none();
+            is_certain && (is_denied || client.has_expired_user_at(view.now.plus(SHARES_END_EARLIER), view))
         };
         let lost = request.accesses.iter().filter(is_lost);
         Ok(Some(IssuedLease {
             is_guess,
             lost_topics: lost.map(|access| access.topic.clone()).collect(),
-            lease: client.lease(&chain, decider.view(&request.credentials)),
+            can_be_locked_out: client.must_log_in() && !client.has_unknown_login(),
+            readmission,
+            lease: client.lease(&chain, view),
             revision: freshness.revision,
             epoch,
         }))

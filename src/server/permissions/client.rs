@@ -264,6 +264,14 @@ impl Client {
         self.kept.facts()?.ends_at
     }
 
+    /// Whether a token or a backend has given the client something that the rules depend on.
+    pub(super) fn has_own_rights(&self) -> bool {
+        let Source::Backend(rights) = &self.source else {
+            return false;
+        };
+        !rights.acl.is_empty() || !rights.attributes.is_empty() || self.rule_name.is_some()
+    }
+
     /// Whether the client has logged in without any credential.
     pub(super) fn is_anonymous(&self) -> bool {
         matches!(&self.source, Source::Backend(rights) if rights.proof.name == NameProof::Anonymous)

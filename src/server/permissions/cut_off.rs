@@ -73,8 +73,7 @@ fn backend_reason(client: &Client, rights: &BackendRights, view: StoreView<'_>) 
     }
     // This concerns a token with `disconnect_after_expire = false`, whose login has no end. Without its own rights the client would
     // have the rules of the chain, which can allow more.
-    let has_own_rights = !rights.acl.is_empty() || !rights.attributes.is_empty() || client.rule_name.is_some();
-    (has_own_rights && rights.has_expired(view.now)).then_some(Reason::TokenExpired)
+    (client.has_own_rights() && rights.has_expired(view.now)).then_some(Reason::TokenExpired)
 }
 
 /// Whether a certificate that has logged in without a user has one now. Only a new login can find out what that user allows it.

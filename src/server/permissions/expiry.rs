@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use portcullis_model::auth::{Timestamp, UserRecord};
+use portcullis_model::auth::{Reason, Timestamp, UserRecord};
 
 use super::client::{Client, LoginTime, Source, StoreView};
 use super::cut_off::{cut_off, is_in_deleted_namespace};
@@ -53,7 +53,8 @@ fn remove_end_of_login(client: &mut Client) {
 /// The next time at which the rights of the client change by themselves.
 pub(super) fn next(client: &Client, user: Option<&UserRecord>, now: Timestamp) -> Option<Timestamp> {
     let of_rights = match &client.source {
-        Source::Backend(rights) => rights.expires_at,
+        Source::Backend(rights) if rights.is_superuser || client.has_own_rights() => rights.expires_at,
+        Source::Backend(_) => None,
         Source::User { .. } | Source::NoLogin => user.and_then(|user| user.expires_at),
     };
     of_rights
@@ -94,4 +95,16 @@ pub(super) fn has_only_lost_login(client: &Client, user: Option<&UserRecord>, vi
     client.login = LoginTime::Unknown;
     remove_end_of_login(&mut client);
     cut_off(&client, user, view).is_none()
+}
+
+/// Whether a client is cut off because its authenticator is deleted or disabled, and another one could admit it.
+pub(super) fn can_have_moved(client: &Client, reason: Reason, question: Question<'_>) -> bool {
+    if !matches!(reason, Reason::Disabled | Reason::UnknownUser) || is_in_deleted_namespace(client, question.view) {
+        return false;
+    }
+    let state = question
+        .view
+        .store
+        .authenticator_state(&client.chain, &client.authenticator);
+    !state.is_some_and(|state| state.is_enabled) && question.chain.has_enabled_link()
 }

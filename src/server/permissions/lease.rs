@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use portcullis_model::auth::{Chain, ClientRules, FailureScope, Reason, topic_list};
+use portcullis_model::auth::encoding::encode_frame;
+use portcullis_model::auth::{Chain, ClientRules, FailureScope, Reason, Timestamp, subscription_list, topic_list};
 use portcullis_store::name_bucket;
 
 use super::client::StoreView;
 use super::least::{Basis, ClientPermissions};
-use super::names::AllNames;
+use super::names::{AllNames, ban_of};
 use super::released;
+use super::table::digest;
 
 /// A question extends what the nodes remember of a long ticket, so the broker must ask now and then.
 const RENEWABLE_WITH_TICKET: Duration = Duration::from_secs(3600);
@@ -20,6 +22,10 @@ const RENEWABLE_AFTER_FAILURE: Duration = Duration::from_secs(4);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Lease {
     pub(crate) list: String,
+    pub(crate) subscriptions: String,
+    /// Stands for all that the lists depend on, except the answers of sources. It tells a broker whether a change concerns a list
+    /// that cannot be fetched now. A client without sources has none.
+    pub(crate) rules_digest: Option<u128>,
     /// The list must be fetched again if the store reports a change of all rights, or of one of these buckets.
     pub(crate) buckets: Vec<u16>,
     /// For this time, the absence of such a change proves that the list is right.
@@ -65,12 +71,15 @@ impl ClientPermissions {
         let sources_end = self.rules.iter().filter_map(ClientRules::sources_valid_for).min();
         let missing_source = self.missing_source();
         let has_failure = missing_source.is_some();
-        let mut renewable_for = self.renewable_for(view).min(sources_end.unwrap_or(Duration::MAX));
+        let limits = [sources_end, self.time_until_unbanned(view)].into_iter().flatten();
+        let mut renewable_for = limits.fold(self.renewable_for(view), Duration::min);
         if has_failure {
             renewable_for = renewable_for.min(RENEWABLE_AFTER_FAILURE);
         }
         Lease {
             list: topic_list(&self.rules, view.sent.names()),
+            subscriptions: subscription_list(&self.rules, view.sent.names()),
+            rules_digest: self.rules_digest(view),
             buckets: self.buckets(chain, view),
             renewable_for,
             expires_in: own_end.into_iter().chain(sources_end).min(),
@@ -95,12 +104,56 @@ impl ClientPermissions {
         self.rules.iter().find_map(MissingSource::of)
     }
 
+    pub(crate) fn has_expired_user_at(&self, time: Timestamp, view: StoreView<'_>) -> bool {
+        let mut ends = self
+            .clients
+            .iter()
+            .filter_map(|client| client.user(view.store)?.expires_at);
+        ends.any(|end| end <= time)
+    }
+
+    fn rules_digest(&self, view: StoreView<'_>) -> Option<u128> {
+        if !self.has_sources() {
+            return None;
+        }
+        let chain = &self.clients.first()?.chain;
+        let mut bytes = Vec::new();
+        for rules in &self.rules {
+            let shared: Vec<_> = rules.shared.iter().flat_map(|(_, acl)| acl).collect();
+            let lists = (&rules.own, shared, &rules.chain.acl, rules.chain.allows_no_match);
+            let values = (
+                &rules.username,
+                &rules.whole_usernames,
+                &rules.namespace,
+                &rules.attributes,
+            );
+            let status = (rules.blocked.is_some(), rules.is_superuser, rules.is_confined);
+            bytes.extend(encode_frame(&(lists, values, status, rules.sources.len())).ok()?);
+            for step in &rules.sources {
+                let link = &step.link;
+                let purged_at = view.store.authenticator_state(chain, &link.id)?.valid_from.revision;
+                bytes.extend(
+                    encode_frame(&(&link.id, link.revision, link.place as u8, purged_at, &step.username)).ok()?,
+                );
+            }
+        }
+        Some(u128::from_le_bytes(digest(&[&bytes])))
+    }
+
+    /// A ban can run out without a change of the store.
+    fn time_until_unbanned(&self, view: StoreView<'_>) -> Option<Duration> {
+        self.cut_off()?;
+        let end = self
+            .clients
+            .iter()
+            .filter_map(|client| ban_of(client, view)?.until)
+            .min()?;
+        Some(Duration::from_millis(end.0.saturating_sub(view.now.0)))
+    }
+
     fn renewable_for(&self, view: StoreView<'_>) -> Duration {
-        // A ban can run out, and a login can arrive from another node, without a change of the store.
-        if matches!(
-            self.cut_off(),
-            Some(Reason::Banned | Reason::LoginForgotten | Reason::TicketInvalid)
-        ) {
+        // A login can arrive from another node without a change of the store.
+        if self.has_unknown_login() {
             return Duration::ZERO;
         }
         match self.basis {

@@ -132,7 +132,8 @@ impl ClientPermissions {
             let has_only_lost_login = standing == Standing::Revoked
                 && candidate.refusal.is_none()
                 && expiry::has_only_lost_login(&client, user.as_ref(), question.view);
-            let must_log_in = has_only_lost_login || is_unknown_login(reason);
+            let must_log_in =
+                has_only_lost_login || is_unknown_login(reason) || expiry::can_have_moved(&client, reason, question);
             self.login_end = self.login_end.max(if must_log_in {
                 LoginEnd::MustLogIn
             } else {
@@ -203,12 +204,17 @@ impl ClientPermissions {
         self.login_end == LoginEnd::MustLogIn
     }
 
+    /// Whether the client is cut off because the nodes cannot read its ticket, or have forgotten its login.
+    pub(crate) fn has_unknown_login(&self) -> bool {
+        self.cut_off().is_some_and(is_unknown_login)
+    }
+
     /// Whether the client's own login can have given it more than the node assumes without it.
     pub(crate) fn is_guess(&self, chain: &Chain) -> bool {
         let gives_rights = |link: &Link| link.users.is_none() && link.anonymous.is_none();
         match self.cut_off() {
             Some(Reason::Banned) => false,
-            Some(reason) if is_unknown_login(reason) => true,
+            Some(reason) if is_unknown_login(reason) || self.must_log_in() => true,
             _ => self.basis == Basis::Names && (self.clients.len() > 1 || chain.links.iter().any(gives_rights)),
         }
     }

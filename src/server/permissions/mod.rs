@@ -82,4 +82,4 @@ pub(crate) use self::queue_owners::{QueueClaim, QueueOwner, ServerNamedQueue, ex
 pub(crate) use self::remembered::operator_digest;
 pub(crate) use self::rules::rules_at_login;
 pub use self::table::DEFAULT_TABLE_BYTES;
-pub(crate) use self::table::LoginTable;
+pub(crate) use self::table::{LoginTable, digest};

@@ -43,6 +43,8 @@ pub struct PastLogin {
     pub requires_ticket: bool,
     /// The broker is the Mosquitto plugin, which keeps the ticket of each login while its client is connected.
     pub keeps_tickets: bool,
+    /// The broker has reported the end of the session, so this question does not keep its login remembered.
+    pub is_dormant: bool,
     /// The revision that the deciding node had applied.
     pub revision: Option<u64>,
     pub at: Option<Timestamp>,

@@ -1,6 +1,6 @@
 //! Keeps the login of a Mosquitto client for as long as its session needs it.
 //!
-//! The plugin has no ticket when it asks about a last will, a queue or a retained message, so those need the remembered login.
+//! The plugin has no ticket when it asks about a last will, a retained message or a restored queue, so those need the remembered login.
 //! It reports the end of a session that leaves none of them, which keeps random client IDs from filling the table. It reports only
 //! the first session of a client, because an earlier one can have retained a message.
 
@@ -15,7 +15,7 @@ use super::remembered::{self, LoginPlace};
 impl LoginMemory {
     /// Takes a question with the ticket of this client as a sign that it is connected.
     pub(super) fn keep_session(&self, client: &Client, question: Question<'_>) {
-        if !question.past.keeps_tickets {
+        if !question.past.keeps_tickets || question.past.is_dormant {
             return;
         }
         let view = question.view;

@@ -64,7 +64,7 @@ struct Slot {
 }
 
 /// The start of the SHA-256 of some values.
-pub(super) fn digest<const N: usize>(parts: &[&[u8]]) -> [u8; N] {
+pub(crate) fn digest<const N: usize>(parts: &[&[u8]]) -> [u8; N] {
     let mut hash = Sha256::new();
     for part in parts {
         hash.update((part.len() as u32).to_le_bytes());

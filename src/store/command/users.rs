@@ -274,7 +274,7 @@ impl Definition for UpgradePasswords {
 }
 
 /// Recognises an encrypted hash when it is imported again.
-pub(super) fn digest(password: &PasswordRecord) -> u64 {
+pub fn digest(password: &PasswordRecord) -> u64 {
     value::hash(&[], password.expose().as_bytes())
 }
 

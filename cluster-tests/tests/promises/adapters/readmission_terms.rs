@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cluster_tests::auth_server::{AuthServer, Reply};
-use cluster_tests::calls::create_authenticator;
+use cluster_tests::calls::{create_authenticator, create_built_in, create_user, create_user_of};
 use cluster_tests::clock::ShiftedClock;
 use cluster_tests::guesses::metric;
 use cluster_tests::token_fixtures::{hs256_authenticator, hs256_token};
@@ -36,6 +36,28 @@ impl AdapterTest {
         let mut response = self.post_as_plugin("login", &login).await?;
         assert_eq!(response["result"], "allow", "{login}");
         Ok(response["readmission"].take())
+    }
+
+    /// Logs in, and returns what the plugin sends for a new lease of that login.
+    async fn lease_request(&self, name: &str, password: &str) -> Result<Value> {
+        let mut request = json!({"username": name, "client_id": "one", "peer_host": "192.0.2.1"});
+        let mut login = json!({"password": password, "wants_lease": true, "wants_readmission": true});
+        cluster_tests::conformance::merge(&mut login, request.clone());
+        let response = self.post_as_plugin("login", &login).await?;
+        request["session"] = response["session"].clone();
+        request["readmission"] = json!(response["readmission"]["note"].as_str().context("no readmission")?);
+        request["is_stored"] = json!(true);
+        Ok(request)
+    }
+
+    /// Returns the new time of the readmission, and puts its new note into the request.
+    async fn renew(&self, request: &mut Value) -> Result<Option<Duration>> {
+        let response = self
+            .post_as_plugin("revocations", &json!({"wants_lease": true, "leases": [request]}))
+            .await?;
+        let terms = &response["leases"][0]["readmission"];
+        request["readmission"] = terms["note"].clone();
+        Ok(terms["for_ms"].as_u64().map(Duration::from_millis))
     }
 
     async fn readmission_time(&self, more: Value) -> Result<Option<Duration>> {
@@ -194,5 +216,86 @@ async fn a_receipt_names_the_brokers_that_can_have_missed_the_end_of_the_setting
     shell.text("settings set --detailed-reasons false --yes").await?;
     let receipt = shell.text("ban add --wait --username two").await?;
     assert!(receipt.contains("A Mosquitto that reaches no node"), "{receipt}");
+    test.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_readmission_is_renewed_only_while_its_login_would_be_allowed() -> Result<()> {
+    const ROTATE: &str = "user rotate NAME --overlap 1h --password-stdin <<< new";
+    let test = AdapterTest::start().await?;
+    let shell = Shell::new(&test.cluster, 1)?;
+    let client = test.cluster.client(1).await?;
+    let cases: [(&[&str], Option<Duration>); _] = [
+        (
+            &[
+                "rules set --group unrelated 'allow all a'",
+                "ban add --address 198.51.100.1",
+            ],
+            Some(WEEK),
+        ),
+        (&["user update NAME --group unrelated --client-id one"], Some(WEEK)),
+        (&["cluster rotate-root-key"], Some(WEEK)),
+        (&["authenticator delete password_based:http --yes"], Some(WEEK)),
+        (&[ROTATE], Some(HOUR)),
+        (
+            &[ROTATE, "user rotate NAME --overlap 1h --keep old --generate"],
+            Some(HOUR),
+        ),
+        (
+            &[ROTATE, "user rotate NAME --overlap 1h --keep current --generate"],
+            None,
+        ),
+        (&[ROTATE, "user update NAME --end-overlap"], None),
+        (&["user update NAME --password-stdin <<< new"], None),
+        (&["user update NAME --client-id two"], None),
+        (&["user disable NAME"], None),
+        (&["ban add --username NAME"], None),
+        (&["user delete NAME --yes", "user create NAME --generate"], None),
+        (&["authenticator update jwt --set on_missing_jwt=deny --yes"], None),
+    ];
+    for (number, (changes, expected)) in cases.into_iter().enumerate() {
+        let name = format!("pump-{number}");
+        create_user(&client, &name, "pw").await?;
+        // One broker follows each change, and the other one sees only their result.
+        let mut follower = test.lease_request(&name, "pw").await?;
+        let mut latecomer = follower.clone();
+        for change in changes {
+            shell.text(&change.replace("NAME", &name)).await?;
+            test.renew(&mut follower).await?;
+        }
+        for request in [&mut follower, &mut latecomer] {
+            let time = test.renew(request).await?;
+            assert!(
+                expected.map(|time| time / 2) <= time && time <= expected,
+                "{changes:?}: {time:?}"
+            );
+        }
+    }
+    test.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_readmission_follows_the_authenticators_before_its_own() -> Result<()> {
+    let test = AdapterTest::start().await?;
+    let shell = Shell::new(&test.cluster, 1)?;
+    let client = test.cluster.client(1).await?;
+    let token = hs256_token(&json!({"sub": "a"}));
+    let mut of_token = test.lease_request("joe", &token).await?;
+    shell
+        .text("authenticator update jwt --set secret=the-secret-of-another-issuer-of-tokens --yes")
+        .await?;
+    assert_eq!(test.renew(&mut of_token).await?, None);
+
+    let mut second = hs256_authenticator();
+    second["id"] = json!("second");
+    create_authenticator(&client, second).await?;
+    create_built_in(&client, json!({"id": "later"})).await?;
+    create_user_of(&client, "", "later", "pump", "pw").await?;
+    for (name, password) in [("joe", token.as_str()), ("pump", "pw")] {
+        let mut request = test.lease_request(name, password).await?;
+        assert_eq!(test.renew(&mut request).await?, Some(WEEK));
+        create_user_of(&client, "", "password_based:built_in_database", name, "another").await?;
+        assert_eq!(test.renew(&mut request).await?, None);
+    }
     test.passed()
 }

@@ -1,4 +1,5 @@
-//! Admits returning devices as the Mosquitto plugin does: by an earlier response, unless a poll reports a change that concerns it.
+//! Admits returning devices as the Mosquitto plugin does: by an earlier response, unless a poll reports a change that concerns it
+//! and does not renew it.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -25,9 +26,7 @@ impl Readmissions {
         let client_id = request["client_id"].as_str().unwrap_or_default().to_owned();
         let earlier = self.0.lock().unwrap().remove(&client_id);
         let response = match earlier {
-            Some(earlier) if earlier.request == request && is_untouched(site, &earlier.response["lease"]).await? => {
-                earlier.response
-            }
+            Some(earlier) if earlier.request == request && earlier.holds(site).await? => earlier.response,
             _ => site.post_json("mosquitto/login", &request).await?,
         };
         if response["readmission"].is_object() {
@@ -45,6 +44,21 @@ impl Readmissions {
         let all = self.0.lock().unwrap();
         let millis = all.get(client_id)?.response["readmission"]["for_ms"].as_u64()?;
         Some(Duration::from_millis(millis))
+    }
+}
+
+impl Readmission {
+    async fn holds(&self, site: &Site) -> Result<bool> {
+        if is_untouched(site, &self.response["lease"]).await? {
+            return Ok(true);
+        }
+        let mut client = self.request.clone();
+        client["password"] = Value::Null;
+        client["session"] = self.response["session"].clone();
+        client["readmission"] = self.response["readmission"]["note"].clone();
+        let poll = json!({"wants_lease": true, "leases": [client]});
+        let response = site.post_json("mosquitto/revocations", &poll).await?;
+        Ok(response["leases"][0]["readmission"].is_object())
     }
 }
 

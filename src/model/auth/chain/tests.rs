@@ -47,6 +47,7 @@ fn provider(result: ProviderResult) -> Arc<FixedProvider> {
 fn returns(id: &str, result: ProviderResult) -> Link {
     Link {
         id: id.to_owned(),
+        revision: 1,
         enabled: true,
         needs_password: true,
         on_failure: OnFailure::Deny,

@@ -1,4 +1,4 @@
-//! The leases in the responses to the plugin. `deploy/mosquitto/leases.c` and `renewals.c` read them.
+//! The leases in the responses to the plugin. `deploy/mosquitto/lease_responses.c` reads them.
 
 use std::time::{Duration, Instant};
 
@@ -8,6 +8,7 @@ use portcullis_store::ChangedRights;
 use serde::Serialize;
 
 use super::query::PluginQuery;
+use super::readmissions::{self, ReadmissionFields};
 use super::{connected_client, take_list, unreadable_names};
 use crate::adapters::call::{AdapterCall, CallResult};
 use crate::adapters::messages::RequestFields;
@@ -25,6 +26,10 @@ const CONCURRENT_LEASES: usize = 16;
 #[derive(Serialize)]
 pub(super) struct LeaseFields {
     list: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    subscriptions: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rules_digest: Option<String>,
     buckets: Vec<u16>,
     revision: u64,
     epoch: String,
@@ -42,6 +47,11 @@ pub(super) struct LeaseFields {
     must_log_in: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     lost_shares: Vec<String>,
+    #[serde(skip_serializing_if = "is_unset")]
+    can_be_locked_out: bool,
+    /// The response to a login has this beside the lease.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) readmission: Option<ReadmissionFields>,
 }
 
 /// The leases that a poll does not renew.
@@ -53,7 +63,8 @@ pub(super) struct LeaseChanges {
 }
 
 impl LeaseFields {
-    pub(super) fn new(issued: IssuedLease, query: PluginQuery) -> Self {
+    pub(super) fn new(mut issued: IssuedLease, query: PluginQuery) -> Self {
+        let readmission = ReadmissionFields::take_from(&mut issued, query);
         let lease = issued.lease;
         let expires_in = if query.bridges_outages {
             lease.rights_end_in
@@ -62,6 +73,8 @@ impl LeaseFields {
         };
         Self {
             list: lease.list,
+            subscriptions: query.renews_readmissions.then_some(lease.subscriptions),
+            rules_digest: lease.rules_digest.map(|digest| format!("{digest:x}")),
             buckets: lease.buckets,
             needs_lookup: lease.needs_lookup,
             revision: issued.revision,
@@ -74,6 +87,8 @@ impl LeaseFields {
             is_guess: issued.is_guess,
             must_log_in: lease.must_log_in,
             lost_shares: issued.lost_topics,
+            can_be_locked_out: issued.can_be_locked_out,
+            readmission,
         }
     }
 }
@@ -108,7 +123,9 @@ pub(super) async fn of_clients(
     let patience = Patience::of(Waiter::Renewal, BATCH_TIME);
     for group in clients.chunks_mut(CONCURRENT_LEASES) {
         for issued in try_join_all(group.iter_mut().map(|sent| of_client(call, sent, patience))).await? {
-            bytes += issued.as_ref().map_or(0, |issued| issued.lease.list.len());
+            bytes += issued
+                .as_ref()
+                .map_or(0, |issued| issued.lease.list.len() + issued.lease.subscriptions.len());
             leases.push(issued.map(|issued| LeaseFields::new(issued, query)));
             if bytes > MAX_BATCH_LIST_BYTES {
                 return Ok(leases);
@@ -138,10 +155,14 @@ async fn of_client(
 
     let mut client = connected_client(call, sent)?;
     client.patience = Some(patience);
+    client.login.is_dormant = sent.parsed("is_dormant")?.unwrap_or_default();
     for share in take_list(sent, "shares")? {
         client.accesses.push(share.access(Action::Subscribe)?);
     }
-    Ok(call.login.lease(client, expiry_check(sent)?).await?)
+    Ok(call
+        .login
+        .lease(client, expiry_check(sent)?, readmissions::note_in(sent)?)
+        .await?)
 }
 
 /// The changes after the revision that the plugin has seen. `revision` is the one that it will see next.

@@ -212,8 +212,13 @@ impl PluginLogin<'_> {
         let login = self.call.login;
         let mut lease = None;
         if leases::is_wanted(&self.fields)? {
+            let note = if admission.is_confirmation {
+                readmissions::note_in(&self.fields)?
+            } else {
+                ""
+            };
             // The login holds without a lease, so errors are dropped.
-            let issued = login.lease(self.connected(&admission)?, ExpiryCheck::Exact).await;
+            let issued = login.lease(self.connected(&admission)?, ExpiryCheck::Exact, note).await;
             lease = issued.ok().flatten();
         }
         if self.query.bridges_outages {
@@ -225,18 +230,22 @@ impl PluginLogin<'_> {
                 return self.hold_back(&admission, &source);
             }
         }
-        let login_revision = admission.session.revision.unwrap_or_default();
-        let readmission = match (admission.readmission.take(), &mut lease) {
-            (Some(readmission), Some(issued)) => ReadmissionFields::with_lease(readmission, login_revision, issued),
-            _ => None,
-        };
+        if let Some(issued) = &mut lease
+            && admission.readmission.is_some()
+        {
+            issued.readmission = admission.readmission.take();
+            // The readmission has not seen the changes during the login.
+            issued.revision = issued.revision.min(admission.session.revision.unwrap_or_default());
+        }
+        let mut lease = lease.map(|issued| LeaseFields::new(issued, self.query));
+        let readmission = lease.as_mut().and_then(|lease| lease.readmission.take());
         Ok(json_response(&AdmissionFields {
             result: "allow",
             auth_data: STANDARD.encode(&admission.auth_data),
             username: admission.proven_username.as_deref(),
             session: admission.session.to_string(),
             expires_in_ms: admission.ends_at.map(|end| end.0.saturating_sub(login.clock.now().0)),
-            lease: lease.map(|issued| LeaseFields::new(issued, self.query)),
+            lease,
             readmission,
             is_confirmation: admission.is_confirmation,
             is_first_session: admission.is_first_session,

@@ -7,6 +7,8 @@ use std::time::Duration;
 pub(super) struct PluginQuery {
     /// The plugin has protocol 2. It keeps its last list when a source is missing, and needs a whole one with each login.
     pub(super) bridges_outages: bool,
+    /// The plugin has protocol 3. Its readmissions are a part of its leases, whose lists also decide about subscriptions.
+    pub(super) renews_readmissions: bool,
     /// The newest revision that a node has reported to the plugin.
     pub(super) seen_revision: u64,
     /// How long the broker waits for the response, if it then goes on without it.
@@ -21,7 +23,10 @@ impl PluginQuery {
             let (name, value) = pair.split_once('=').unwrap_or_default();
             let Ok(number) = value.parse::<u64>() else { continue };
             match name {
-                "protocol" => parsed.bridges_outages = number >= 2,
+                "protocol" => {
+                    parsed.bridges_outages = number >= 2;
+                    parsed.renews_readmissions = number >= 3;
+                }
                 "seen" => parsed.seen_revision = number,
                 "waits_ms" => parsed.wait = Some(Duration::from_millis(number.min(u32::MAX.into()))),
                 _ => {}

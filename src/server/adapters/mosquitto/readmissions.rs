@@ -1,16 +1,20 @@
 //! The readmissions in the requests and responses of the plugin. `deploy/mosquitto/readmissions.c` uses them.
 
+use portcullis_model::auth::is_unset;
 use serde::Serialize;
 use serde_json::Value;
 
+use super::query::PluginQuery;
 use crate::adapters::call::CallResult;
 use crate::adapters::messages::RequestFields;
-use crate::login::{IssuedLease, LoginService, OUTAGE_WINDOW, Readmission};
+use crate::login::{IssuedLease, LoginService, OUTAGE_WINDOW};
 
 #[derive(Serialize)]
 pub(super) struct ReadmissionFields {
     for_ms: u128,
     note: String,
+    #[serde(skip_serializing_if = "is_unset")]
+    prefers_node: bool,
 }
 
 /// For how long after this poll the broker may use its readmissions.
@@ -25,20 +29,34 @@ pub(super) fn is_wanted(fields: &RequestFields) -> CallResult<bool> {
     Ok(fields.parsed("wants_readmission")?.unwrap_or_default())
 }
 
+/// The note of the readmission that the plugin has for a client. It is empty if there is none.
+pub(super) fn note_in(fields: &RequestFields) -> CallResult<&str> {
+    fields.text(&["readmission"])
+}
+
 impl ReadmissionFields {
-    /// Makes the lease follow all changes since the login, and last as long as the readmission. `None` if the lease is not whole.
-    pub(super) fn with_lease(readmission: Readmission, login_revision: u64, issued: &mut IssuedLease) -> Option<Self> {
+    /// Takes the readmission of a lease, and makes the lease last as long.
+    pub(super) fn take_from(issued: &mut IssuedLease, query: PluginQuery) -> Option<Self> {
+        let readmission = issued.readmission.take()?;
         let lease = &mut issued.lease;
-        if lease.missing_source.is_some() || lease.must_log_in || lease.renewable_for.is_zero() {
+        if lease.must_log_in {
             return None;
         }
         if !lease.needs_lookup {
             lease.renewable_for = lease.renewable_for.max(readmission.lasts);
         }
-        issued.revision = issued.revision.min(login_revision);
+        let mut lasts = readmission.lasts;
+        // The plugin of 0.4.0 keeps its own copy of the list with a readmission.
+        if !query.renews_readmissions {
+            if lease.missing_source.is_some() {
+                return None;
+            }
+            lasts = lasts.min(lease.renewable_for);
+        }
         Some(Self {
-            for_ms: readmission.lasts.min(lease.renewable_for).as_millis(),
+            for_ms: lasts.as_millis(),
             note: readmission.note,
+            prefers_node: readmission.prefers_node,
         })
     }
 }

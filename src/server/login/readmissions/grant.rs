@@ -8,12 +8,13 @@ use portcullis_model::auth::{
 };
 
 use super::note::{LoginNote, NotedUser};
+use super::renewal::{LoginGrounds, PasswordMark, digest_of_links};
 use crate::login::log::own_client_id;
 use crate::login::service::LoginService;
 use crate::permissions::Tenant;
 
 /// The nodes keep what a long ticket needs for 30 days, which is longer than this.
-const MAX_READMISSION: Duration = Duration::from_secs(7 * 24 * 3600);
+pub(super) const MAX_READMISSION: Duration = Duration::from_secs(7 * 24 * 3600);
 /// A weak hash is replaced only at a login that a node sees.
 const WITH_WEAK_HASH: Duration = Duration::from_secs(3600);
 
@@ -21,8 +22,10 @@ const WITH_WEAK_HASH: Duration = Duration::from_secs(3600);
 pub(crate) struct Readmission {
     /// The rule sources of the client can shorten this time.
     pub(crate) lasts: Duration,
-    /// The broker sends this text back for each use.
+    /// The broker sends this text back for each use and each renewal.
     pub(crate) note: String,
+    /// The broker should use the readmission only during an outage.
+    pub(crate) prefers_node: bool,
 }
 
 /// A login with the chain that has allowed it.
@@ -67,6 +70,7 @@ impl LoginService {
             authenticator: login.link.id.clone(),
             known_tags: self.known_tags(login),
             user: None,
+            grounds: login.grounds(decision, end),
         };
         if let Some(user) = &identity.user {
             let name = UserName {
@@ -81,10 +85,17 @@ impl LoginService {
                 end = end.min(record.old_password.until);
             }
             note.user = Some(NotedUser::new(user, is_old_password));
+            // A user that has changed during the login can have another password than the one that was checked.
+            if record.revision != user.revision {
+                note.grounds = None;
+            } else if let Some(grounds) = &mut note.grounds {
+                grounds.password = PasswordMark::of(&record, is_old_password)?;
+            }
         }
         let lasts = Duration::from_millis(end.min(login.own_end(now)).0.saturating_sub(now.0));
         Some(Readmission {
             lasts,
+            prefers_node: false,
             note: note.seal(&*self.caches.memory.key(&self.store)?)?,
         })
     }
@@ -110,6 +121,25 @@ impl LoginService {
 }
 
 impl AllowedBy<'_> {
+    /// The authenticator decides alike until `alike_until`.
+    fn grounds(self, decision: &Decision, alike_until: Timestamp) -> Option<LoginGrounds> {
+        let mut without_user = Vec::new();
+        for (position, (link, step)) in self.chain.links.iter().zip(&decision.steps).enumerate() {
+            if link.users.is_some() && step.verdict == StepVerdict::NotFound {
+                without_user.push(position);
+            }
+        }
+        let ends = [self.identity.login_end(), self.identity.acl_expire_at];
+        Some(LoginGrounds {
+            links: digest_of_links(self.chain, &self.link.id)?,
+            without_user,
+            end: ends.into_iter().flatten().fold(alike_until, Timestamp::min),
+            replaced_id: self.identity.client_id_override.clone(),
+            password: PasswordMark::default(),
+            has_weak_hash: self.identity.rehash_revision.is_some(),
+        })
+    }
+
     /// Whether this authenticator would treat the same request in the same way.
     fn repeats_step(self, link: &Link, step: &LoginStep) -> bool {
         match step.verdict {

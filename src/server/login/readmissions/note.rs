@@ -9,6 +9,7 @@ use portcullis_model::auth::encoding::{decode_frame, encode_frame};
 use portcullis_model::auth::{LastLogin, LoginResult, UserMatch, UserName};
 use serde::{Deserialize, Serialize};
 
+use super::renewal::LoginGrounds;
 use crate::login::service::LoginService;
 use crate::permissions::{LoginKey, Purpose};
 
@@ -21,14 +22,17 @@ pub(super) struct LoginNote {
     /// The limits on guesses know the client by these tags.
     pub(super) known_tags: Vec<u64>,
     pub(super) user: Option<NotedUser>,
+    /// These follow the other fields. Release 0.4.0 neither writes nor reads them.
+    #[serde(skip)]
+    pub(super) grounds: Option<LoginGrounds>,
 }
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct NotedUser {
-    namespace: String,
-    user_id: String,
-    revision: u64,
-    is_old_password: bool,
+    pub(super) namespace: String,
+    pub(super) user_id: String,
+    pub(super) revision: u64,
+    pub(super) is_old_password: bool,
 }
 
 impl NotedUser {
@@ -44,13 +48,17 @@ impl NotedUser {
 
 impl LoginNote {
     pub(super) fn seal(&self, key: &LoginKey) -> Option<String> {
-        let sealed = key.seal(Purpose::Readmission, encode_frame(self).ok()?)?;
+        let sealed = key.seal(Purpose::Readmission, encode_frame(&(self, &self.grounds)).ok()?)?;
         Some(URL_SAFE_NO_PAD.encode(sealed))
     }
 
-    fn open(text: &str, key: &LoginKey) -> Option<Self> {
+    pub(super) fn open(text: &str, key: &LoginKey) -> Option<Self> {
         let mut sealed = URL_SAFE_NO_PAD.decode(text).ok()?;
-        let (note, _later_fields) = decode_frame(key.open(Purpose::Readmission, &mut sealed)?).ok()?;
+        let bytes = key.open(Purpose::Readmission, &mut sealed)?;
+        if let Ok(((note, grounds), _later_fields)) = decode_frame::<(Self, _)>(bytes) {
+            return Some(Self { grounds, ..note });
+        }
+        let (note, _) = decode_frame(bytes).ok()?;
         Some(note)
     }
 }
