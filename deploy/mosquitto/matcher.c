@@ -1,12 +1,8 @@
-/* Matches the topic of a message against the filters of a list. All other meaning of rules stays in the node. */
+/* Matches the topic of a message against the filters of a list. */
 
 #include "matcher.h"
 
 #include <string.h>
-
-#define DELIVERY_BIT 6
-/* A line begins with its verdict and two hex digits. */
-#define HEAD_BYTES 3
 
 static bool is_level(const char *filter, char wildcard) {
     return filter[0] == wildcard && (filter[1] == '/' || filter[1] == '\n');
@@ -50,10 +46,6 @@ static bool filter_matches(const char *filter, const char *topic) {
     }
 }
 
-static unsigned hex_digit(char digit) {
-    return (unsigned)(digit <= '9' ? digit - '0' : digit - 'a' + 10);
-}
-
 /* The verdict of the first line of a section that matches. */
 static enum verdict match_section(const char *line, const struct message *message) {
     int bit = message->is_delivery ? DELIVERY_BIT : 2 * message->qos + message->retain;
@@ -62,16 +54,11 @@ static enum verdict match_section(const char *line, const struct message *messag
         if (!end || end - line < HEAD_BYTES) {
             return ASK_NODE;
         }
-        unsigned messages = hex_digit(line[1]) * 16 + hex_digit(line[2]);
-        if (messages & 1u << bit && filter_matches(line + HEAD_BYTES, message->topic)) {
-            break;
+        if (has_bit(line, bit) && filter_matches(line + HEAD_BYTES, message->topic)) {
+            return verdict_of_line(line);
         }
         line = end + 1;
     }
-    if (*line == '+') {
-        return ALLOW;
-    }
-    return *line == '-' ? DENY : ASK_NODE;
 }
 
 /* The first of the two line feeds behind a section, or NULL. `strstr` would take longer than the match itself. */

@@ -8,7 +8,7 @@ use anyhow::Result;
 use fastrand::Rng;
 use portcullis_model::auth::{
     Access, AclRule, Action, ChainRules, ClientNames, ClientRules, Reason, RuleAction, RulePermission, RuleSetKey,
-    RuleSetKind, topic_list,
+    RuleSetKind, subscription_list, topic_list,
 };
 
 use super::setup::ROOT;
@@ -60,7 +60,11 @@ fn ask_matcher(questions: &[Question]) -> Result<String> {
     );
     let mut input = String::new();
     for Question { list, access } in questions {
-        let kind = if access.action == Action::Receive { 'd' } else { 'p' };
+        let kind = match access.action {
+            Action::Publish => 'p',
+            Action::Receive => 'd',
+            Action::Subscribe => 's',
+        };
         let retain = u8::from(access.retain == Some(true));
         input += &format!("{list}\0{kind}{}{retain}{}\0", access.qos.unwrap_or(0), access.topic);
     }
@@ -159,6 +163,57 @@ fn random_rules_names_and_topics_get_the_answers_of_the_node() -> Result<()> {
         assert_eq!(answer, expected[position], "seed {seed}: {:?}", questions[position]);
     }
     assert!(answers.matches('+').count() > 10_000 && answers.matches('-').count() > 10_000);
+    Ok(())
+}
+
+#[test]
+fn random_subscriptions_get_the_answers_of_the_node() -> Result<()> {
+    let seed = fastrand::u64(..);
+    let random = &mut Rng::with_seed(seed);
+    let mut questions = Vec::new();
+    let mut expected = Vec::new();
+    while questions.len() < 50_000 {
+        let clients: Vec<_> = (0..pick(random, &[1, 1, 2])).map(|_| client(random)).collect();
+        let names = ClientNames {
+            username: pick(random, &NAMES),
+            client_id: pick(random, &NAMES),
+        };
+        let list = subscription_list(&clients, names);
+        for _ in 0..20 {
+            let filter =
+                pick(random, &["", "", "", "$share/g/"]).to_owned() + path(random, &FILTER_LEVELS[..10]).as_str();
+            let may_be_partial = random.bool();
+            let access = Access {
+                qos: Some(random.u32(..3)),
+                retain: Some(may_be_partial),
+                ..Access::new(Action::Subscribe, filter)
+            };
+            let allows = |rules: &ClientRules| {
+                rules.decide(&access, names).denial.is_none() || may_be_partial && rules.allows_part_of(&access, names)
+            };
+            if access.check().is_ok() {
+                expected.push(if clients.iter().all(allows) { '+' } else { '-' });
+                questions.push(Question {
+                    list: list.clone(),
+                    access,
+                });
+            }
+        }
+    }
+    let answers = ask_matcher(&questions)?;
+    let mut open = 0;
+    for (position, answer) in answers.chars().enumerate() {
+        if answer != '?' {
+            assert_eq!(answer, expected[position], "seed {seed}: {:?}", questions[position]);
+        } else if !questions[position].list.contains('?') {
+            open += 1;
+        }
+    }
+    assert!(
+        open < 250,
+        "seed {seed}: whole lists leave {open} subscriptions to a node"
+    );
+    assert!(answers.matches('+').count() > 5000 && answers.matches('-').count() > 5000);
     Ok(())
 }
 
