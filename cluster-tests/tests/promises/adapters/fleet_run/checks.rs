@@ -90,6 +90,8 @@ impl History {
             .receipts
             .later_logins
             .retain(|time| !self.deadlines.is_excepted_from_receipts(*time));
+        // These are read first. Otherwise an earlier message that arrives with them would count as lost.
+        let last = deliveries(&self.last_messages, fleet);
         // A sender's messages arrive in their order. So a message was delivered or lost when a later one has arrived.
         let mut next_arrivals = HashMap::new();
         for delivery in deliveries(&self.messages, fleet).iter().rev() {
@@ -111,7 +113,6 @@ impl History {
                 }
             }
         }
-        let last = deliveries(&self.last_messages, fleet);
         let missing = last.iter().filter(|delivery| delivery.arrived_at.is_none());
         findings.absences = missing.map(|delivery| delivery.describe(fleet)).collect();
         findings
