@@ -7,6 +7,8 @@
 
 static struct mosquitto *(*find_connection)(const char *client_id);
 static void (*complete_basic_auth)(const char *client_id, int result);
+static int (*add_session)(void *session);
+static int (*delete_session)(const char *client_id);
 
 /* ISO C has no conversion from the result of `dlsym` to a function, but POSIX promises that both have the same bytes.
  */
@@ -22,6 +24,8 @@ bool inspect_broker(void) {
     }
     look_up(program, "mosquitto_client", &find_connection);
     look_up(program, "mosquitto_complete_basic_auth", &complete_basic_auth);
+    look_up(program, "mosquitto_persist_client_add", &add_session);
+    look_up(program, "mosquitto_persist_client_delete", &delete_session);
     dlclose(program);
     return true;
 }
@@ -38,4 +42,22 @@ bool is_known_by_id(const struct mosquitto *connection, const char *client_id) {
 /* Only for 2.1. */
 void complete_delayed_login(const char *client_id, int result) {
     complete_basic_auth(client_id, result);
+}
+
+/* Creates a session without a listener, and deletes it again. Mosquitto 2.1 reports that end only to the plugins that
+ * serve all listeners. */
+void end_session_without_listener(const char *client_id) {
+    if (!add_session || !delete_session) {
+        return;
+    }
+
+    /* This is longer than `struct mosquitto_client` of 2.1, which begins with the ID. Mosquitto frees the text. */
+    struct {
+        char *client_id;
+        uint64_t rest[32];
+    } session = {.client_id = mosquitto_strdup(client_id)};
+
+    if (!add_session(&session)) {
+        delete_session(client_id);
+    }
 }

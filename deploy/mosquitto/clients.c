@@ -1,4 +1,4 @@
-/* Records which connections have logged in. */
+/* Records which connections have logged in, and which of them must be checked or disconnected. */
 
 #include "sessions.h"
 
@@ -9,11 +9,67 @@ void start_clients(struct plugin *plugin) {
     plugin->clients.next_expiry = NEVER;
 }
 
-bool has_certificate(struct mosquitto *connection) {
-    X509 *certificate = mosquitto_client_certificate(connection);
-    bool is_present = certificate != NULL;
-    X509_free(certificate);
-    return is_present;
+/* Mosquitto 2.0 reports the end of a replaced WebSocket only when it can write to it, which can take minutes. This tree
+ * has the clients of WebSockets by their ID. The plugins of all listeners share it, as their clients share the IDs. */
+static void *websocket_clients;
+
+static int compare_client_ids(const void *one, const void *other) {
+    return strcmp(((const struct client *)one)->id, ((const struct client *)other)->id);
+}
+
+static struct client *websocket_client_with_id_of(const struct client *client) {
+    struct client **found = tfind(client, &websocket_clients, compare_client_ids);
+    return found ? *found : NULL;
+}
+
+bool is_websocket_of_2_0(const struct client *client) {
+    return websocket_client_with_id_of(client) == client;
+}
+
+static void release_client_id(struct client *client) {
+    if (is_websocket_of_2_0(client)) {
+        tdelete(client, &websocket_clients, compare_client_ids);
+    }
+}
+
+/* Records that Mosquitto knows this client by its ID from now on. 2.1 can be asked for that instead. */
+void claim_client_id(struct client *client) {
+    if (is_mosquitto_2_1()) {
+        return;
+    }
+    struct client *earlier = websocket_client_with_id_of(client);
+    if (earlier && earlier != client) {
+        earlier->is_replaced = true;
+        release_client_id(earlier);
+    }
+    if (mosquitto_client_protocol(client->connection) == mp_websockets) {
+        tsearch(client, &websocket_clients, compare_client_ids);
+    }
+}
+
+bool holds_client_id(const struct client *client) {
+    return is_mosquitto_2_1() ? is_known_by_id(client->connection, client->id) : !client->is_replaced;
+}
+
+/* The holder of a stolen device has chosen its will. */
+bool drops_will(enum cause cause) {
+    return cause == REVOKED || cause == LOGIN_ENDED;
+}
+
+/* Mosquitto must not disconnect a client while it asks about a message, so the next tick does. */
+void disconnect_soon(struct plugin *plugin, struct client *client, enum cause cause) {
+    if (!is_listed(&client->among_due)) {
+        list_append(&plugin->disconnects.due, &client->among_due, client);
+        client->due_for = cause;
+    } else if (drops_will(cause)) {
+        client->due_for = cause;
+    }
+}
+
+/* The next poll asks whether this client is revoked. */
+void suspect_client(struct plugin *plugin, struct client *client) {
+    client->is_suspect = true;
+    plugin->clients.has_suspects = true;
 }
 
 static int compare_clients(const void *one, const void *other) {
@@ -65,10 +121,11 @@ void forget_client(struct plugin *plugin, struct mosquitto *connection) {
     list_remove(&client->among_all);
     list_remove(&client->among_due);
     if (plugin->queues.checked_client == client) {
-        end_queue_check(plugin);
+        plugin->queues.checked_client = NULL;
     }
     clear_expiry(client);
     release_client_id(client);
+    note_absent_member(plugin, client);
     leave_first_session(plugin, client, false);
     free_lease(plugin, client->lease);
     free_client(client);
@@ -110,47 +167,15 @@ struct client *new_client(struct plugin *plugin, struct mosquitto *connection, b
 }
 
 /* The expiry must not be early, or the client could reconnect with the same token. */
-static void read_expiry(struct plugin *plugin, struct client *client, const cJSON *response) {
+void read_expiry(struct plugin *plugin, struct client *client, const cJSON *response) {
     const cJSON *time_left = cJSON_GetObjectItem(response, "expires_in_ms");
     clear_expiry(client);
     if (!cJSON_IsNumber(time_left) || !(time_left->valuedouble >= 0 && time_left->valuedouble < 1e15)) {
         return;
     }
-    client->expires_at = time_of_response(response) + (int64_t)time_left->valuedouble;
+    client->expires_at = now_ms() + (int64_t)time_left->valuedouble;
     plugin->clients.next_expiry = least(plugin->clients.next_expiry, client->expires_at);
     list_append(&plugin->clients.expiring, &client->among_expiring, client);
-}
-
-/* Completes a login with the node's response. */
-void admit_client(struct plugin *plugin, struct client *client, const cJSON *response) {
-    bool is_first_login = !client->is_admitted;
-    free(client->pending_address);
-    client->pending_address = NULL;
-    client->is_admitted = true;
-    claim_client_id(client);
-    if (!*text_of(client->names, "username") && *text_of(response, "username")) {
-        cJSON_DeleteItemFromObject(client->names, "username");
-        add_text(client->names, "username", text_of(response, "username"));
-    }
-    add_text(client->names, "session", text_of(response, "session"));
-    /* The polls have shown that no revocation concerns a readmission. */
-    if (!is_readmission(response)) {
-        note_login(plugin, client);
-    } else if (has_flag(response, "prefers_node")) {
-        /* A node that has forgotten the login takes it from the ticket in this check. */
-        suspect_client(plugin, client);
-    }
-    read_expiry(plugin, client, response);
-    if (is_first_login) {
-        begin_session(plugin, client);
-    } else {
-        client->may_have_subscriptions = true;
-    }
-    if (is_first_login && plugin->has_ticks && !is_readmission(response) && has_flag(response, "is_first_session")) {
-        begin_first_session(plugin, client);
-    }
-    begin_lease(plugin, client, response);
-    check_shares_soon(plugin, client->lease);
 }
 
 /* The record of a connection that is admitted, or NULL. */
@@ -159,37 +184,6 @@ struct client *find_connected_client(struct plugin *plugin, struct mosquitto *co
     const char *id = mosquitto_client_id(connection);
     /* A record with another ID is that of an earlier connection in the same memory. */
     return client && !client->pending_address && (!id || !strcmp(id, client->id)) ? client : NULL;
-}
-
-/* The record of a connection that Mosquitto asks about, or NULL if the question can be about a client that has left.
- *
- * With `use_identity_as_username`, or by another plugin, a client is connected without a login, and the plugin first
- * hears of it now. It gets a record too, so that a revocation disconnects it. */
-struct client *find_asking_client(struct plugin *plugin, const struct mosquitto_evt_acl_check *event) {
-    struct mosquitto *connection = event->client;
-    struct client *client = find_connected_client(plugin, connection);
-    if (client) {
-        return client;
-    }
-    forget_client(plugin, connection);
-    bool is_ending = is_disconnecting(plugin, connection) || has_just_left(plugin, connection);
-    if (!mosquitto_client_id(connection) || is_ending || !are_readable(names_of(connection))) {
-        return NULL;
-    }
-    /* Without a certificate, a publication can be a will or a retained message. */
-    bool is_proven = has_certificate(connection);
-    if (!is_proven && (event->access == MOSQ_ACL_WRITE || !mosquitto_client_address(connection))) {
-        return NULL;
-    }
-    client = new_client(plugin, connection, false);
-    if (client) {
-        client->is_unproven = !is_proven;
-        claim_client_id(client);
-        suspect_client(plugin, client);
-        begin_session(plugin, client);
-        follow_queue_check(plugin, event);
-    }
-    return client;
 }
 
 /* Whether a connection has begun a login and not completed it, or is a revoked WebSocket.
@@ -216,41 +210,5 @@ void make_stranger(struct plugin *plugin, struct mosquitto *connection) {
     struct client *client = new_client(plugin, connection, true);
     if (client) {
         client->is_revoked = true;
-    }
-}
-
-/* Empties the client ID of a connection that ends in the middle of its login.
- *
- * Up to 2.0.12, Mosquitto would take the session of that ID out of its table, whoever owns it. Mosquitto clears the ID
- * of a refused login for this reason, but offers a plugin no function for that, and does not tell its version. The text
- * is the connection's own memory, and no table has it as a key yet. */
-static void empty_claimed_id(struct client *client) {
-    char *id = (char *)mosquitto_client_id(client->connection);
-    if (is_mosquitto_2_1() || !client->is_first_exchange || !id || strcmp(id, client->id)) {
-        return;
-    }
-    *id = '\0';
-    *client->id = '\0';
-}
-
-void end_connection(struct plugin *plugin, struct mosquitto *connection, int event_kind) {
-    note_departure(plugin, connection);
-    struct client *client = find_client(plugin, connection);
-    /* A login that has not ended only claims its client ID. */
-    bool only_claims_id = client && client->pending_address && !client->is_revoked;
-    bool keeps_session = !only_claims_id && leave_session(plugin, connection, event_kind);
-    if (client) {
-        leave_first_session(plugin, client, !may_outlast(connection, event_kind));
-    }
-    if (client && client->lease) {
-        hand_over_lease(plugin, client->lease, keeps_session);
-    }
-    /* A delayed login gets this event only with its denial, and then has no will. */
-    bool may_have_will = client && client->pending_address && (client->auth_method || client->is_revoked);
-    if (may_have_will && !client->has_left) {
-        client->has_left = true;
-        empty_claimed_id(client);
-    } else {
-        forget_client(plugin, connection);
     }
 }

@@ -58,8 +58,9 @@ int on_password(struct plugin *plugin, struct mosquitto_evt_basic_auth *event) {
     if (add_certificate(request, event->client) && !event->username) {
         may_delay = false;
     }
-    cJSON *response;
-    int result = log_in(plugin, request, event->client, may_delay, &response);
+    struct login_answer answer;
+    int result = log_in(plugin, request, event->client, may_delay, &answer);
+    cJSON *response = answer.response;
     if (result) {
         return result == ERR_AUTH_DELAYED || has_reason_codes ? result : MOSQ_ERR_UNKNOWN;
     }
@@ -71,7 +72,7 @@ int on_password(struct plugin *plugin, struct mosquitto_evt_basic_auth *event) {
         struct client *client = new_client(plugin, event->client, false);
         if (client) {
             note_password(plugin, client, event->password);
-            admit_client(plugin, client, response);
+            admit_client(plugin, client, &answer);
         } else {
             result = MOSQ_ERR_NOMEM;
         }
@@ -120,8 +121,9 @@ int on_exchange(struct plugin *plugin, struct mosquitto_evt_extended_auth *event
     add_text(request, "auth_method", client->auth_method);
     add_text(request, "auth_data", (const char *)auth_data);
     add_text(request, "exchange", client->exchange);
-    cJSON *response;
-    log_in(plugin, request, event->client, false, &response);
+    struct login_answer answer;
+    log_in(plugin, request, event->client, false, &answer);
+    cJSON *response = answer.response;
     set_auth_data(event, text_of(response, "auth_data"));
     free(client->exchange);
     client->exchange = NULL;
@@ -133,7 +135,7 @@ int on_exchange(struct plugin *plugin, struct mosquitto_evt_extended_auth *event
     } else if (result != MOSQ_ERR_SUCCESS) {
         forget_client(plugin, event->client);
     } else {
-        admit_client(plugin, client, response);
+        admit_client(plugin, client, &answer);
         result = take_proven_name(event->client, response);
     }
     cJSON_Delete(response);

@@ -1,5 +1,5 @@
 /* Finds the answer to a question about a topic. The client's lease decides about messages. A node decides about
- * subscriptions, and where no lease does. */
+ * subscriptions, and where no lease does. If it cannot, the last list counts. */
 
 #include "questions.h"
 
@@ -16,7 +16,7 @@
 struct cached_decision {
     unsigned char request_hash[SHA256_DIGEST_LENGTH];
     uint64_t login;
-    /* The revision of the client's lease. A newer lease can mean other rights. */
+    /* The revision of the client's rules. A newer one can mean other rights. */
     double revision;
     int64_t expires_at;
     enum answer answer;
@@ -41,19 +41,24 @@ bool start_decisions(struct plugin *plugin) {
 
 /* Leases */
 
-/* Mosquitto asks about the sender of a retained message without an address. */
-bool is_own_request(const struct question *question) {
-    return question->event->access != MOSQ_ACL_READ && mosquitto_client_address(question->event->client);
-}
-
 static double revision_of(const struct lease *lease) {
-    return lease ? lease->revision : 0;
+    return lease ? lease->origin.rules_revision : 0;
 }
 
-static enum verdict match_list(const struct question *question) {
+/* The verdict of the list, however old that is. */
+static enum verdict match_list(const struct plugin *plugin, const struct question *question) {
     const struct mosquitto_evt_acl_check *event = question->event;
-    if (event->access == MOSQ_ACL_SUBSCRIBE || (question->lease->must_log_in && is_own_request(question))) {
+    const struct topic_list *list = question->lease ? question->lease->list : NULL;
+    if (!list) {
         return ASK_NODE;
+    }
+    if (event->access == MOSQ_ACL_SUBSCRIBE) {
+        struct subscription subscription = {
+            .filter = event->topic,
+            .qos = event->qos,
+            .may_be_partial = plugin->options.filter_subscriptions,
+        };
+        return match_subscription(list->subscriptions, &subscription);
     }
     struct message message = {
         .topic = event->topic,
@@ -61,15 +66,21 @@ static enum verdict match_list(const struct question *question) {
         .qos = event->qos,
         .retain = event->retain,
     };
-    return match_message(question->lease->list->text, &message);
+    return match_message(list->messages, &message);
 }
 
-enum verdict ask_fresh_list(const struct plugin *plugin, const struct question *question) {
-    return is_list_fresh(plugin, question->lease, question->asked_at) ? match_list(question) : ASK_NODE;
+static struct lease_power power_for(const struct plugin *plugin, const struct question *question) {
+    if (!question->lease) {
+        return (struct lease_power){NOT_AT_ALL, NOT_AT_ALL};
+    }
+    return power_of_lease(&plugin->leases->common, &question->lease->terms, question->use, question->asked_at);
 }
 
-static enum verdict ask_stale_list(const struct plugin *plugin, const struct question *question) {
-    return now_ms() < list_end(plugin, question->lease) ? match_list(question) : ASK_NODE;
+/* The verdict of the lease if it has at least this weight, and otherwise ASK_NODE. */
+enum verdict ask_lease(const struct plugin *plugin, const struct question *question, enum weight least_weight) {
+    struct lease_power power = power_for(plugin, question);
+    enum verdict verdict = power.allows >= least_weight ? match_list(plugin, question) : ASK_NODE;
+    return verdict == DENY && power.denies < least_weight ? ASK_NODE : verdict;
 }
 
 static enum answer answer_of(enum verdict verdict) {
@@ -121,6 +132,7 @@ static char *print_question(struct plugin *plugin, const struct question *questi
     }
     if (wants_lease) {
         cJSON_AddTrueToObject(request, "wants_lease");
+        add_text(request, "readmission", question->lease->readmission.note);
     }
     cJSON_AddNumberToObject(request, "timeout_ms", (double)(plugin->options.timeout_ms * 3 / 4));
     char *body = cJSON_PrintUnformatted(request);
@@ -128,7 +140,7 @@ static char *print_question(struct plugin *plugin, const struct question *questi
     return body;
 }
 
-static enum answer read_answer(const struct question *question, const cJSON *response) {
+static enum answer read_answer(const struct plugin *plugin, const struct question *question, const cJSON *response) {
     int result = result_of(response, MOSQ_ERR_ACL_DENIED);
     if (result == MOSQ_ERR_UNKNOWN) {
         return UNDECIDED_BY_NODES;
@@ -136,12 +148,15 @@ static enum answer read_answer(const struct question *question, const cJSON *res
     if (has_flag(response, "is_undecided")) {
         return UNDECIDED_BY_SOURCE;
     }
+    if (question->client && has_flag(response, "must_log_in")) {
+        return MUST_LEAVE;
+    }
     /* A connection without a record can be ended only in this way. For a will, that is the same as a denial. */
-    if (is_own_request(question) && has_flag(response, question->client ? "must_log_in" : "is_cut_off")) {
+    if (!question->client && is_own_request(question) && has_flag(response, "is_cut_off")) {
         return MUST_LEAVE;
     }
     const cJSON *lease = cJSON_GetObjectItemCaseSensitive(response, "lease");
-    if (is_older_lease(question->lease, lease) && match_list(question) == DENY) {
+    if (is_older_lease(question->lease, lease) && match_list(plugin, question) == DENY) {
         return DENIED;
     }
     /* The next login checks the queue with the client's real rights. */
@@ -155,7 +170,7 @@ static cJSON *ask_within_budget(
     struct plugin *plugin, const struct question *question, const char *body, enum patience patience
 ) {
     /* The answer to a report does not matter, so it never waits for a source. */
-    bool may_wait = patience == WITH_PAUSE && may_wait_for_source(plugin, question->event->access == MOSQ_ACL_READ);
+    bool may_wait = patience != FOR_REPORT && may_wait_for_source(plugin, question->event->access == MOSQ_ACL_READ);
     int64_t started_us = now_us();
     cJSON *response = ask_about_topic(plugin, may_wait ? "authorize" : "authorize?waits_ms=0", body, patience);
     if (response && may_wait) {
@@ -167,8 +182,8 @@ static cJSON *ask_within_budget(
 static enum answer ask_node(
     struct plugin *plugin, const struct question *question, bool wants_lease, enum patience patience
 ) {
-    /* The lease of a connection must not lose its expiry. */
-    bool takes_lease = question->lease && !(question->client && question->is_offline);
+    /* The lease of a login must lose neither its expiry nor its ticket. */
+    bool takes_lease = question->lease && (question->client ? !question->is_offline : !*question->lease->session);
     char *body = print_question(plugin, question, wants_lease && takes_lease);
     cJSON *response = body ? ask_within_budget(plugin, question, body, patience) : NULL;
     cJSON_free(body);
@@ -181,9 +196,9 @@ static enum answer ask_node(
     /* No revocation announces that a user has expired, or that the nodes have forgotten a login. */
     if (question->client && has_flag(response, "is_cut_off")) {
         suspect_client(plugin, question->client);
-        end_readmission(plugin, question->client->id);
+        end_readmission(plugin->leases, question->lease);
     }
-    enum answer answer = read_answer(question, response);
+    enum answer answer = read_answer(plugin, question, response);
     cJSON_Delete(response);
     return answer;
 }
@@ -196,17 +211,22 @@ static enum answer decide_from_memory(
     if (!plugin->options.cache_ms || (failure == UNDECIDED_BY_NODES && !plugin->nodes.last_failure)) {
         return failure;
     }
-    enum verdict stale = ask_stale_list(plugin, question);
+    enum verdict stale = ask_lease(plugin, question, IN_OUTAGE);
     if (stale != ASK_NODE) {
         return answer_of(stale);
     }
-    if (!earlier || now_ms() >= earlier->expires_at + plugin->options.stale_ms) {
+    if (!earlier || question->use == TO_QUEUE || now_ms() >= earlier->expires_at + plugin->options.stale_ms) {
         return failure;
     }
     const struct lease *lease = question->lease;
-    bool is_outdated =
-        lease && (lease->must_log_in || (failure == UNDECIDED_BY_SOURCE && earlier->revision != lease->revision));
+    bool is_outdated = lease
+        && (lease->terms.must_log_in || (failure == UNDECIDED_BY_SOURCE && earlier->revision != revision_of(lease)));
     return is_outdated ? failure : earlier->answer;
+}
+
+/* Whether a tick will disconnect the client in a moment. */
+static bool is_about_to_leave(const struct plugin *plugin, const struct client *client) {
+    return plugin->has_ticks && (is_listed(&client->among_due) || now_ms() >= client->expires_at - EXPIRY_MARGIN_MS);
 }
 
 /* Takes a recent decision about the same question, or asks a node. */
@@ -228,14 +248,20 @@ static enum answer decide_without_list(struct plugin *plugin, const struct quest
     }
 
     /* A rule that has just allowed a subscription must also allow the retained messages that follow it. */
-    bool wants_lease = question->event->access == MOSQ_ACL_SUBSCRIBE || !is_list_fresh(plugin, question->lease, now);
-    decision.answer = ask_node(plugin, question, wants_lease, WITH_PAUSE);
+    bool wants_lease = power_for(plugin, question).denies != AT_ONCE;
+    enum patience patience = ask_lease(plugin, question, IN_OUTAGE) == ASK_NODE ? WITH_PAUSE : WITHOUT_PAUSE;
+    decision.answer = ask_node(plugin, question, wants_lease, patience);
     if (decision.answer == UNDECIDED_BY_SOURCE || decision.answer == UNDECIDED_BY_NODES) {
         return decide_from_memory(plugin, question, is_cached ? slot : NULL, decision.answer);
     }
+    if (decision.answer == MUST_LEAVE) {
+        /* A denial would delete a delivery that the client may get after its next login. */
+        bool is_leaving = question->use == TO_DELIVER && is_about_to_leave(plugin, question->client);
+        return is_leaving && ask_lease(plugin, question, IN_OUTAGE) == ALLOW ? ALLOWED : MUST_LEAVE;
+    }
     decision.revision = revision_of(question->lease);
     /* A cached decision must not outlive the list that has come with it. */
-    if (decision.answer != MUST_LEAVE && ask_fresh_list(plugin, question) == ASK_NODE) {
+    if (ask_lease(plugin, question, AT_ONCE) == ASK_NODE) {
         *slot = decision;
     }
     return decision.answer;
@@ -282,37 +308,32 @@ static bool take_report(struct plugin *plugin, const struct question *question) 
     return true;
 }
 
-/* The polls already try to get the rules of a source that is missing, and no change has touched the list. */
-static bool only_lacks_source(const struct lease *lease) {
-    return lease && lease->sources != SOURCES_ANSWER && lease->is_renewed;
+/* The polls have shown that no node could decide, and they keep trying. */
+static bool is_known_outage(const struct plugin *plugin, const struct lease *lease) {
+    bool only_lacks_source = lease && lease->lacks_source && !lease->terms.is_touched && plugin->has_ticks;
+    return only_lacks_source || do_all_polls_fail(plugin);
 }
 
 enum answer decide(struct plugin *plugin, const struct question *question) {
-    enum verdict verdict = ask_fresh_list(plugin, question);
+    enum verdict verdict = ask_lease(plugin, question, AT_ONCE);
     if (verdict == DENY && take_report(plugin, question)) {
         /* The node logs and lists the denial with its rule. It also sends the present list, so a new right applies at
          * once. */
-        if (ask_node(plugin, question, true, WITHOUT_PAUSE) == MUST_LEAVE) {
+        if (ask_node(plugin, question, true, FOR_REPORT) == MUST_LEAVE) {
             return MUST_LEAVE;
         }
-        verdict = ask_fresh_list(plugin, question);
+        verdict = ask_lease(plugin, question, AT_ONCE);
     }
-    if (verdict == ASK_NODE && only_lacks_source(question->lease)) {
-        verdict = ask_stale_list(plugin, question);
+    if (verdict == ASK_NODE && is_known_outage(plugin, question->lease)) {
+        verdict = ask_lease(plugin, question, IN_OUTAGE);
     }
     if (verdict != ASK_NODE) {
         return answer_of(verdict);
     }
     enum answer answer = decide_without_list(plugin, question);
-    if (question->client && question->event->access == MOSQ_ACL_READ && answer != DENIED) {
+    if (question->client && question->event->access == MOSQ_ACL_READ && answer != DENIED
+        && match_list(plugin, question) == ASK_NODE) {
         note_unlisted_delivery(plugin, question->event, answer == ALLOWED);
     }
     return answer;
-}
-
-/* Asks about a message for an offline session, for a broker that gets no lists in the background. */
-bool denies_offline_delivery(struct plugin *plugin, const struct mosquitto_evt_acl_check *event) {
-    struct question question = {.event = event, .is_offline = true, .asked_at = now_ms()};
-    question.lease = find_lease(plugin, &question);
-    return decide(plugin, &question) == DENIED && !(question.lease && question.lease->is_guess);
 }

@@ -9,49 +9,6 @@
 /* How often the plugin looks for expired clients at most. */
 #define EXPIRY_INTERVAL_MS 100
 
-/* Mosquitto 2.0 reports the end of a replaced WebSocket only when it can write to it, which can take minutes. This tree
- * has the clients of WebSockets by their ID. The plugins of all listeners share it, as their clients share the IDs. */
-static void *websocket_clients;
-
-static int compare_client_ids(const void *one, const void *other) {
-    return strcmp(((const struct client *)one)->id, ((const struct client *)other)->id);
-}
-
-static struct client *websocket_client_with_id_of(const struct client *client) {
-    struct client **found = tfind(client, &websocket_clients, compare_client_ids);
-    return found ? *found : NULL;
-}
-
-void release_client_id(struct client *client) {
-    if (websocket_client_with_id_of(client) == client) {
-        tdelete(client, &websocket_clients, compare_client_ids);
-    }
-}
-
-/* Records that Mosquitto knows this client by its ID from now on. 2.1 can be asked for that instead. */
-void claim_client_id(struct client *client) {
-    if (is_mosquitto_2_1()) {
-        return;
-    }
-    struct client *earlier = websocket_client_with_id_of(client);
-    if (earlier && earlier != client) {
-        earlier->is_replaced = true;
-        release_client_id(earlier);
-    }
-    if (mosquitto_client_protocol(client->connection) == mp_websockets) {
-        tsearch(client, &websocket_clients, compare_client_ids);
-    }
-}
-
-static bool holds_client_id(const struct client *client) {
-    return is_mosquitto_2_1() ? is_known_by_id(client->connection, client->id) : !client->is_replaced;
-}
-
-/* The holder of a stolen device has chosen its will. */
-bool drops_will(enum cause cause) {
-    return cause == REVOKED || cause == LOGIN_ENDED;
-}
-
 /* Whether the plugin is disconnecting this client now. */
 bool is_disconnecting(const struct plugin *plugin, struct mosquitto *connection) {
     const char *id = plugin->disconnects.running_id;
@@ -113,20 +70,20 @@ static void kick(struct plugin *plugin, const char *id, enum cause cause, bool s
 void disconnect_client(struct plugin *plugin, struct client *client, enum cause cause) {
     char *id = holds_client_id(client) ? strdup(client->id) : NULL;
     /* A client that has its name from a certificate can have replaced a WebSocket and left, all without an event. */
-    bool is_websocket = websocket_client_with_id_of(client) == client;
+    bool is_websocket = is_websocket_of_2_0(client);
     /* Where Mosquitto cannot safely drop a will, the plugin denies it. */
     bool sends_will = !drops_will(cause) || is_websocket || client->is_unproven;
     struct mosquitto *connection = client->connection;
     if (drops_will(cause)) {
-        end_readmission(plugin, client->id);
+        end_readmission(plugin->leases, client->lease);
     }
     if (id) {
         note_disconnect(plugin, client);
     }
     /* The list decides about the will and the queue. After a revocation, the session gets a new one. */
     if (id && client->lease && cause != REVOKED) {
-        client->lease->must_log_in |= cause == LOGIN_ENDED;
-        hand_over_lease(plugin, client->lease, client->may_have_subscriptions);
+        client->lease->terms.must_log_in |= cause == LOGIN_ENDED;
+        take_lease_offline(plugin, client->lease, client->may_have_subscriptions);
     }
     forget_client(plugin, connection);
     if (!id) {
@@ -136,17 +93,11 @@ void disconnect_client(struct plugin *plugin, struct client *client, enum cause 
         make_stranger(plugin, connection);
     }
     kick(plugin, id, cause, sends_will);
-    free(id);
-}
-
-/* Mosquitto must not disconnect a client while it asks about a message, so the next tick does. */
-void disconnect_soon(struct plugin *plugin, struct client *client, enum cause cause) {
-    if (!is_listed(&client->among_due)) {
-        list_append(&plugin->disconnects.due, &client->among_due, client);
-        client->due_for = cause;
-    } else if (drops_will(cause)) {
-        client->due_for = cause;
+    /* Otherwise the next lease of the session says whether its client can be locked out. */
+    if (cause == LOGIN_ENDED && !plugin->options.cache_ms) {
+        await_member(plugin, find_session(plugin, id));
     }
+    free(id);
 }
 
 /* A kick with the will does nothing to an offline session but check its subscriptions. */
@@ -183,6 +134,7 @@ void disconnect_due_clients(struct plugin *plugin, int64_t now) {
         struct client *client = list_first(&plugin->disconnects.due);
         disconnect_client(plugin, client, client->due_for);
     }
+    give_up_on_members(plugin, now);
     while (list_first(&plugin->sessions.with_lost_shares)) {
         remove_lost_shares(plugin, list_first(&plugin->sessions.with_lost_shares));
     }

@@ -4,7 +4,7 @@
  * each login for that. They need not if the first session with these names has ended and left nothing behind. A report
  * that is lost only keeps the login longer. */
 
-#include "plugin.h"
+#include "leases.h"
 
 /* The will of the client comes in this time, and it can be retained. */
 #define REPORT_DELAY_MS 5000
@@ -98,8 +98,10 @@ void report_ended_sessions(struct plugin *plugin, cJSON *poll) {
         }
         cJSON_AddItemToArray(ended, cJSON_CreateRaw(session->report));
         bytes += strlen(session->report);
-        /* A node must remember the next login anew. */
-        keep_readmission_for_outages(plugin, session->id);
+        struct lease *lease = find_readmitting_lease(plugin->leases, session->id);
+        if (lease) {
+            lease->is_dormant = true;
+        }
         forget(plugin, session);
     }
 }

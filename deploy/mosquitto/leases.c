@@ -3,25 +3,44 @@
 #include "leases.h"
 
 /* Mosquitto does not report the end of every session. Beyond this size, the least recently used offline leases are
- * dropped. */
-#define MAX_OFFLINE_BYTES (64 << 20)
-/* No time that a node sends is longer, and a sum of such times cannot overflow. */
-#define MAX_MILLIS 1e15
+ * dropped. One takes about 800 bytes and its list. */
+#define MAX_OFFLINE_BYTES (192 << 20)
+
+static size_t bytes_with_texts(struct client_names names, const char *session) {
+    return sizeof(struct lease) + strlen(names.username) + strlen(names.id) + strlen(names.address) + strlen(session)
+        + 4;
+}
+
+static void measure(struct leases *leases, struct lease *lease) {
+    if (lease->client) {
+        return;
+    }
+    leases->offline_bytes -= lease->bytes;
+    lease->bytes = bytes_with_texts(lease->names, lease->session);
+    lease->bytes += lease->list ? lease->list->bytes : 0;
+    lease->bytes += lease->readmission.note ? strlen(lease->readmission.note) : 0;
+    leases->offline_bytes += lease->bytes;
+}
 
 /* Lists */
 
 static int compare_lists(const void *one, const void *other) {
-    return strcmp(((const struct topic_list *)one)->text, ((const struct topic_list *)other)->text);
+    const struct topic_list *a = one;
+    const struct topic_list *b = other;
+    int order = strcmp(a->messages, b->messages);
+    return order ? order : strcmp(a->subscriptions, b->subscriptions);
 }
 
 /* Returns NULL if memory is short. */
-static struct topic_list *share_list(struct leases *leases, const char *text) {
-    size_t bytes = sizeof(struct topic_list) + strlen(text) + 1;
+static struct topic_list *share_list(struct leases *leases, const char *messages, const char *subscriptions) {
+    size_t bytes = sizeof(struct topic_list) + strlen(messages) + strlen(subscriptions) + 2;
     struct topic_list *list = malloc(bytes);
     if (!list) {
         return NULL;
     }
-    *list = (struct topic_list){.text = strcpy((char *)(list + 1), text), .bytes = bytes};
+    char *first = (char *)(list + 1);
+    char *second = stpcpy(first, messages) + 1;
+    *list = (struct topic_list){.messages = first, .subscriptions = strcpy(second, subscriptions), .bytes = bytes};
     struct topic_list **stored = tsearch(list, &leases->lists, compare_lists);
     if (!stored || *stored != list) {
         free(list);
@@ -33,23 +52,99 @@ static struct topic_list *share_list(struct leases *leases, const char *text) {
     return *stored;
 }
 
-static void replace_list(struct leases *leases, struct lease *lease, struct topic_list *list) {
+/* Removes the list if the texts are NULL. */
+void set_list(struct leases *leases, struct lease *lease, const char *messages, const char *subscriptions) {
     struct topic_list *old = lease->list;
-    lease->list = list;
-    if (list && !lease->client) {
-        leases->offline_bytes += list->bytes;
+    lease->list = messages ? share_list(leases, messages, subscriptions) : NULL;
+    measure(leases, lease);
+    if (old && !--old->users) {
+        tdelete(old, &leases->lists, compare_lists);
+        free(old);
     }
-    if (!old) {
+}
+
+/* Readmissions */
+
+static int compare_ids(const void *one, const void *other) {
+    return strcmp(((const struct client_names *)one)->id, ((const struct client_names *)other)->id);
+}
+
+struct lease *find_readmitting_lease(const struct leases *leases, const char *id) {
+    struct lease **found = tfind(&(struct client_names){.id = id}, &leases->readmitting_by_id, compare_ids);
+    return found ? *found : NULL;
+}
+
+static void clear_readmission(struct leases *leases, struct lease *lease) {
+    free(lease->readmission.note);
+    lease->readmission.note = NULL;
+    lease->terms.readmits_until = 0;
+    measure(leases, lease);
+}
+
+/* `lease` can be NULL. */
+void end_readmission(struct leases *leases, struct lease *lease) {
+    if (lease && lease->readmission.note) {
+        tdelete(lease, &leases->readmitting_by_id, compare_ids);
+        clear_readmission(leases, lease);
+    }
+}
+
+/* Replaces the readmission of the lease's client ID. */
+void set_readmission(struct leases *leases, struct lease *lease, const char *note, int64_t until) {
+    char *copy = strdup(note);
+    struct lease **stored = copy ? tsearch(lease, &leases->readmitting_by_id, compare_ids) : NULL;
+    if (!stored) {
+        free(copy);
+        end_readmission(leases, lease);
         return;
     }
-    if (!lease->client) {
-        leases->offline_bytes -= old->bytes;
+    clear_readmission(leases, *stored);
+    *stored = lease;
+    lease->readmission.note = copy;
+    lease->terms.readmits_until = until;
+    measure(leases, lease);
+}
+
+/* Changes */
+
+bool can_lack_change(const struct leases *leases, const struct lease *lease) {
+    const struct lease_origin *origin = &lease->origin;
+    if (origin->revision < leases->all_changed_at || strcmp(origin->epoch, leases->epoch)) {
+        return true;
     }
-    if (--old->users) {
+    for (int i = 0; i < origin->bucket_count; i++) {
+        if (origin->revision < leases->changed_at[origin->buckets[i]]) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The polls no longer confirm the list, and fetch a new one. */
+void touch_lease(const struct leases *leases, struct lease *lease) {
+    lease->terms.confirmed_at = last_confirmation(&leases->common, &lease->terms);
+    lease->terms.is_touched = true;
+    lease->refresh_at = 0;
+}
+
+/* Leases that only have a readmission can be many, so those that decide about messages come first. */
+void want_lease(struct leases *leases, struct lease *lease) {
+    if (is_listed(&lease->among_wanted) || lease->batch_slot) {
         return;
     }
-    tdelete(old, &leases->lists, compare_lists);
-    free(old);
+    if (lease->client || lease->is_kept) {
+        list_prepend(&leases->wanted, &lease->among_wanted, lease);
+    } else {
+        list_append(&leases->wanted, &lease->among_wanted, lease);
+    }
+}
+
+static void cancel_fetch(struct lease *lease) {
+    list_remove(&lease->among_wanted);
+    if (lease->batch_slot) {
+        *lease->batch_slot = NULL;
+        lease->batch_slot = NULL;
+    }
 }
 
 /* Finding leases */
@@ -75,15 +170,16 @@ static struct lease *new_lease(struct plugin *plugin, struct client *client, str
     if (!plugin->options.cache_ms) {
         return NULL;
     }
-    size_t bytes = sizeof(struct lease) + strlen(names.username) + strlen(names.id) + strlen(names.address) + 3;
-    struct lease *lease = malloc(bytes);
+    const char *session = client ? text_of(client->names, "session") : "";
+    struct lease *lease = malloc(bytes_with_texts(names, session));
     if (!lease) {
         return NULL;
     }
-    *lease = (struct lease){.client = client, .bytes = bytes, .used_at = now_ms(), .refresh_at = NEVER};
+    *lease = (struct lease
+    ){.client = client, .login = client ? client->login : 0, .used_at = coarse_now_ms(), .refresh_at = NEVER};
     char *id = stpcpy(lease->text, names.username) + 1;
     char *address = stpcpy(id, names.id) + 1;
-    strcpy(address, names.address);
+    lease->session = strcpy(stpcpy(address, names.address) + 1, session);
     lease->names = (struct client_names){.username = lease->text, .id = id, .address = address};
     return lease;
 }
@@ -93,12 +189,10 @@ void free_lease(struct plugin *plugin, struct lease *lease) {
     if (!lease) {
         return;
     }
-    replace_list(leases, lease, NULL);
-    list_remove(&lease->among_wanted);
+    set_list(leases, lease, NULL, NULL);
+    end_readmission(leases, lease);
+    cancel_fetch(lease);
     list_remove(&lease->by_use);
-    if (lease->batch_slot) {
-        *lease->batch_slot = NULL;
-    }
     if (lease->client) {
         lease->client->lease = NULL;
     } else {
@@ -132,12 +226,25 @@ static struct lease *find_offline_lease(struct leases *leases, struct client_nam
     return found ? *found : NULL;
 }
 
-/* Finds or creates the lease of a client without a connection. It can free other such leases. */
-struct lease *offline_lease(struct plugin *plugin, struct client_names names) {
+/* No offline lease may have the same names. It can free others. If memory is short, it frees this one and returns NULL.
+ */
+static struct lease *add_offline_lease(struct plugin *plugin, struct lease *lease) {
     struct leases *leases = plugin->leases;
     while (leases->offline_bytes > MAX_OFFLINE_BYTES) {
         free_lease(plugin, list_first(&leases->offline));
     }
+    if (!lease || !tsearch(lease, &leases->offline_by_names, compare_names)) {
+        free_lease(plugin, lease);
+        return NULL;
+    }
+    list_append(&leases->offline, &lease->by_use, lease);
+    measure(leases, lease);
+    return lease;
+}
+
+/* Finds or creates the lease of a client without a connection. It can free other such leases. */
+struct lease *offline_lease(struct plugin *plugin, struct client_names names) {
+    struct leases *leases = plugin->leases;
     struct lease *lease = find_offline_lease(leases, names);
     if (lease && !strcmp(lease->names.address, names.address)) {
         list_remove(&lease->by_use);
@@ -145,14 +252,7 @@ struct lease *offline_lease(struct plugin *plugin, struct client_names names) {
         return lease;
     }
     free_lease(plugin, lease);
-    lease = new_lease(plugin, NULL, names);
-    if (!lease || !tsearch(lease, &leases->offline_by_names, compare_names)) {
-        free(lease);
-        return NULL;
-    }
-    list_append(&leases->offline, &lease->by_use, lease);
-    leases->offline_bytes += lease->bytes;
-    return lease;
+    return add_offline_lease(plugin, new_lease(plugin, NULL, names));
 }
 
 /* Fetches a lease in the background, because Mosquitto can ask about thousands of such clients at once. Returns NULL if
@@ -171,172 +271,65 @@ struct lease *prepare_offline_lease(struct plugin *plugin, struct client_names n
     return lease;
 }
 
-/* The list of a connection that ends decides about its will and its session, until a node has sent the list for its
- * names. */
-void hand_over_lease(struct plugin *plugin, const struct lease *of_connection, bool keeps_session) {
-    struct leases *leases = plugin->leases;
-    if (!of_connection->list || !plugin->has_ticks) {
+/* The lease of a connection that ends decides about its will, its session and its return. */
+void take_lease_offline(struct plugin *plugin, struct lease *lease, bool keeps_session) {
+    struct lease *namesake = find_offline_lease(plugin->leases, lease->names);
+    /* Mosquitto can report the end of a replaced WebSocket after that of its successor. */
+    if (!plugin->has_ticks || (namesake && namesake->login > lease->login)) {
         return;
     }
-    struct lease *lease = offline_lease(plugin, of_connection->names);
-    if (!lease) {
-        return;
-    }
-    of_connection->list->users++;
-    replace_list(leases, lease, of_connection->list);
-    strcpy(lease->epoch, of_connection->epoch);
-    lease->revision = of_connection->revision;
-    lease->confirmed_at = last_confirmation(leases, of_connection);
-    lease->expires_at = of_connection->expires_at;
-    lease->used_at = now_ms();
-    lease->sources = SOURCES_ANSWER;
-    lease->is_complete = of_connection->is_complete;
-    lease->is_guess = of_connection->is_guess;
-    lease->must_log_in = of_connection->must_log_in;
-    lease->is_renewed = false;
+    free_lease(plugin, namesake);
+    cancel_fetch(lease);
+    list_remove(&lease->by_use);
+    lease->client->lease = NULL;
+    lease->client = NULL;
+    lease->used_at = coarse_now_ms();
     lease->is_kept = keeps_session;
-    lease->refresh_at = 0;
-}
-
-/* Reading leases */
-
-int64_t millis_in(const cJSON *fields, const char *name, int64_t otherwise) {
-    const cJSON *number = cJSON_GetObjectItemCaseSensitive(fields, name);
-    if (!cJSON_IsNumber(number)) {
-        return otherwise;
+    /* The list of a session outlasts the end of its login. */
+    if (!lease->readmission.note) {
+        lease->refresh_at = 0;
     }
-    if (number->valuedouble > MAX_MILLIS) {
-        return (int64_t)MAX_MILLIS;
-    }
-    return number->valuedouble > 0 ? (int64_t)number->valuedouble : 0;
+    add_offline_lease(plugin, lease);
 }
 
-/* Returns false if the lease has no room for all buckets. */
-static bool read_buckets(struct lease *lease, const cJSON *fields) {
-    const cJSON *bucket;
-    lease->bucket_count = 0;
-    cJSON_ArrayForEach(bucket, cJSON_GetObjectItemCaseSensitive(fields, "buckets")) {
-        if (lease->bucket_count == MAX_LEASE_BUCKETS) {
-            return false;
-        }
-        lease->buckets[lease->bucket_count++] = (uint16_t)bucket->valueint;
-    }
-    return true;
+/* The earlier lease keeps its list, because its connection can still be open and have a will. */
+static void continue_lease(struct leases *leases, struct lease *lease, struct lease *earlier) {
+    lease->list = earlier->list;
+    lease->list->users++;
+    lease->terms = earlier->terms;
+    lease->terms.readmits_until = 0;
+    lease->origin = earlier->origin;
+    /* A node that has forgotten the login takes it from the ticket when it renews the lease. */
+    lease->refresh_at = earlier->is_dormant ? 0 : earlier->refresh_at;
+    lease->readmission = earlier->readmission;
+    lease->readmission.note = NULL;
+    set_readmission(leases, lease, earlier->readmission.note, earlier->terms.readmits_until);
 }
 
-/* Whether the polls have reported no change that concerns the lease in a response. */
-bool is_lease_untouched(const struct leases *leases, const cJSON *fields) {
-    const cJSON *revision = cJSON_GetObjectItemCaseSensitive(fields, "revision");
-    const char *epoch = text_of(fields, "epoch");
-    struct lease lease = {0};
-    if (!cJSON_IsNumber(revision) || strlen(epoch) >= EPOCH_BYTES || !read_buckets(&lease, fields)) {
-        return false;
-    }
-    lease.revision = revision->valuedouble;
-    strcpy(lease.epoch, epoch);
-    return !can_lack_change(leases, &lease);
-}
-
-/* Whether a response comes from a node that lags behind the present list. Such a node must not bring earlier rights
- * back. */
-bool is_older_lease(const struct lease *lease, const cJSON *fields) {
-    const cJSON *revision = cJSON_GetObjectItemCaseSensitive(fields, "revision");
-    if (!lease || !lease->list || !cJSON_IsNumber(revision)) {
-        return false;
-    }
-    return revision->valuedouble < lease->revision && !strcmp(text_of(fields, "epoch"), lease->epoch);
-}
-
-static enum source_state read_source_state(const cJSON *fields) {
-    const char *state = text_of(fields, "missing_source");
-    if (!*state) {
-        return SOURCES_ANSWER;
-    }
-    return strcmp(state, "late") ? SOURCE_HAS_FAILED : SOURCE_IS_LATE;
-}
-
-/* A list that denies everything would lose the messages for a session whose client only has to log in again. So the
- * present list stays until the next tick has disconnected the client. */
-static void end_login(struct plugin *plugin, struct lease *lease) {
-    /* An expiry does that by itself, and sends the will. */
-    if (now_ms() >= lease->client->expires_at - EXPIRY_MARGIN_MS) {
-        return;
-    }
-    lease->must_log_in = true;
-    disconnect_soon(plugin, lease->client, LOGIN_ENDED);
-}
-
-/* The list of a login that expires also decides about the deliveries until the disconnect. */
-static int64_t read_end(const struct lease *lease, const cJSON *fields, int64_t asked_at) {
-    int64_t end = asked_at + millis_in(fields, "expires_in_ms", (int64_t)MAX_MILLIS);
-    int64_t login_end = lease->client ? lease->client->expires_at : NEVER;
-    return end >= login_end - EXPIRY_MARGIN_MS ? login_end + EXPIRY_MARGIN_MS : end;
-}
-
-/* Takes the lease from a node's response, if that has one. */
-void read_lease(struct plugin *plugin, struct lease *lease, const cJSON *fields, int64_t asked_at) {
+/* Creates the lease of an allowed login. Returns NULL if there can be none. */
+struct lease *begin_lease(struct plugin *plugin, struct client *client, bool is_readmission) {
     struct leases *leases = plugin->leases;
-    const cJSON *revision = cJSON_GetObjectItemCaseSensitive(fields, "revision");
-    const char *epoch = text_of(fields, "epoch");
-    if (!lease || !cJSON_IsNumber(revision) || strlen(epoch) >= EPOCH_BYTES) {
-        return;
-    }
-    if (is_older_lease(lease, fields)) {
-        return;
-    }
-    if (lease->client && plugin->has_ticks && has_flag(fields, "must_log_in")) {
-        end_login(plugin, lease);
-        return;
-    }
-    lease->sources = read_source_state(fields);
-    leases->has_missing_source |= lease->sources != SOURCES_ANSWER;
-    /* A list without the rules of a source decides less than the present one. */
-    if (lease->sources != SOURCES_ANSWER && lease->is_complete && asked_at < list_end(plugin, lease)) {
-        lease->refresh_at = 0;
-        return;
-    }
-
-    replace_list(leases, lease, share_list(leases, text_of(fields, "list")));
-    strcpy(lease->epoch, epoch);
-    lease->revision = revision->valuedouble;
-    lease->confirmed_at = asked_at;
-    lease->is_complete = lease->sources == SOURCES_ANSWER;
-    lease->is_guess = has_flag(fields, "is_guess");
-    lease->must_log_in = has_flag(fields, "must_log_in");
-    lease->needs_lookup = has_flag(fields, "needs_lookup");
-    lease->expires_at = read_end(lease, fields, asked_at);
-    int64_t renewable_ms = read_buckets(lease, fields) ? millis_in(fields, "renewable_ms", 0) : 0;
-    lease->renewable_until = asked_at + renewable_ms;
-    lease->is_renewed = !can_lack_change(leases, lease);
-    if (!lease->is_renewed || !lease->is_complete) {
-        lease->refresh_at = 0;
-    } else if (renewable_ms) {
-        lease->refresh_at = asked_at + renewable_ms * 3 / 4;
-    } else {
-        lease->refresh_at = NEVER;
-    }
-}
-
-/* Takes the lease of an allowed login. */
-void begin_lease(struct plugin *plugin, struct client *client, const cJSON *response) {
     struct client_names names = {
         .username = text_of(client->names, "username"),
         .id = client->id,
         .address = text_of(client->names, "peer_host"),
     };
     free_lease(plugin, client->lease);
-    const cJSON *fields = cJSON_GetObjectItemCaseSensitive(response, "lease");
-    read_lease(plugin, lease_of_client(plugin, client, names), fields, time_of_response(response));
+    struct lease *lease = lease_of_client(plugin, client, names);
+    struct lease *earlier = is_readmission ? find_readmitting_lease(leases, client->id) : NULL;
+    if (lease && earlier) {
+        continue_lease(leases, lease, earlier);
+    }
+    free_lease(plugin, find_offline_lease(leases, names));
 
     /* The nodes now take these names for this login, whose token can have other rules than the last one. */
-    free_lease(plugin, find_offline_lease(plugin->leases, names));
     names.address = "";
-    struct lease *as_sender = find_offline_lease(plugin->leases, names);
-    if (!as_sender) {
-        return;
+    struct lease *as_sender = is_readmission ? NULL : find_offline_lease(leases, names);
+    if (as_sender) {
+        free_lease(plugin, as_sender);
+        prepare_offline_lease(plugin, names);
     }
-    free_lease(plugin, as_sender);
-    prepare_offline_lease(plugin, names);
+    return lease;
 }
 
 /* Start and stop */
@@ -347,6 +340,8 @@ bool start_leases(struct plugin *plugin) {
     if (!leases) {
         return false;
     }
+    leases->common.cache_ms = plugin->options.cache_ms;
+    leases->common.stale_ms = plugin->options.stale_ms;
     list_init(&leases->connected);
     list_init(&leases->offline);
     list_init(&leases->wanted);

@@ -1,8 +1,48 @@
 /* Queues logins, and sends each to the nodes in turn until one decides. */
 
 #include "logins.h"
+#include "sessions.h"
 
 #include <inttypes.h>
+
+/* A tree of the delayed logins by client ID. Mosquitto knows them only by that ID, so the plugins of all listeners
+ * share it. */
+static void *delayed_logins;
+
+static int compare_client_ids(const void *one, const void *other) {
+    return strcmp(((const struct login *)one)->client_id, ((const struct login *)other)->client_id);
+}
+
+void abandon_login(struct login *login) {
+    if (login->state == DELAYED) {
+        tdelete(login, &delayed_logins, compare_client_ids);
+    }
+    login->state = ABANDONED;
+}
+
+void free_login(struct login *login) {
+    abandon_login(login);
+    cJSON_free(login->body);
+    cJSON_Delete(login->response);
+    free(login->client_id);
+    free(login);
+}
+
+/* Returns false if memory is short. */
+bool mark_as_delayed(struct login *login) {
+    /* Mosquitto refuses an ID while it has a delayed login, so that client has left. Its result must not admit this
+     * one. */
+    struct login **earlier = tfind(login, &delayed_logins, compare_client_ids);
+    if (earlier) {
+        (*earlier)->deadline = now_ms();
+        abandon_login(*earlier);
+    }
+    if (!tsearch(login, &delayed_logins, compare_client_ids)) {
+        return false;
+    }
+    login->state = DELAYED;
+    return true;
+}
 
 void push_login(struct login_queue *queue, struct login *login) {
     login->next = NULL;
@@ -78,6 +118,7 @@ static void retry_delayed(struct plugin *plugin, struct login *login) {
         count_undecided(plugin, UNDECIDED_LOGIN, login->has_reached_node ? KNOWN_TO_NODE : NO_NODE, names);
         login->is_counted = true;
     }
+    note_undecided_return(plugin, login->client_id);
     login->retry_at = now_ms() + DELAYED_RETRY_MS;
     push_login(&plugin->logins->queued, login);
 }
@@ -144,8 +185,6 @@ static void end_request(struct plugin *plugin, struct slot *slot, CURLcode error
     slot->login->response = read_decision(plugin, &slot->transfer, error);
     slot->login->has_reached_node |= slot->transfer.status != 0;
     if (slot->login->response) {
-        free(slot->login->response_text);
-        slot->login->response_text = strdup(slot->transfer.response);
         end_round(plugin, slot);
     } else {
         ask_next_node(plugin, slot);

@@ -7,30 +7,6 @@
 #include "logins.h"
 #include "sessions.h"
 
-/* A tree of the delayed logins by client ID. Mosquitto knows them only by that ID, so the plugins of all listeners
- * share it. */
-static void *delayed_logins;
-
-static int compare_client_ids(const void *one, const void *other) {
-    return strcmp(((const struct login *)one)->client_id, ((const struct login *)other)->client_id);
-}
-
-static void abandon(struct login *login) {
-    if (login->state == DELAYED) {
-        tdelete(login, &delayed_logins, compare_client_ids);
-    }
-    login->state = ABANDONED;
-}
-
-void free_login(struct login *login) {
-    abandon(login);
-    cJSON_free(login->body);
-    cJSON_Delete(login->response);
-    free(login->response_text);
-    free(login->client_id);
-    free(login);
-}
-
 /* Blocks the broker until the login's round has ended, or its time. While no node responds, it retries for
  * `pause_ms`. */
 static void wait_for(struct plugin *plugin, struct login *login) {
@@ -79,18 +55,10 @@ static bool delay(struct plugin *plugin, struct login *login, struct mosquitto *
     if (!login->client_id) {
         return false;
     }
-    /* Mosquitto refuses an ID while it has a delayed login, so that client has left. Its result must not admit this
-     * one. */
-    struct login **earlier = tfind(login, &delayed_logins, compare_client_ids);
-    if (earlier) {
-        (*earlier)->deadline = now_ms();
-        abandon(*earlier);
-    }
     struct client *client = new_client(plugin, connection, true);
-    if (!client || !tsearch(login, &delayed_logins, compare_client_ids)) {
+    if (!client || !mark_as_delayed(login)) {
         return false;
     }
-    login->state = DELAYED;
     login->deadline = login->started + longest_delay_ms(connection);
     login->connection = connection;
     login->number = client->login;
@@ -131,7 +99,7 @@ static int send_to_background(struct plugin *plugin, struct attempt attempt) {
         }
         return ERR_AUTH_DELAYED;
     }
-    abandon(login);
+    abandon_login(login);
     if (!attempt.is_sent) {
         queue_abandoned(logins, login, attempt.priority);
     }
@@ -150,6 +118,7 @@ static bool add_history(struct plugin *plugin, cJSON *request, struct mosquitto 
     if (late_answer) {
         add_text(request, "earlier_session", text_of(late_answer, "session"));
         add_text(request, "earlier_username", text_of(late_answer, "username"));
+        add_text(request, "readmission", text_of(cJSON_GetObjectItemCaseSensitive(late_answer, "readmission"), "note"));
     }
     return has_queue || late_answer;
 }
@@ -168,7 +137,6 @@ static struct login *new_login(struct plugin *plugin, cJSON *request, struct mos
     char *body = cJSON_PrintUnformatted(request);
     bool has_key = login && body && make_login_key(plugin, request, body, &login->key);
     if (has_key && add_history(plugin, request, connection, find_late_answer(plugin, &login->key))) {
-        login->has_history = true;
         cJSON_free(body);
         body = cJSON_PrintUnformatted(request);
     }
@@ -219,59 +187,71 @@ static bool send_and_wait(struct plugin *plugin, struct login *login, enum prior
     return true;
 }
 
+/* The decision of a node replaces the earlier one about its client ID. The login still owns the response. */
+static struct login_answer accept_answer(struct plugin *plugin, const char *id, const struct login *login) {
+    if (login->response) {
+        end_readmission(plugin->leases, find_readmitting_lease(plugin->leases, id));
+    }
+    return (struct login_answer){.response = login->response, .key = login->key, .asked_at = login->started};
+}
+
 /* Sends a login or a step of an exchange, and deletes the request.
  *
- * Returns MOSQ_ERR_SUCCESS with the node's response, ERR_AUTH_DELAYED, ERR_SERVER_BUSY or ERR_SERVER_UNAVAILABLE. */
-int log_in(struct plugin *plugin, cJSON *request, struct mosquitto *connection, bool may_delay, cJSON **response) {
+ * Returns MOSQ_ERR_SUCCESS with a response in the answer, ERR_AUTH_DELAYED, ERR_SERVER_BUSY or ERR_SERVER_UNAVAILABLE.
+ */
+int log_in(
+    struct plugin *plugin, cJSON *request, struct mosquitto *connection, bool may_delay, struct login_answer *answer
+) {
     /* Mosquitto 2.0.11 has no ticks with `per_listener_settings`. */
     poll_background(plugin);
-    *response = NULL;
+    *answer = (struct login_answer){0};
     struct login *login = new_login(plugin, request, connection);
     if (!login) {
         return ERR_SERVER_UNAVAILABLE;
     }
     login->may_delay = may_delay;
     const char *id = names_of(connection).id;
-    *response = readmit(plugin, id, login);
-    if (*response) {
+    const cJSON *late_answer = find_late_answer(plugin, &login->key);
+    bool has_late_denial = late_answer && !is_allowed(late_answer);
+    answer->response = has_late_denial ? NULL : readmit(plugin, connection, &login->key, login->started);
+    if (answer->response) {
+        answer->is_readmission = true;
         free_login(login);
         return MOSQ_ERR_SUCCESS;
     }
 
-    const cJSON *late_answer = find_late_answer(plugin, &login->key);
-    if (late_answer && !is_allowed(late_answer)) {
+    if (has_late_denial) {
         login->response = cJSON_Duplicate(late_answer, true);
         forget_late_answer(plugin, &login->key);
     } else {
         struct attempt attempt = {.login = login, .connection = connection, .priority = priority_of(plugin, login)};
         attempt.is_sent = send_and_wait(plugin, login, attempt.priority);
         if (!login->has_ended) {
+            note_undecided_return(plugin, id);
             return send_to_background(plugin, attempt);
         }
     }
     /* An exchange has this result in place of an error, because no other node may repeat its last step. */
     if (login->response && strcmp(text_of(login->response, "result"), "undecided")) {
-        keep_readmission(plugin, id, login);
-        *response = login->response;
+        *answer = accept_answer(plugin, id, login);
         login->response = NULL;
     } else {
+        note_undecided_return(plugin, id);
         count_undecided(
             plugin, UNDECIDED_LOGIN, login->has_reached_node ? KNOWN_TO_NODE : NO_NODE, names_of(connection)
         );
     }
     free_login(login);
-    return *response ? MOSQ_ERR_SUCCESS : ERR_SERVER_UNAVAILABLE;
+    return answer->response ? MOSQ_ERR_SUCCESS : ERR_SERVER_UNAVAILABLE;
 }
 
 static void complete_delayed(struct plugin *plugin, struct login *login) {
     struct client *client = find_client(plugin, login->connection);
     bool is_admitted = client && client->login == login->number && is_allowed(login->response);
-    if (login->response) {
-        keep_readmission(plugin, login->client_id, login);
-    }
+    struct login_answer answer = accept_answer(plugin, login->client_id, login);
     /* First, because Mosquitto checks the messages of a resumed session before it returns. */
     if (is_admitted) {
-        admit_client(plugin, client, login->response);
+        admit_client(plugin, client, &answer);
     }
     if (!login->response) {
         log_line(MOSQ_LOG_WARNING, "no node has decided about client %s", login->client_id);

@@ -32,8 +32,6 @@ struct login {
     /* A step of SCRAM is never repeated. */
     bool is_exchange;
     bool may_delay;
-    /* The request has more than its key covers: queued topics, or a late answer. */
-    bool has_history;
     int64_t seen_revision;
     int64_t started;
     /* The broker waits until then. */
@@ -46,8 +44,6 @@ struct login {
     /* Whether the round has ended. `response` is then NULL if no node has decided. */
     bool has_ended;
     cJSON *response;
-    /* The response as the node has sent it. Printing it again would take longer than parsing it. */
-    char *response_text;
     /* Of a delayed login. The connection is only a key, because Mosquitto does not report its end. */
     char *client_id;
     bool is_counted;
@@ -87,10 +83,10 @@ struct logins {
     int64_t next_warning;
 };
 
-/* logins.c */
-void free_login(struct login *login);
-
 /* login_requests.c */
+void abandon_login(struct login *login);
+void free_login(struct login *login);
+bool mark_as_delayed(struct login *login);
 void push_login(struct login_queue *queue, struct login *login);
 struct login *pop_login(struct login_queue *queue);
 bool is_known_tag(const struct logins *logins, uint64_t tag);
@@ -99,9 +95,5 @@ void poll_requests(struct plugin *plugin);
 bool has_requests(const struct logins *logins);
 void poll_background(struct plugin *plugin);
 void queue_abandoned(struct logins *logins, struct login *login, enum priority priority);
-
-/* readmissions.c */
-void keep_readmission(struct plugin *plugin, const char *id, const struct login *login);
-cJSON *readmit(struct plugin *plugin, const char *id, const struct login *login);
 
 #endif

@@ -14,6 +14,13 @@ struct client_names names_of(struct mosquitto *connection) {
     };
 }
 
+bool has_certificate(struct mosquitto *connection) {
+    X509 *certificate = mosquitto_client_certificate(connection);
+    bool is_present = certificate != NULL;
+    X509_free(certificate);
+    return is_present;
+}
+
 cJSON *new_request(struct plugin *plugin, struct client_names names) {
     cJSON *request = cJSON_CreateObject();
     add_text(request, "listener", plugin->options.listener);

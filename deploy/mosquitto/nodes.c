@@ -4,8 +4,8 @@
 
 #include <inttypes.h>
 
-/* With 2, a node waits for the rule sources of a login, and tells what a list lacks. Earlier nodes ignore the query. */
-#define PROTOCOL 2
+/* src/server/adapters/mosquitto/query.rs says what each number adds. Earlier nodes ignore the query. */
+#define PROTOCOL 3
 /* A node that has not responded is avoided at most this many times as long as the broker has waited for it. */
 #define BACKOFF_FACTOR 10
 /* After this time without a failed request, the next one begins a new outage. */
@@ -128,11 +128,41 @@ void free_transfer(struct transfer *transfer) {
     free(transfer->response);
 }
 
+/* A proxy has not reached its node. */
+static bool is_gateway_failure(long status) {
+    return status == 502 || status == 504;
+}
+
+bool is_outage_status(long status) {
+    return status == 503 || is_gateway_failure(status);
+}
+
+bool has_node_without_leases(const struct plugin *plugin) {
+    for (int index = 0; index < plugin->nodes.count; index++) {
+        if (plugin->nodes.all[index].predates_leases) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A node that refuses the API key is no outage. */
+bool do_all_polls_fail(const struct plugin *plugin) {
+    for (int index = 0; index < plugin->nodes.count; index++) {
+        if (!plugin->nodes.all[index].has_failed_poll) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Records whether the node has responded to a transfer that has ended. */
 void record_response(struct plugin *plugin, struct transfer *transfer, CURLcode error) {
     struct node *node = transfer->node;
     int64_t now = now_ms();
-    if (error) {
+    long status = 0;
+    curl_easy_getinfo(transfer->curl, CURLINFO_RESPONSE_CODE, &status);
+    if (error || is_gateway_failure(status)) {
         /* The broker has not waited for the rest of a request in the background. */
         int64_t started = greatest(transfer->started, now - plugin->options.timeout_ms);
         if (!node->silent_since) {
@@ -144,7 +174,7 @@ void record_response(struct plugin *plugin, struct transfer *transfer, CURLcode 
         node->silent_since = 0;
         node->avoided_until = 0;
         node->last_response = now;
-        curl_easy_getinfo(transfer->curl, CURLINFO_RESPONSE_CODE, &transfer->status);
+        transfer->status = status;
     }
 }
 
@@ -157,6 +187,13 @@ cJSON *parse_response(const struct transfer *transfer) {
     return transfer->status == 200 ? cJSON_Parse(response_text(transfer)) : NULL;
 }
 
+static const char *reason_of_failure(const struct transfer *transfer, CURLcode error) {
+    if (error) {
+        return curl_easy_strerror(error);
+    }
+    return transfer->status ? response_text(transfer) : "the proxy reaches no node";
+}
+
 /* Returns the response to a transfer that has ended, or NULL if it has no decision. */
 cJSON *read_decision(struct plugin *plugin, struct transfer *transfer, CURLcode error) {
     record_response(plugin, transfer, error);
@@ -166,7 +203,7 @@ cJSON *read_decision(struct plugin *plugin, struct transfer *transfer, CURLcode 
         plugin->nodes.current = (int)(transfer->node - plugin->nodes.all);
         plugin->nodes.last_failure = 0;
     } else if (now_ms() >= plugin->nodes.next_warning) {
-        const char *why = error ? curl_easy_strerror(error) : response_text(transfer);
+        const char *why = reason_of_failure(transfer, error);
         log_line(MOSQ_LOG_WARNING, "%s: %.*s", transfer->node->url, (int)strcspn(why, "\r\n"), why);
         plugin->nodes.next_warning = now_ms() + 1000;
     }
@@ -205,25 +242,35 @@ static cJSON *ask_once(struct plugin *plugin, const char *endpoint, const char *
     return NULL;
 }
 
+/* The lists bridge the first seconds of an outage, so the polls can have noticed it long before the first question. */
+static int64_t start_of_outage(const struct plugin *plugin, int64_t now) {
+    int64_t last_response = 0;
+    for (int index = 0; index < plugin->nodes.count; index++) {
+        last_response = greatest(last_response, plugin->nodes.all[index].last_poll_response);
+    }
+    return last_response && do_all_polls_fail(plugin) ? least(now, last_response + POLL_INTERVAL_MS) : now;
+}
+
 /* Asks the nodes in turn, while the broker waits.
  *
  * At the start of an outage it keeps asking for `pause_ms`. Mosquitto cannot postpone a delivery, so giving up loses a
  * message. */
 cJSON *ask_about_topic(struct plugin *plugin, const char *endpoint, const char *body, enum patience patience) {
-    if (patience == WITHOUT_PAUSE) {
+    if (patience == FOR_REPORT) {
         return ask_once(plugin, endpoint, body);
     }
     struct transfer *transfer = &plugin->nodes.topic_transfer;
     int64_t started = now_ms();
     if (!plugin->nodes.last_failure || started - plugin->nodes.last_failure > OUTAGE_GAP_MS) {
-        plugin->nodes.pause_end = started + plugin->options.pause_ms;
+        plugin->nodes.pause_end = start_of_outage(plugin, started) + plugin->options.pause_ms;
     }
+    int64_t pause_end = patience == WITH_PAUSE ? plugin->nodes.pause_end : started;
     for (bool is_retry = false;; is_retry = true) {
         bool is_refused = false;
         for (int attempt = 0; attempt < plugin->nodes.count; attempt++) {
             struct node *node = &plugin->nodes.all[(plugin->nodes.current + attempt) % plugin->nodes.count];
             int64_t now = now_ms();
-            if (now - started > plugin->options.timeout_ms / 10 && (is_refused || now >= plugin->nodes.pause_end)) {
+            if (now - started > plugin->options.timeout_ms / 10 && (is_refused || now >= pause_end)) {
                 break;
             }
             if (now < node->avoided_until && !is_retry) {
@@ -236,14 +283,14 @@ cJSON *ask_about_topic(struct plugin *plugin, const char *endpoint, const char *
             if (response) {
                 return response;
             }
-            is_refused |= transfer->status && transfer->status != 503;
+            is_refused |= transfer->status && !is_outage_status(transfer->status);
         }
         if (is_refused) {
             /* A node that refuses the API key is no outage, so old lists do not apply. */
             plugin->nodes.last_failure = 0;
             return NULL;
         }
-        if (now_ms() >= plugin->nodes.pause_end) {
+        if (now_ms() >= pause_end) {
             plugin->nodes.last_failure = now_ms();
             return NULL;
         }

@@ -44,6 +44,7 @@
 #define MAX_RESPONSE_BYTES (4 << 20)
 #define RECENT_CLIENT_SLOTS (1 << 16)
 #define RETRY_INTERVAL_MS 20
+#define POLL_INTERVAL_MS 400
 #define NEVER INT64_MAX
 /* How long the plugin may take to disconnect a client whose login has expired. */
 #define EXPIRY_MARGIN_MS 1000
@@ -57,6 +58,10 @@ struct node {
     int64_t last_poll_response;
     /* Its last poll has failed, or has shown that it is behind or has no quorum. */
     bool is_doubtful;
+    /* Its last poll has shown that it is down or cannot decide. */
+    bool has_failed_poll;
+    /* Its last poll has shown a release before 0.3.0, which decides each message itself. */
+    bool predates_leases;
 };
 
 /* One HTTP request at a time. */
@@ -141,10 +146,29 @@ struct client {
     struct lease *lease;
 };
 
+struct login_key {
+    /* A keyed hash of the whole request. */
+    unsigned char request[SHA256_DIGEST_LENGTH];
+    /* A hash of the credentials alone, which also a client with a new ID repeats. */
+    uint64_t tag;
+};
+
+struct login_answer {
+    /* NULL if the login is undecided. */
+    cJSON *response;
+    /* The response comes from the lease of an earlier login. The further fields are then not set. */
+    bool is_readmission;
+    struct login_key key;
+    int64_t asked_at;
+};
+
 /* Whether the broker keeps asking at the start of an outage. */
 enum patience {
     WITH_PAUSE,
-    WITHOUT_PAUSE
+    /* A list can decide instead. During a pause, the lists of other clients could end. */
+    WITHOUT_PAUSE,
+    /* The answer does not matter, so one attempt is enough. */
+    FOR_REPORT
 };
 
 /* The lines `plugin_opt_…`. They do not change after the start. */
@@ -193,6 +217,7 @@ struct clients {
     struct list expiring;
     int64_t next_expiry;
     uint64_t login_count;
+    bool has_suspects;
 };
 
 struct disconnects {
@@ -221,6 +246,9 @@ struct sessions {
     void *by_id;
     struct list by_use;
     size_t bytes;
+    /* The sessions with shares whose client is connected, and those whose client must return, the earliest first. */
+    struct list connected_members;
+    struct list awaited_members;
     /* The next tick removes shared subscriptions of these offline sessions. */
     struct list with_lost_shares;
 };
@@ -288,6 +316,9 @@ struct topics {
 /* Each part belongs to the file of its name. */
 struct plugin {
     mosquitto_plugin_id_t *id;
+    /* Mosquitto can load the plugin once for each listener. Instances with the same mark ask the same chain. */
+    struct plugin *next_instance;
+    uintptr_t chain_mark;
     /* Only this thread may use the parts that change. */
     pthread_t broker_thread;
     /* Mosquitto 2.0.11 has no ticks with `per_listener_settings`. */
@@ -373,6 +404,7 @@ bool inspect_broker(void);
 bool is_mosquitto_2_1(void);
 bool is_known_by_id(const struct mosquitto *connection, const char *client_id);
 void complete_delayed_login(const char *client_id, int result);
+void end_session_without_listener(const char *client_id);
 
 /* budget.c */
 enum priority {
@@ -401,6 +433,7 @@ void free_options(struct options *options);
 
 /* names.c */
 struct client_names names_of(struct mosquitto *connection);
+bool has_certificate(struct mosquitto *connection);
 cJSON *new_request(struct plugin *plugin, struct client_names names);
 bool are_readable(struct client_names names);
 size_t json_bytes(const cJSON *value);
@@ -419,6 +452,9 @@ CURLcode run_transfer(struct transfer *transfer);
 void advance_transfers(CURLM *multi);
 void remove_transfer(CURLM *multi, struct transfer *transfer);
 cJSON *parse_response(const struct transfer *transfer);
+bool is_outage_status(long status);
+bool has_node_without_leases(const struct plugin *plugin);
+bool do_all_polls_fail(const struct plugin *plugin);
 void record_response(struct plugin *plugin, struct transfer *transfer, CURLcode error);
 cJSON *read_decision(struct plugin *plugin, struct transfer *transfer, CURLcode error);
 void sleep_before_retry(void);
@@ -428,17 +464,25 @@ void free_transfer(struct transfer *transfer);
 
 /* clients.c */
 void start_clients(struct plugin *plugin);
+bool is_websocket_of_2_0(const struct client *client);
+void claim_client_id(struct client *client);
+bool holds_client_id(const struct client *client);
+bool drops_will(enum cause cause);
+void disconnect_soon(struct plugin *plugin, struct client *client, enum cause cause);
+void suspect_client(struct plugin *plugin, struct client *client);
+void read_expiry(struct plugin *plugin, struct client *client, const cJSON *response);
 struct client *new_client(struct plugin *plugin, struct mosquitto *connection, bool is_pending);
 struct client *find_client(struct plugin *plugin, struct mosquitto *connection);
-void admit_client(struct plugin *plugin, struct client *client, const cJSON *response);
-bool has_certificate(struct mosquitto *connection);
 struct client *find_connected_client(struct plugin *plugin, struct mosquitto *connection);
-struct client *find_asking_client(struct plugin *plugin, const struct mosquitto_evt_acl_check *event);
 void make_stranger(struct plugin *plugin, struct mosquitto *connection);
 bool is_stranger(struct plugin *plugin, struct mosquitto *connection);
 void forget_client(struct plugin *plugin, struct mosquitto *connection);
-void end_connection(struct plugin *plugin, struct mosquitto *connection, int event_kind);
 void free_clients(struct plugin *plugin);
+
+/* connections.c */
+void admit_client(struct plugin *plugin, struct client *client, const struct login_answer *answer);
+struct client *find_asking_client(struct plugin *plugin, const struct mosquitto_evt_acl_check *event);
+void end_connection(struct plugin *plugin, struct mosquitto *connection, int event_kind);
 
 /* credentials.c */
 int on_password(struct plugin *plugin, struct mosquitto_evt_basic_auth *event);
@@ -454,23 +498,20 @@ bool has_left_before_reload(const struct plugin *plugin, const struct client *cl
 void forget_departures(struct plugin *plugin);
 
 /* disconnects.c */
-void claim_client_id(struct client *client);
-void release_client_id(struct client *client);
 void disconnect_client(struct plugin *plugin, struct client *client, enum cause cause);
-void disconnect_soon(struct plugin *plugin, struct client *client, enum cause cause);
 void disconnect_due_clients(struct plugin *plugin, int64_t now);
 bool is_disconnecting(const struct plugin *plugin, struct mosquitto *connection);
-bool drops_will(enum cause cause);
 bool keeps_subscription(struct plugin *plugin, const char *filter);
 
-/* late_answers.c */
-struct login_key {
-    /* A keyed hash of the whole request. */
-    unsigned char request[SHA256_DIGEST_LENGTH];
-    /* A hash of the credentials alone, which also a client with a new ID repeats. */
-    uint64_t tag;
-};
+/* instances.c */
+struct plugin *first_instance(void);
+void add_instance(struct plugin *plugin);
+void remove_instance(const struct plugin *plugin);
+void report_second_instance(int level);
+void check_instances(const struct plugin *plugin, struct mosquitto_evt_tick *event);
+bool is_end_of_probe(const struct plugin *plugin, struct mosquitto *connection);
 
+/* late_answers.c */
 bool start_late_answers(struct plugin *plugin);
 bool make_login_key(const struct plugin *plugin, const cJSON *request, const char *body, struct login_key *key);
 const cJSON *find_late_answer(const struct plugin *plugin, const struct login_key *key);
@@ -490,7 +531,9 @@ long request_timeout_ms(const struct plugin *plugin);
 void free_logins(struct plugin *plugin);
 
 /* logins.c */
-int log_in(struct plugin *plugin, cJSON *request, struct mosquitto *connection, bool may_delay, cJSON **response);
+int log_in(
+    struct plugin *plugin, cJSON *request, struct mosquitto *connection, bool may_delay, struct login_answer *answer
+);
 bool continue_logins(struct plugin *plugin);
 
 /* first_sessions.c */
@@ -504,11 +547,7 @@ void free_first_sessions(struct plugin *plugin);
 /* readmissions.c */
 bool start_readmissions(struct plugin *plugin);
 bool wants_readmissions(const struct plugin *plugin);
-void end_readmission(struct plugin *plugin, const char *id);
-void keep_readmission_for_outages(struct plugin *plugin, const char *id);
-void open_readmission_window(struct plugin *plugin, const cJSON *response, int64_t asked_at);
-bool is_readmission(const cJSON *response);
-int64_t time_of_response(const cJSON *response);
+cJSON *readmit(struct plugin *plugin, struct mosquitto *connection, const struct login_key *key, int64_t now);
 bool has_full_readmission_report(const struct plugin *plugin);
 bool begin_readmission_report(struct plugin *plugin, cJSON *poll);
 void end_readmission_report(struct plugin *plugin, bool has_arrived);
@@ -523,10 +562,6 @@ bool keep_session(struct plugin *plugin, const struct mosquitto_evt_basic_auth *
 
 /* revocations.c */
 bool start_revocations(struct plugin *plugin);
-void note_login(struct plugin *plugin, struct client *client);
-void suspect_client(struct plugin *plugin, struct client *client);
-bool has_node_without_leases(const struct plugin *plugin);
-bool do_all_polls_fail(const struct plugin *plugin);
 bool follow_revocations(struct plugin *plugin, int64_t now);
 void free_revocations(struct plugin *plugin);
 

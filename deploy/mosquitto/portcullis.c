@@ -15,6 +15,7 @@
 /* Events */
 
 static int on_tick(struct plugin *plugin, struct mosquitto_evt_tick *event) {
+    check_instances(plugin, event);
     end_reload(plugin);
     end_queue_check(plugin);
     /* A busy Mosquitto ticks after each packet. */
@@ -36,6 +37,13 @@ static int on_tick(struct plugin *plugin, struct mosquitto_evt_tick *event) {
 #else
     event->next_ms = next_tick_ms;
 #endif
+    return MOSQ_ERR_SUCCESS;
+}
+
+static int on_end(struct plugin *plugin, const struct mosquitto_evt_disconnect *event, int kind) {
+    if (!is_end_of_probe(plugin, event->client)) {
+        end_connection(plugin, event->client, kind);
+    }
     return MOSQ_ERR_SUCCESS;
 }
 
@@ -71,8 +79,7 @@ static int on_event(int kind, void *event, void *userdata) {
         case MOSQ_EVT_DISCONNECT:
         case EVT_CLIENT_OFFLINE:
             /* Both events begin with the same fields. */
-            end_connection(plugin, ((struct mosquitto_evt_disconnect *)event)->client, kind);
-            return MOSQ_ERR_SUCCESS;
+            return on_end(plugin, event, kind);
         default:
             return MOSQ_ERR_UNKNOWN;
     }
@@ -103,6 +110,7 @@ int mosquitto_plugin_init(mosquitto_plugin_id_t *id, void **userdata, struct mos
     if (!read_options(&plugin->options, options, count)) {
         return MOSQ_ERR_INVAL;
     }
+    add_instance(plugin);
     start_nodes(plugin);
     start_budget(plugin);
     if (!inspect_broker() || curl_global_init(CURL_GLOBAL_DEFAULT)) {
@@ -116,6 +124,9 @@ int mosquitto_plugin_init(mosquitto_plugin_id_t *id, void **userdata, struct mos
     }
     for (size_t i = 0; i < sizeof EVENTS / sizeof *EVENTS; i++) {
         int error = mosquitto_callback_register(id, EVENTS[i], on_event, NULL, plugin);
+        if (error == MOSQ_ERR_ALREADY_EXISTS) {
+            report_second_instance(MOSQ_LOG_ERR);
+        }
         if (error && EVENTS[i] != EVT_CLIENT_OFFLINE) {
             return error;
         }
@@ -133,6 +144,7 @@ int mosquitto_plugin_cleanup(void *userdata, struct mosquitto_opt *options, int 
     for (size_t i = 0; i < sizeof EVENTS / sizeof *EVENTS; i++) {
         mosquitto_callback_unregister(plugin->id, EVENTS[i], on_event, NULL);
     }
+    remove_instance(plugin);
     free_logins(plugin);
     free_revocations(plugin);
     free_leases(plugin);

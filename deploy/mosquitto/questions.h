@@ -3,13 +3,13 @@
 #ifndef PORTCULLIS_QUESTIONS_H
 #define PORTCULLIS_QUESTIONS_H
 
-#include "matcher.h"
 #include "sessions.h"
 
 struct question {
     const struct mosquitto_evt_acl_check *event;
-    /* NULL if the client has no connection. Mosquitto then asks about its will or its retained messages. */
+    /* NULL if the client has no connection. Mosquitto then asks about its will, its queue or its retained messages. */
     struct client *client;
+    enum lease_use use;
     /* NULL if no lease applies. */
     struct lease *lease;
     /* The rules of an expired token still apply. */
@@ -27,11 +27,13 @@ enum answer {
     UNDECIDED_BY_NODES
 };
 
+static inline bool is_own_request(const struct question *question) {
+    return question->use == TO_PUBLISH || question->use == TO_SUBSCRIBE;
+}
+
 /* decisions.c */
-bool is_own_request(const struct question *question);
 struct lease *find_lease(struct plugin *plugin, const struct question *question);
-enum verdict ask_fresh_list(const struct plugin *plugin, const struct question *question);
+enum verdict ask_lease(const struct plugin *plugin, const struct question *question, enum weight least_weight);
 enum answer decide(struct plugin *plugin, const struct question *question);
-bool denies_offline_delivery(struct plugin *plugin, const struct mosquitto_evt_acl_check *event);
 
 #endif

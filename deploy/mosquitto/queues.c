@@ -1,9 +1,9 @@
-/* Decides what an offline session queues, and follows the check of that queue at the next login.
+/* Remembers the queued topics that only a node can decide, and follows the check of a queue at the next login.
  *
  * Mosquitto asks about each queued message again before it sends it. So queueing allows nothing yet, and the broker
  * need not wait for a node. At that check, each answer but a yes deletes the message. */
 
-#include "questions.h"
+#include "sessions.h"
 
 /* The next login waits until the node can decide about the latest of these topics. */
 #define MAX_QUEUED_TOPICS 32
@@ -36,44 +36,6 @@ static void note_queued_message(
     measure_session(plugin, session);
 }
 
-/* The verdict of the session's last list. A poll fetches a new one if that is due. */
-static enum verdict ask_last_list(struct plugin *plugin, const struct mosquitto_evt_acl_check *event) {
-    struct lease *lease = prepare_offline_lease(plugin, names_of(event->client));
-    if (!lease) {
-        return ASK_NODE;
-    }
-    int64_t now = now_ms();
-    if (!is_list_fresh(plugin, lease, now)) {
-        lease->refresh_at = 0;
-    }
-    if (now >= list_end(plugin, lease)) {
-        return ASK_NODE;
-    }
-    struct message message = {.topic = event->topic, .is_delivery = true, .qos = event->qos, .retain = event->retain};
-    enum verdict verdict = match_message(lease->list->text, &message);
-    return verdict == DENY && lease->is_guess ? ASK_NODE : verdict;
-}
-
-int decide_for_queue(struct plugin *plugin, const struct mosquitto_evt_acl_check *event) {
-    const char *id = names_of(event->client).id;
-    if (!are_readable(names_of(event->client))) {
-        return MOSQ_ERR_ACL_DENIED;
-    }
-    enum verdict verdict = ask_last_list(plugin, event);
-    if (verdict == ALLOW) {
-        keep_readmission_for_outages(plugin, id);
-        return MOSQ_ERR_SUCCESS;
-    }
-    /* Without ticks or leases, no list will come in the background. */
-    bool can_fetch_lists = plugin->has_ticks && plugin->options.cache_ms;
-    if (verdict == DENY || (!can_fetch_lists && denies_offline_delivery(plugin, event))) {
-        note_denied_delivery(plugin, id, NULL, event->topic);
-        return MOSQ_ERR_ACL_DENIED;
-    }
-    note_queued_message(plugin, use_session(plugin, id), event);
-    return MOSQ_ERR_SUCCESS;
-}
-
 /* A message for a connected client is in its queue too, until the client has acknowledged it. One topic is enough to
  * hold the next login while the source is down. */
 void note_unlisted_delivery(struct plugin *plugin, const struct mosquitto_evt_acl_check *event, bool is_decided) {
@@ -82,6 +44,19 @@ void note_unlisted_delivery(struct plugin *plugin, const struct mosquitto_evt_ac
         return;
     }
     note_queued_message(plugin, session, event);
+}
+
+/* Whether the list of this lease decides about all queued topics of its session. */
+bool can_check_queue(struct plugin *plugin, const struct lease *lease) {
+    const struct session *session = find_session(plugin, lease->names.id);
+    const cJSON *queued;
+    cJSON_ArrayForEach(queued, (session ? session->queued : NULL)) {
+        struct message message = {.topic = text_of(queued, "topic"), .is_delivery = true};
+        if (match_message(lease->list->messages, &message) == ASK_NODE) {
+            return false;
+        }
+    }
+    return true;
 }
 
 /* Returns whether the session has such topics. */

@@ -9,57 +9,32 @@
  * for that of a retained message's sender, but not for that of a queue. */
 #define LONG_IDLE_MS (24 * 3600 * 1000)
 #define SHORT_IDLE_MS (60 * 1000)
-/* The plugin looks this often for subscribers whose list is about to end, and disconnects them this long before. */
+/* With `admit_during_outage`, a readmission that needs no lookup is renewed for this time after its last use. */
+#define READMISSION_IDLE_MS (7 * LONG_IDLE_MS)
+/* A node takes the shares from a user this long before it expires. */
+#define SHARES_END_EARLIER_MS 3000
+/* The plugin looks this often for subscribers whose list is about to end, and disconnects them this long before. A wait
+ * for a node can delay that, so it is added up to its limit. */
 #define WATCH_INTERVAL_MS 200
-#define END_MARGIN_MS 1000
+#define END_MARGIN_MS 750
+#define MAX_WAIT_MARGIN_MS 1000
 /* A list gets this time for its renewal, however short `cache_ms` and `stale_ms` are. */
 #define RENEWAL_MS 3000
-/* A missing source keeps a change from applying for at most this part of `cache_ms`. */
-#define OUTDATED_MS (RENEWAL_MS + END_MARGIN_MS)
 /* A node reads at most 1 MiB, and the request can also list suspects. */
 #define MAX_LEASE_BATCH_BYTES 200000
 
-int64_t last_confirmation(const struct leases *leases, const struct lease *lease) {
-    if (!lease->is_renewed) {
-        return lease->confirmed_at;
-    }
-    return greatest(lease->confirmed_at, least(leases->renewed_at, lease->renewable_until));
-}
-
-/* Whether a change has touched the list, and its replacement waits for a source. */
-static bool is_outdated(const struct lease *lease) {
-    return lease->sources != SOURCES_ANSWER && !lease->is_renewed;
-}
-
-static int64_t fresh_until(const struct plugin *plugin, const struct lease *lease) {
-    int64_t max_age_ms = is_outdated(lease) ? least(plugin->options.cache_ms, OUTDATED_MS) : plugin->options.cache_ms;
-    return last_confirmation(plugin->leases, lease) + max_age_ms;
-}
-
-/* Whether the list may decide without an attempt to ask a node. `lease` can be NULL. */
-bool is_list_fresh(const struct plugin *plugin, const struct lease *lease, int64_t now) {
-    return lease && lease->list && now < lease->expires_at && now < fresh_until(plugin, lease);
-}
-
-/* Until when the list may decide if no node can. `lease` can be NULL. */
-int64_t list_end(const struct plugin *plugin, const struct lease *lease) {
-    if (!lease || !lease->list) {
-        return 0;
-    }
-    /* The nodes work, and a source that has failed must not keep their change from applying. */
-    bool is_void = is_outdated(lease) && lease->sources == SOURCE_HAS_FAILED;
-    return least(lease->expires_at, fresh_until(plugin, lease) + (is_void ? 0 : plugin->options.stale_ms));
-}
-
 static bool is_about_to_end(const struct plugin *plugin, const struct lease *lease, int64_t now) {
-    if (!lease->list || !lease->is_complete || !lease->client->may_have_subscriptions) {
+    const struct common_terms *common = &plugin->leases->common;
+    if (!lease->list || !lease->client->may_have_subscriptions) {
         return false;
     }
-    bool can_be_renewed = lease->sources == SOURCES_ANSWER && now - plugin->leases->renewed_at < RENEWAL_MS;
-    if (can_be_renewed || now - last_confirmation(plugin->leases, lease) < RENEWAL_MS) {
+    /* A source that is missing for one client slows down the polls, so they may not have reached this one yet. */
+    bool can_be_renewed = !lease->lacks_source && !lease->origin.needs_lookup && now >= plugin->leases->recovers_at;
+    if (can_be_renewed || now - last_confirmation(common, &lease->terms) < RENEWAL_MS) {
         return false;
     }
-    return now >= list_end(plugin, lease) - END_MARGIN_MS;
+    return now
+        >= list_end(common, &lease->terms) - END_MARGIN_MS - least(plugin->options.timeout_ms, MAX_WAIT_MARGIN_MS);
 }
 
 /* Mosquitto cannot postpone a delivery, but it queues the messages for a client that is offline. So a subscriber is
@@ -69,85 +44,77 @@ void watch_list_ends(struct plugin *plugin, int64_t now) {
     if (now - leases->last_watch < WATCH_INTERVAL_MS) {
         return;
     }
-    /* The broker itself has stood still, and the polls need a moment to catch up. */
-    if (now - leases->last_watch > RENEWAL_MS) {
+    /* The broker itself has stood still without waiting for a node, and the polls need a moment to catch up. */
+    if (now - leases->last_watch > RENEWAL_MS && plugin->nodes.last_failure <= leases->last_watch) {
         leases->watching_since = now;
     }
     leases->last_watch = now;
-    bool has_failure = leases->has_missing_source || now - leases->renewed_at >= RENEWAL_MS;
-    if (!has_failure || now - leases->watching_since < RENEWAL_MS) {
+    /* After a rollback no list is renewed, but such a node decides the deliveries. */
+    if (now - leases->watching_since < RENEWAL_MS || has_node_without_leases(plugin)) {
         return;
     }
-    /* After a rollback no list is renewed, but such a node decides the deliveries. */
-    if (has_node_without_leases(plugin)) {
+    if (now - leases->common.renewed_at >= RENEWAL_MS) {
+        leases->recovers_at = now + 2 * RENEWAL_MS;
+    }
+    if (!leases->has_missing_source && now >= leases->recovers_at) {
         return;
     }
     leases->has_missing_source = false;
     for (struct lease *lease = list_first(&leases->connected); lease; lease = list_next(&lease->by_use)) {
-        leases->has_missing_source |= lease->sources != SOURCES_ANSWER;
+        leases->has_missing_source |= lease->lacks_source;
         if (is_about_to_end(plugin, lease, now)) {
-            enum undecided_cause cause = lease->sources == SOURCES_ANSWER ? NO_NODE : KNOWN_TO_NODE;
+            enum undecided_cause cause = lease->lacks_source ? KNOWN_TO_NODE : NO_NODE;
             count_undecided(plugin, UNDECIDED_SUBSCRIBER, cause, lease->names);
             disconnect_soon(plugin, lease->client, UNDECIDED);
         }
     }
 }
 
-/* Connected clients come first. */
-void want_lease(struct leases *leases, struct lease *lease) {
-    if (is_listed(&lease->among_wanted) || lease->batch_slot) {
-        return;
-    }
-    if (lease->client) {
-        list_prepend(&leases->wanted, &lease->among_wanted, lease);
-    } else {
-        list_append(&leases->wanted, &lease->among_wanted, lease);
-    }
-}
-
 /* Changes */
 
-bool can_lack_change(const struct leases *leases, const struct lease *lease) {
-    if (lease->revision < leases->all_changed_at || strcmp(lease->epoch, leases->epoch)) {
-        return true;
-    }
-    for (int i = 0; i < lease->bucket_count; i++) {
-        if (lease->revision < leases->changed_at[lease->buckets[i]]) {
-            return true;
-        }
-    }
-    return false;
+static bool is_due(struct plugin *plugin, const struct lease *lease, int64_t now) {
+    bool is_expiring = lease->list && now >= lease->terms.expires_at - SHARES_END_EARLIER_MS;
+    return now >= lease->refresh_at || (is_expiring && shares_of(plugin, lease));
 }
 
-static bool is_idle(struct plugin *plugin, const struct lease *lease, int64_t now) {
-    int64_t idle_ms = now - lease->used_at;
-    if (lease->client || idle_ms < SHORT_IDLE_MS) {
-        return false;
+/* For how long after its last use an offline lease is renewed. */
+static int64_t idle_limit_ms(struct plugin *plugin, const struct lease *lease) {
+    const struct common_terms *common = &plugin->leases->common;
+    bool admits_during_outage = common->outage_window_end > common->window_end;
+    if (lease->readmission.note && admits_during_outage) {
+        return lease->origin.needs_lookup ? LONG_IDLE_MS : READMISSION_IDLE_MS;
     }
-    bool can_be_of_sender = !*lease->names.address && !lease->needs_lookup;
-    return idle_ms >= LONG_IDLE_MS || !(can_be_of_sender || shares_of(plugin, lease));
+    if (!lease->is_kept) {
+        return lease->readmission.note ? RENEWAL_MS : 0;
+    }
+    bool can_be_of_sender = !*lease->names.address && !lease->origin.needs_lookup;
+    return can_be_of_sender || shares_of(plugin, lease) ? LONG_IDLE_MS : SHORT_IDLE_MS;
 }
 
-/* A touched list stays in use until its replacement arrives, but for no longer than `cache_ms` after its last
- * confirmation. */
 static void sweep(struct plugin *plugin, struct list *queue, int64_t now) {
     struct leases *leases = plugin->leases;
     struct lease *next;
     for (struct lease *lease = list_first(queue); lease; lease = next) {
         next = list_next(&lease->by_use);
-        if (!lease->client && !lease->is_kept) {
-            free_lease(plugin, lease);
+        if (lease->list && !lease->terms.is_touched && can_lack_change(leases, lease)) {
+            touch_lease(leases, lease);
+        }
+        bool is_useless = !lease->client && !lease->is_kept && !lease->readmission.note;
+        if (!is_useless && !is_due(plugin, lease, now)) {
             continue;
         }
-        if (lease->is_renewed && can_lack_change(leases, lease)) {
-            lease->confirmed_at = last_confirmation(leases, lease);
-            lease->is_renewed = false;
-            lease->refresh_at = 0;
-        }
-        if (now >= lease->refresh_at && !is_idle(plugin, lease, now)) {
+        if (lease->client || now - lease->used_at < idle_limit_ms(plugin, lease)) {
             want_lease(leases, lease);
+        } else if (!lease->is_kept) {
+            free_lease(plugin, lease);
         }
     }
+}
+
+static void open_readmission_windows(struct common_terms *common, const cJSON *response, int64_t asked_at) {
+    const cJSON *window = cJSON_GetObjectItemCaseSensitive(response, "readmission_window");
+    common->window_end = greatest(common->window_end, asked_at + least(millis_in(window, "ms", 0), common->cache_ms));
+    common->outage_window_end = asked_at + millis_in(window, "outage_ms", 0);
 }
 
 /* Records the changes up to a revision, and returns whether there are any. A node of an earlier release lists none, so
@@ -181,15 +148,19 @@ void renew_leases(struct plugin *plugin, const cJSON *response, double seen_revi
     const cJSON *changes = cJSON_GetObjectItemCaseSensitive(response, "changes");
     double revision = cJSON_GetObjectItem(response, "revision")->valuedouble;
     int64_t now = now_ms();
+    bool is_complete = changes && !has_flag(response, "has_more");
+    if (is_complete) {
+        open_readmission_windows(&leases->common, response, asked_at);
+    }
     if (record_changes(leases, changes, revision, seen_revision) || now >= leases->next_sweep) {
-        sweep(plugin, &leases->connected, now);
+        /* The leases that are wanted last are fetched first. */
         sweep(plugin, &leases->offline, now);
+        sweep(plugin, &leases->connected, now);
         leases->next_sweep = now + SWEEP_INTERVAL_MS;
     }
-    bool is_complete = changes && !cJSON_IsTrue(cJSON_GetObjectItem(response, "has_more"));
+    /* This comes after the sweep, so it confirms no list that the changes have touched. */
     if (is_complete) {
-        leases->renewed_at = greatest(leases->renewed_at, asked_at);
-        open_readmission_window(plugin, response, asked_at);
+        leases->common.renewed_at = greatest(leases->common.renewed_at, asked_at);
     }
 }
 
@@ -207,12 +178,15 @@ void begin_lease_batch(struct plugin *plugin, cJSON *request) {
     size_t bytes = 0;
     while (clients && list_first(&leases->wanted) && leases->batch_length < MAX_LEASE_BATCH) {
         struct lease *lease = list_first(&leases->wanted);
-        const char *session = lease->client ? text_of(lease->client->names, "session") : "";
         cJSON *client = new_request(plugin, lease->names);
         if (!client) {
             return;
         }
-        add_text(client, "session", session);
+        add_text(client, "session", lease->session);
+        add_text(client, "readmission", lease->readmission.note);
+        if (lease->is_dormant) {
+            cJSON_AddTrueToObject(client, "is_dormant");
+        }
         cJSON_AddBoolToObject(client, "is_offline", !lease->client);
         cJSON_AddBoolToObject(client, "is_stored", !lease->client);
         cJSON *shares = shares_of(plugin, lease);

@@ -6,7 +6,6 @@
 
 #include "leases.h"
 
-#define POLL_INTERVAL_MS 400
 #define POLL_TIMEOUT_MS 1000
 /* After a response that is no list, as from a node of release 0.1.0. */
 #define REFUSED_INTERVAL_MS 10000
@@ -34,10 +33,6 @@ struct watch {
     /* Whether its last response has shown that it issues leases, and whether its request fetches some. */
     bool issues_leases;
     bool has_lease_batch;
-    /* Whether its last response came from a release before 0.3.0, which decides each message itself. */
-    bool predates_leases;
-    /* Whether its last request has shown that it is down or cannot decide. */
-    bool has_failed;
     bool has_undecided_report;
     bool has_readmission_report;
     struct suspect batch[MAX_BATCH];
@@ -49,8 +44,9 @@ struct revocations {
     struct watch watches[MAX_NODES];
     /* All revocations up to this revision have made their suspects. Negative: none is known. */
     double revision;
-    bool has_suspects;
     int64_t last_tick;
+    /* The end of the last long gap between two ticks. */
+    int64_t stood_still_until;
 };
 
 /* Finding suspects */
@@ -101,19 +97,7 @@ static void find_suspects(struct plugin *plugin, const cJSON *response) {
         suspect_if_named(client, &search);
     }
     free((void *)search.names);
-    plugin->revocations->has_suspects = true;
-}
-
-/* The next request asks whether this client is revoked. */
-void suspect_client(struct plugin *plugin, struct client *client) {
-    client->is_suspect = true;
-    plugin->revocations->has_suspects = true;
-}
-
-/* A node that lags can admit a client whose revocation the plugin has seen already. */
-void note_login(struct plugin *plugin, struct client *client) {
-    client->is_suspect = strtod(text_of(client->names, "session"), NULL) < plugin->revocations->revision;
-    plugin->revocations->has_suspects |= client->is_suspect;
+    plugin->clients.has_suspects = true;
 }
 
 /* Requests */
@@ -195,8 +179,8 @@ static void begin_request(struct plugin *plugin, int index) {
     if (watch->after >= 0) {
         cJSON_AddNumberToObject(request, "after", watch->after);
     }
-    if (state->has_suspects && watch->is_current) {
-        state->has_suspects = add_suspects(plugin, watch, request);
+    if (plugin->clients.has_suspects && watch->is_current) {
+        plugin->clients.has_suspects = add_suspects(plugin, watch, request);
     }
     if (plugin->options.cache_ms) {
         cJSON_AddTrueToObject(request, "wants_lease");
@@ -240,9 +224,14 @@ static void end_request(struct plugin *plugin, struct watch *watch, CURLcode err
         : NULL;
     const cJSON *revision = cJSON_GetObjectItem(response, "revision");
     bool is_list = cJSON_IsNumber(revision);
-    if (!is_list && !error && status != 503) {
+    bool has_failed = error || is_outage_status(status);
+    if (!is_list && !has_failed) {
         watch->next_poll = now_ms() + REFUSED_INTERVAL_MS;
         log_line(MOSQ_LOG_WARNING, "%s reports no revocations (status %ld)", watch->transfer.node->url, status);
+    }
+    /* A broker without a valid key misses all changes, also in a later outage. */
+    if (status == 401 || status == 403) {
+        plugin->leases->common.outage_window_end = 0;
     }
     /* A node goes back only if the cluster was restored from a backup. */
     bool is_restored = is_list && revision->valuedouble < watch->after;
@@ -259,9 +248,14 @@ static void end_request(struct plugin *plugin, struct watch *watch, CURLcode err
         }
     }
     watch->is_current = is_list;
-    watch->has_failed = error || status == 503;
+    /* A poll also times out if the broker has not read its response. That is no outage, in which a revoked device could
+     * return. */
+    bool is_own_delay = error == CURLE_OPERATION_TIMEDOUT && state->stood_still_until > watch->transfer.started;
+    if (!is_own_delay || watch->transfer.node->silent_since) {
+        watch->transfer.node->has_failed_poll = has_failed;
+    }
     watch->issues_leases = cJSON_HasObjectItem(response, "changes");
-    watch->predates_leases = is_list ? !watch->issues_leases : !error && status == 404;
+    watch->transfer.node->predates_leases = is_list ? !watch->issues_leases : !error && status == 404;
     if (is_list) {
         watch->transfer.node->last_poll_response = now_ms();
     }
@@ -273,30 +267,14 @@ static void end_request(struct plugin *plugin, struct watch *watch, CURLcode err
     cJSON_Delete(response);
 }
 
-bool has_node_without_leases(const struct plugin *plugin) {
-    for (int index = 0; index < plugin->nodes.count; index++) {
-        if (plugin->revocations->watches[index].predates_leases) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* A node that refuses the API key is no outage. */
-bool do_all_polls_fail(const struct plugin *plugin) {
-    for (int index = 0; index < plugin->nodes.count; index++) {
-        if (!plugin->revocations->watches[index].has_failed) {
-            return false;
-        }
-    }
-    return true;
-}
-
 /* Call it from a tick only. Returns whether the next tick should come soon. */
 bool follow_revocations(struct plugin *plugin, int64_t now) {
     struct revocations *state = plugin->revocations;
     if (now - state->last_tick < MIN_TICK_MS) {
         return true;
+    }
+    if (now - state->last_tick > POLL_TIMEOUT_MS / 2) {
+        state->stood_still_until = now;
     }
     state->last_tick = now;
     advance_transfers(state->multi);
@@ -316,7 +294,7 @@ bool follow_revocations(struct plugin *plugin, int64_t now) {
             newest = index;
         }
     }
-    if (newest >= 0 && (state->has_suspects || has_full_readmission_report(plugin))) {
+    if (newest >= 0 && (plugin->clients.has_suspects || has_full_readmission_report(plugin))) {
         begin_request(plugin, newest);
     }
     int running = 0;

@@ -7,6 +7,8 @@
 
 void start_sessions(struct plugin *plugin) {
     list_init(&plugin->sessions.by_use);
+    list_init(&plugin->sessions.connected_members);
+    list_init(&plugin->sessions.awaited_members);
     list_init(&plugin->sessions.with_lost_shares);
 }
 
@@ -22,11 +24,11 @@ struct session *find_session(struct plugin *plugin, const char *id) {
 static void free_session(struct plugin *plugin, struct session *session) {
     tdelete(session, &plugin->sessions.by_id, compare_sessions);
     list_remove(&session->by_use);
+    list_remove(&session->among_members);
     list_remove(&session->among_losers);
     plugin->sessions.bytes -= session->bytes;
     cJSON_Delete(session->shares);
     cJSON_Delete(session->queued);
-    free(session->member);
     free(session);
 }
 
@@ -45,8 +47,24 @@ static size_t memory_of(const cJSON *topics) {
 void measure_session(struct plugin *plugin, struct session *session) {
     plugin->sessions.bytes -= session->bytes;
     session->bytes = sizeof *session + strlen(session->id) + memory_of(session->shares) + memory_of(session->queued);
-    session->bytes += session->member ? strlen(session->member) : 0;
     plugin->sessions.bytes += session->bytes;
+}
+
+void forget_shares(struct plugin *plugin, struct session *session) {
+    cJSON_Delete(session->shares);
+    session->shares = NULL;
+    session->return_by = 0;
+    list_remove(&session->among_members);
+    list_remove(&session->among_losers);
+    measure_session(plugin, session);
+}
+
+/* Call it before the record of a client is freed. */
+void note_absent_member(struct plugin *plugin, const struct client *client) {
+    struct session *session = list_first(&plugin->sessions.connected_members) ? find_session(plugin, client->id) : NULL;
+    if (session && session->login == client->login && !session->return_by) {
+        list_remove(&session->among_members);
+    }
 }
 
 static void touch(struct plugin *plugin, struct session *session) {
@@ -101,14 +119,9 @@ bool is_offline(struct plugin *plugin, struct mosquitto *connection) {
     return true;
 }
 
-/* A connection takes the session of its ID. Without a login, the plugin learns of that only at its first topic. */
+/* A connection takes the session of its ID. */
 void begin_session(struct plugin *plugin, struct client *client) {
     struct session *session = find_session(plugin, client->id);
-    keep_login(plugin, client->id);
-    client->may_have_subscriptions = !client->starts_clean;
-    if (!client->starts_clean) {
-        begin_queue_check(plugin, client, session);
-    }
     if (!session) {
         return;
     }
@@ -117,14 +130,6 @@ void begin_session(struct plugin *plugin, struct client *client) {
     }
     if (client->starts_clean) {
         forget_shares(plugin, session);
-    }
-    if (session->member) {
-        /* The shares stay with the session, whoever resumes it. */
-        char *member = strdup(text_of(client->names, "username"));
-        if (member) {
-            free(session->member);
-            session->member = member;
-        }
     }
     session->was_checked = false;
     cJSON_Delete(session->queued);

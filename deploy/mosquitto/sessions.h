@@ -4,6 +4,7 @@
 #define PORTCULLIS_SESSIONS_H
 
 #include "leases.h"
+#include "matcher.h"
 
 /* The plugin does not remember a longer topic or filter. */
 #define MAX_REMEMBERED_TOPIC_BYTES 1024
@@ -17,12 +18,15 @@ struct session {
     bool has_ended;
     /* The plugin has disconnected the client after the check of its queue. */
     bool was_checked;
-    /* The shared subscriptions, and the user name that has them. Both are NULL if there are none. */
+    /* The shared subscriptions, or NULL; and the number of the login whose lease decides about them. */
     cJSON *shares;
-    char *member;
+    uint64_t login;
+    /* A member whose login was ended keeps its shares until then. It is 0 for the others. */
+    int64_t return_by;
     /* Topics that only a node can decide, and that the next login will meet in the queue; or NULL. */
     cJSON *queued;
     struct list_node by_use;
+    struct list_node among_members;
     struct list_node among_losers;
     size_t bytes;
     char text[];
@@ -33,6 +37,8 @@ void start_sessions(struct plugin *plugin);
 struct session *find_session(struct plugin *plugin, const char *id);
 struct session *use_session(struct plugin *plugin, const char *id);
 void measure_session(struct plugin *plugin, struct session *session);
+void forget_shares(struct plugin *plugin, struct session *session);
+void note_absent_member(struct plugin *plugin, const struct client *client);
 bool is_offline(struct plugin *plugin, struct mosquitto *connection);
 void begin_session(struct plugin *plugin, struct client *client);
 void note_disconnect(struct plugin *plugin, const struct client *client);
@@ -42,9 +48,12 @@ void free_sessions(struct plugin *plugin);
 
 /* shares.c */
 bool is_share(const char *filter);
-void note_share(struct plugin *plugin, struct client_names names, const char *filter, int qos);
+void note_share(struct plugin *plugin, const struct client *client, const char *filter, int qos);
 void forget_share(struct plugin *plugin, const char *id, const char *filter);
-void forget_shares(struct plugin *plugin, struct session *session);
+void take_shares(struct plugin *plugin, const struct client *client);
+void await_member(struct plugin *plugin, struct session *session);
+void note_undecided_return(struct plugin *plugin, const char *id);
+void give_up_on_members(struct plugin *plugin, int64_t now);
 bool has_lost_share(struct plugin *plugin, const char *id, const char *filter);
 cJSON *shares_of(struct plugin *plugin, const struct lease *lease);
 void check_shares_soon(struct plugin *plugin, struct lease *lease);
@@ -53,8 +62,8 @@ void note_denied_delivery(struct plugin *plugin, const char *id, struct client *
 void forget_lost_shares(struct plugin *plugin, struct session *session);
 
 /* queues.c */
-int decide_for_queue(struct plugin *plugin, const struct mosquitto_evt_acl_check *event);
 void note_unlisted_delivery(struct plugin *plugin, const struct mosquitto_evt_acl_check *event, bool is_decided);
+bool can_check_queue(struct plugin *plugin, const struct lease *lease);
 bool add_queued_topics(struct plugin *plugin, const char *id, cJSON *login);
 void begin_queue_check(struct plugin *plugin, struct client *client, struct session *session);
 void follow_queue_check(struct plugin *plugin, const struct mosquitto_evt_acl_check *event);

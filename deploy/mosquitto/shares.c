@@ -1,11 +1,12 @@
-/* Takes a shared subscription from a member that has lost the right to it.
+/* Takes a shared subscription from a member that has lost the right to it, or that cannot return.
  *
  * Mosquitto chooses the member before it asks the plugin, so a denial would lose the message for the whole group. Only
  * a disconnect makes it check subscriptions again. */
 
 #include "sessions.h"
 
-#define SHARE_PREFIX "$share/"
+/* A member whose login was ended has this time for a new one. Its part of the messages waits in its queue meanwhile. */
+#define RETURN_MS 7000
 /* The plugin does not watch further shares of one session. */
 #define MAX_SHARES 32
 
@@ -23,13 +24,29 @@ static cJSON *find_share(const struct session *session, const char *filter) {
     return NULL;
 }
 
-void forget_shares(struct plugin *plugin, struct session *session) {
-    cJSON_Delete(session->shares);
-    session->shares = NULL;
-    free(session->member);
-    session->member = NULL;
-    list_remove(&session->among_losers);
-    measure_session(plugin, session);
+static void set_member(struct plugin *plugin, struct session *session, const struct client *client) {
+    session->login = client->login;
+    session->return_by = 0;
+    list_remove(&session->among_members);
+    list_append(&plugin->sessions.connected_members, &session->among_members, session);
+}
+
+/* The shares stay with a session, whoever resumes it, and at whichever listener. */
+void take_shares(struct plugin *plugin, const struct client *client) {
+    for (struct plugin *owner = first_instance(); owner; owner = owner->next_instance) {
+        struct session *earlier = find_session(owner, client->id);
+        struct session *session = earlier && earlier->shares ? use_session(plugin, client->id) : NULL;
+        if (!session) {
+            continue;
+        }
+        cJSON *shares = earlier->shares;
+        earlier->shares = NULL;
+        forget_shares(owner, earlier);
+        forget_shares(plugin, session);
+        session->shares = shares;
+        set_member(plugin, session, client);
+        measure_session(plugin, session);
+    }
 }
 
 static void remove_share(struct plugin *plugin, struct session *session, cJSON *share) {
@@ -49,20 +66,20 @@ void forget_share(struct plugin *plugin, const char *id, const char *filter) {
 }
 
 /* Records a shared subscription that was allowed. */
-void note_share(struct plugin *plugin, struct client_names names, const char *filter, int qos) {
-    forget_share(plugin, names.id, filter);
-    struct session *session = strlen(filter) <= MAX_REMEMBERED_TOPIC_BYTES ? use_session(plugin, names.id) : NULL;
+void note_share(struct plugin *plugin, const struct client *client, const char *filter, int qos) {
+    forget_share(plugin, client->id, filter);
+    struct session *session = strlen(filter) <= MAX_REMEMBERED_TOPIC_BYTES ? use_session(plugin, client->id) : NULL;
     if (!session || cJSON_GetArraySize(session->shares) == MAX_SHARES) {
         return;
     }
     if (!session->shares) {
         session->shares = cJSON_CreateArray();
-        session->member = strdup(names.username);
+        set_member(plugin, session, client);
     }
     cJSON *share = cJSON_CreateObject();
     add_text(share, "topic", filter);
     cJSON_AddNumberToObject(share, "qos", qos);
-    if (!session->member || !cJSON_AddItemToArray(session->shares, share)) {
+    if (!cJSON_AddItemToArray(session->shares, share)) {
         cJSON_Delete(share);
         forget_shares(plugin, session);
     }
@@ -72,11 +89,8 @@ void note_share(struct plugin *plugin, struct client_names names, const char *fi
 /* The session whose shares depend on this lease, or NULL. An earlier client with the same ID can have left a lease. */
 static struct session *session_with_shares(struct plugin *plugin, const struct lease *lease) {
     struct session *session = find_session(plugin, lease->names.id);
-    if (!session || !session->shares || !*lease->names.address || strcmp(session->member, lease->names.username)) {
-        return NULL;
-    }
-    bool is_holder = lease->client ? !lease->client->is_replaced : session->offline != NULL;
-    return is_holder ? session : NULL;
+    bool is_holder = session && session->shares && session->login == lease->login;
+    return is_holder && (lease->client || session->offline) ? session : NULL;
 }
 
 /* The node checks these filters whenever a poll fetches the lease. */
@@ -104,7 +118,58 @@ static void lose_share(struct plugin *plugin, struct session *session, struct cl
     }
 }
 
+static void restart_wait(struct plugin *plugin, struct session *session) {
+    session->return_by = now_ms() + RETURN_MS;
+    list_remove(&session->among_members);
+    list_append(&plugin->sessions.awaited_members, &session->among_members, session);
+}
+
+/* Only its next login can show whether this member still has a valid credential. `session` can be NULL. */
+void await_member(struct plugin *plugin, struct session *session) {
+    if (session && session->shares && !session->return_by) {
+        restart_wait(plugin, session);
+    }
+}
+
+/* A member that tries to return must not lose its shares because the broker is busy, or a backend is down. */
+void note_undecided_return(struct plugin *plugin, const char *id) {
+    struct session *session = find_session(plugin, id);
+    if (session && session->return_by) {
+        restart_wait(plugin, session);
+    }
+}
+
+/* An offline member does not count, because Mosquitto does not report the end of every session. */
+static bool has_connected_member(const char *filter) {
+    for (struct plugin *plugin = first_instance(); plugin; plugin = plugin->next_instance) {
+        struct list *members = &plugin->sessions.connected_members;
+        for (struct session *member = list_first(members); member; member = list_next(&member->among_members)) {
+            if (find_share(member, filter)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* A member keeps a share that no other one could take, because its queue is then the only place for the messages. */
+void give_up_on_members(struct plugin *plugin, int64_t now) {
+    struct session *session;
+    while ((session = list_first(&plugin->sessions.awaited_members)) && now >= session->return_by) {
+        restart_wait(plugin, session);
+        cJSON *share;
+        cJSON_ArrayForEach(share, session->shares) {
+            if (!do_all_polls_fail(plugin) && has_connected_member(text_of(share, "topic"))) {
+                lose_share(plugin, session, NULL, share);
+            }
+        }
+    }
+}
+
 void read_lost_shares(struct plugin *plugin, const struct lease *lease, const cJSON *fields) {
+    if (has_flag(fields, "can_be_locked_out")) {
+        await_member(plugin, session_with_shares(plugin, lease));
+    }
     const cJSON *filter;
     cJSON_ArrayForEach(filter, cJSON_GetObjectItemCaseSensitive(fields, "lost_shares")) {
         struct session *session = session_with_shares(plugin, lease);

@@ -19,7 +19,7 @@ static int refuse_delivery(struct plugin *plugin, const struct question *questio
     }
     if (answer != DENIED) {
         /* The message is lost. The session will queue the next ones. */
-        disconnect_soon(plugin, client, UNDECIDED);
+        disconnect_soon(plugin, client, answer == MUST_LEAVE ? LOGIN_ENDED : UNDECIDED);
         return MOSQ_ERR_ACL_DENIED;
     }
     note_deleted_message(plugin, client, question->event->topic);
@@ -32,7 +32,7 @@ static int refuse_delivery(struct plugin *plugin, const struct question *questio
 static void note_allowed(struct plugin *plugin, const struct question *question) {
     const struct mosquitto_evt_acl_check *event = question->event;
     if (event->access == MOSQ_ACL_SUBSCRIBE && is_share(event->topic)) {
-        note_share(plugin, names_of(event->client), event->topic, event->qos);
+        note_share(plugin, question->client, event->topic, event->qos);
     }
     /* With `check_retain_source`, Mosquitto asks before each delivery of a retained message about its sender, without
      * an address. */
@@ -84,8 +84,48 @@ static int decide_about_log_line(struct plugin *plugin, const struct mosquitto_e
     if (!client || strcmp(client->id, names_of(event->client).id)) {
         return MOSQ_ERR_ACL_DENIED;
     }
-    struct question question = {.event = event, .client = client, .lease = client->lease, .asked_at = now_ms()};
-    return ask_fresh_list(plugin, &question) == ALLOW ? MOSQ_ERR_SUCCESS : MOSQ_ERR_ACL_DENIED;
+    struct question question = {
+        .event = event, .client = client, .use = TO_DELIVER, .lease = client->lease, .asked_at = now_ms()};
+    return ask_lease(plugin, &question, AT_ONCE) == ALLOW ? MOSQ_ERR_SUCCESS : MOSQ_ERR_ACL_DENIED;
+}
+
+/* The verdict about a message for an offline session. The broker waits for it only if no list can come in the
+ * background. */
+static enum verdict ask_for_queue(struct plugin *plugin, const struct mosquitto_evt_acl_check *event) {
+    struct question question = {.event = event, .use = TO_QUEUE, .is_offline = true, .asked_at = coarse_now_ms()};
+    struct lease *lease = prepare_offline_lease(plugin, names_of(event->client));
+    if (!lease) {
+        question.lease = find_lease(plugin, &question);
+        return decide(plugin, &question) == DENIED ? DENY : ASK_NODE;
+    }
+    question.lease = lease;
+    if (question.asked_at >= lease->terms.renewable_until) {
+        lease->refresh_at = 0;
+    }
+    enum verdict verdict = ask_lease(plugin, &question, AT_ONCE);
+    /* A list can lack a change of the last second. That must not release a whole queue while a node can decide. */
+    lease->terms.prefers_node |= verdict != DENY;
+    return verdict;
+}
+
+static int decide_for_queue(struct plugin *plugin, const struct mosquitto_evt_acl_check *event) {
+    enum verdict verdict = are_readable(names_of(event->client)) ? ask_for_queue(plugin, event) : DENY;
+    if (verdict == DENY) {
+        note_denied_delivery(plugin, names_of(event->client).id, NULL, event->topic);
+        return MOSQ_ERR_ACL_DENIED;
+    }
+    if (verdict == ASK_NODE) {
+        note_unlisted_delivery(plugin, event, false);
+    }
+    return MOSQ_ERR_SUCCESS;
+}
+
+static enum lease_use use_for(const struct mosquitto_evt_acl_check *event) {
+    /* Mosquitto asks about the sender of a retained message without an address. */
+    if (event->access == MOSQ_ACL_READ || !mosquitto_client_address(event->client)) {
+        return TO_DELIVER;
+    }
+    return event->access == MOSQ_ACL_SUBSCRIBE ? TO_SUBSCRIBE : TO_PUBLISH;
 }
 
 /* `client` is NULL if the question is about a will or a retained message. */
@@ -108,8 +148,10 @@ static int decide_for_client(
     struct question question = {
         .event = event,
         .client = client,
+        .use = use_for(event),
         .is_offline = event->access != MOSQ_ACL_SUBSCRIBE && (is_ending || !client),
-        .asked_at = now,
+        /* An expired client gets its messages until the next tick, however long a wait for a node delays that. */
+        .asked_at = has_expired ? client->expires_at : now,
     };
     question.lease = find_lease(plugin, &question);
     if (question.lease) {

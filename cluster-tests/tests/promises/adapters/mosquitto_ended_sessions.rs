@@ -135,7 +135,10 @@ async fn only_sessions_that_leave_nothing_behind_are_forgotten() -> Result<()> {
     }
     assert!(!test.is_remembered("random-0").await?);
     test.connect(login("random-0")).await?;
-    assert!(test.is_remembered("random-0").await?);
+    wait_for("the login", async || {
+        Ok(test.is_remembered("random-0").await?.then_some(()))
+    })
+    .await?;
     test.site.broker.stop().await?;
     test.site.test.passed()
 }

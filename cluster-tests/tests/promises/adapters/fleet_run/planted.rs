@@ -58,7 +58,7 @@ impl PlantedFault {
 #[ignore = "`cluster-tests/fleet` runs it"]
 async fn a_list_that_denies_nothing_is_found() -> Result<()> {
     let fault = PlantedFault {
-        file: "matcher.c",
+        file: "matcher.h",
         right: "if (*line == '+') {",
         wrong: "if (*line != '?') {",
     };
@@ -70,9 +70,9 @@ async fn a_list_that_denies_nothing_is_found() -> Result<()> {
 #[ignore = "`cluster-tests/fleet` runs it"]
 async fn a_session_that_queues_nothing_without_its_list_is_found() -> Result<()> {
     let fault = PlantedFault {
-        file: "queues.c",
-        right: "use_session(plugin, id), event);\n    return MOSQ_ERR_SUCCESS;",
-        wrong: "use_session(plugin, id), event);\n    return MOSQ_ERR_ACL_DENIED;",
+        file: "topics.c",
+        right: "note_unlisted_delivery(plugin, event, false);",
+        wrong: "return MOSQ_ERR_ACL_DENIED;",
     };
     assert!(!fault.findings().await?.losses.is_empty());
     Ok(())
@@ -95,8 +95,8 @@ async fn a_disconnect_that_removes_subscriptions_is_found() -> Result<()> {
 async fn a_readmission_that_outlasts_a_ban_is_found() -> Result<()> {
     let fault = PlantedFault {
         file: "leases.c",
-        right: "return !can_lack_change(leases, &lease);",
-        wrong: "return leases != NULL;",
+        right: "i < origin->bucket_count;",
+        wrong: "i < 0;",
     };
     assert!(!fault.findings().await?.receipts.later_logins.is_empty());
     Ok(())
