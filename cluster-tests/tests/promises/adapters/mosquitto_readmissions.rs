@@ -20,7 +20,7 @@ impl BrokerTest {
         metric(&self.test.cluster, 1, "portcullis_readmissions_total").await
     }
 
-    async fn connect_once(&self, login: Connect<'_>) -> Result<MqttClient> {
+    pub(super) async fn connect_once(&self, login: Connect<'_>) -> Result<MqttClient> {
         wait_for("a login", async || login.attempt(self.broker.address()).await).await
     }
 
@@ -34,7 +34,7 @@ impl BrokerTest {
         .await
     }
 
-    async fn admits(&self, login: Connect<'_>) -> Result<bool> {
+    pub(super) async fn admits(&self, login: Connect<'_>) -> Result<bool> {
         Ok(login.send(self.broker.address()).await?.reason_code().await? == Some(0))
     }
 }
@@ -177,13 +177,22 @@ async fn during_an_outage_a_session_gets_its_queue() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_whose_key_is_deleted_has_no_outage() -> Result<()> {
-    let site = BrokerTest::with("plugin_opt_stale_ms 600000").await?;
+    let mut site = BrokerTest::with("plugin_opt_stale_ms 600000").await?;
     site.shell.text("settings set --admit-during-outage true").await?;
     let login = Connect::new("meter", PASSWORD);
     site.repeat_until_readmitted(login).await?;
     let id = site.test.key.split('_').nth(1).context("the key has no id")?;
     site.shell.text(&format!("operator delete {id} --yes")).await?;
     let_pass(AFTER_WINDOW).await;
+    assert!(!site.admits(login).await?);
+    wait_for("a refused poll", async || {
+        Ok(site.broker.log().contains("status 401").then_some(()))
+    })
+    .await?;
+
+    // The next poll comes after ten seconds, and finds no node.
+    site.test.stop_nodes().await?;
+    let_pass(Duration::from_secs(11)).await;
     assert!(!site.admits(login).await?);
     site.broker.stop().await?;
     site.test.passed()

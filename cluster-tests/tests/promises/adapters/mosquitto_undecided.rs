@@ -61,7 +61,7 @@ impl BrokerTest {
     }
 
     /// Adds an HTTP source that leaves each decision to the later rules. It is asked about the values in `body`.
-    async fn add_source(&self, body: Value, cache: Value) -> Result<Source> {
+    pub(super) async fn add_source(&self, body: Value, cache: Value) -> Result<Source> {
         let is_down = Arc::new(AtomicBool::new(false));
         let fails = Arc::clone(&is_down);
         let server = AuthServer::start(move |_| {
@@ -82,7 +82,7 @@ impl BrokerTest {
         Ok(Source { server, is_down })
     }
 
-    async fn add_listed_source(&self, ttl: &str) -> Result<Source> {
+    pub(super) async fn add_listed_source(&self, ttl: &str) -> Result<Source> {
         self.add_source(json!({"username": "${username}"}), json!({"ttl": ttl}))
             .await
     }
@@ -107,13 +107,13 @@ impl BrokerTest {
     }
 }
 
-struct Source {
-    server: AuthServer,
+pub(super) struct Source {
+    pub(super) server: AuthServer,
     is_down: Arc<AtomicBool>,
 }
 
 impl Source {
-    fn set_down(&self, is_down: bool) {
+    pub(super) fn set_down(&self, is_down: bool) {
         self.is_down.store(is_down, Ordering::Relaxed);
     }
 
@@ -139,7 +139,7 @@ pub(super) async fn wait_for_logins(device: &Device, count: usize) -> Result<()>
         .await
 }
 
-async fn wait_for_disconnect(device: &Device) -> Result<()> {
+pub(super) async fn wait_for_disconnect(device: &Device) -> Result<()> {
     device.wait_until("its disconnect", |record| !record.is_connected).await
 }
 
