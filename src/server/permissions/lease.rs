@@ -23,8 +23,8 @@ const RENEWABLE_AFTER_FAILURE: Duration = Duration::from_secs(4);
 pub(crate) struct Lease {
     pub(crate) list: String,
     pub(crate) subscriptions: String,
-    /// Stands for all that the lists depend on, except the answers of sources. It tells a broker whether a change concerns a list
-    /// that cannot be fetched now. A client without sources has none.
+    /// A digest of the client's rules without the answers of its sources. While a source is down, the broker keeps its old list if
+    /// this is unchanged. A client without sources has none.
     pub(crate) rules_digest: Option<u128>,
     /// The list must be fetched again if the store reports a change of all rights, or of one of these buckets.
     pub(crate) buckets: Vec<u16>,

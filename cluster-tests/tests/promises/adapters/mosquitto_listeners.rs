@@ -105,7 +105,7 @@ async fn a_broker_with_two_chains_for_one_listener_does_not_start() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs Mosquitto 2.1"]
+#[ignore = "needs Mosquitto 2.1: run cluster-tests/plugin with PORTCULLIS_TEST_MOSQUITTO"]
 async fn a_session_that_has_moved_to_another_listener_loses_its_share_there() -> Result<()> {
     let mut test = BrokerTest::with("").await?;
     let (lines, [inner, public]) = documented_lines(&mut test.test)?;

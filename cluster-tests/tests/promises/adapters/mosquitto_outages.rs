@@ -251,7 +251,7 @@ async fn a_broker_that_has_stood_still_has_no_outage() -> Result<()> {
     test.connect_once(login).await?;
     test.wait_for_polls(1).await?;
 
-    // With this delay, a poll is almost always in flight.
+    // Each poll now lasts until the next one is due, so the broker stops during a poll.
     link.set(Fault::Delay(Duration::from_millis(200)));
     let_pass(UNTIL_STALE).await;
     let broker = Pid::from_raw(test.broker.pid()?).context("no process")?;

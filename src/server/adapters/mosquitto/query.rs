@@ -7,7 +7,7 @@ use std::time::Duration;
 pub(super) struct PluginQuery {
     /// The plugin has protocol 2. It keeps its last list when a source is missing, and needs a whole one with each login.
     pub(super) bridges_outages: bool,
-    /// The plugin has protocol 3. Its readmissions are a part of its leases, whose lists also decide about subscriptions.
+    /// The plugin has protocol 3. It renews each readmission with its lease, and needs a list for subscriptions.
     pub(super) renews_readmissions: bool,
     /// The newest revision that a node has reported to the plugin.
     pub(super) seen_revision: u64,

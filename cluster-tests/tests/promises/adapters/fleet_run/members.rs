@@ -133,7 +133,7 @@ impl Fleet {
         SERVICES.len()..self.members.len()
     }
 
-    /// These devices get no message until the end, so the broker has no reason to think of them.
+    /// These devices get no message until the end, so their leases become idle.
     pub(super) fn sleepers(&self) -> impl Iterator<Item = usize> + use<> {
         self.devices().step_by(DEVICES_PER_SLEEPER)
     }
