@@ -31,6 +31,7 @@ pub(crate) struct IssuedLease {
     pub(crate) lost_topics: Vec<String>,
     /// An operator has ended the login, and only the next one can show whether the client has a valid credential.
     pub(crate) can_be_locked_out: bool,
+    pub(crate) has_lost_authenticator: bool,
     pub(crate) readmission: Option<Readmission>,
 }
 
@@ -165,6 +166,7 @@ impl LoginService {
             is_guess,
             lost_topics: lost.map(|access| access.topic.clone()).collect(),
             can_be_locked_out: client.must_log_in() && !client.has_unknown_login(),
+            has_lost_authenticator: client.has_lost_authenticator(),
             readmission,
             lease: client.lease(&chain, view),
             revision: freshness.revision,

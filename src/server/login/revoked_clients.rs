@@ -15,6 +15,7 @@ pub(crate) struct RevokedClient {
     pub(crate) position: u32,
     /// A new login would give it its rights again.
     pub(crate) must_log_in: bool,
+    pub(crate) has_lost_authenticator: bool,
 }
 
 impl LoginService {
@@ -49,6 +50,7 @@ impl LoginService {
                 Ok(answer) if answer.client.standing >= limit => revoked.push(RevokedClient {
                     position,
                     must_log_in: answer.client.must_log_in(),
+                    has_lost_authenticator: answer.client.has_lost_authenticator(),
                 }),
                 Ok(_) => {}
                 Err(error @ LoginError::Undecided { .. }) => return Err(error),

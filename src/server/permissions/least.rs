@@ -57,6 +57,8 @@ pub struct ClientPermissions {
 enum LoginEnd {
     NotEnded,
     MustLogIn,
+    /// Only another authenticator could admit the client.
+    CanHaveMoved,
     Final,
 }
 
@@ -132,13 +134,14 @@ impl ClientPermissions {
             let has_only_lost_login = standing == Standing::Revoked
                 && candidate.refusal.is_none()
                 && expiry::has_only_lost_login(&client, user.as_ref(), question.view);
-            let must_log_in =
-                has_only_lost_login || is_unknown_login(reason) || expiry::can_have_moved(&client, reason, question);
-            self.login_end = self.login_end.max(if must_log_in {
+            let login_end = if has_only_lost_login || is_unknown_login(reason) {
                 LoginEnd::MustLogIn
+            } else if expiry::can_have_moved(&client, reason, question) {
+                LoginEnd::CanHaveMoved
             } else {
                 LoginEnd::Final
-            });
+            };
+            self.login_end = self.login_end.max(login_end);
             if has_only_lost_login && question.expiry == ExpiryCheck::Stored {
                 blocked = None;
             } else {
@@ -201,7 +204,12 @@ impl ClientPermissions {
 
     /// Whether the login has ended, and nothing else keeps the client from its rights.
     pub(crate) fn must_log_in(&self) -> bool {
-        self.login_end == LoginEnd::MustLogIn
+        self.login_end == LoginEnd::MustLogIn || self.has_lost_authenticator()
+    }
+
+    /// Whether the client must log in because its authenticator is deleted or disabled.
+    pub(crate) fn has_lost_authenticator(&self) -> bool {
+        self.login_end == LoginEnd::CanHaveMoved
     }
 
     /// Whether the client is cut off because the nodes cannot read its ticket, or have forgotten its login.

@@ -299,3 +299,45 @@ async fn a_readmission_follows_the_authenticators_before_its_own() -> Result<()>
     }
     test.passed()
 }
+
+/// That plugin would keep the shares of a client that must log in, however long it stays away.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_plugin_of_0_4_0_takes_the_shares_from_clients_of_a_disabled_authenticator() -> Result<()> {
+    let test = AdapterTest::start().await?;
+    let mut client = test.lease_request("root", "pw").await?;
+    client["shares"] = json!([{"topic": "$share/workers/jobs"}]);
+    let poll = json!({"wants_lease": true, "leases": [client], "clients": [client]});
+    let before = test.post_as_plugin("revocations", &poll).await?;
+    assert_eq!(before["leases"][0]["lost_shares"], Value::Null);
+
+    let shell = Shell::new(&test.cluster, 1)?;
+    shell
+        .script("authenticator disable password_based:built_in_database")
+        .await?;
+    let after = test.post_as_plugin("revocations", &poll).await?;
+    assert_eq!(after["revoked"], json!([0]));
+    assert_eq!(after["must_log_in"], Value::Null);
+    assert_eq!(after["leases"][0]["lost_shares"], json!(["$share/workers/jobs"]));
+    test.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn renewals_keep_a_readmission_for_months_but_not_beyond_its_token() -> Result<()> {
+    let mut test = AdapterTest::start().await?;
+    test.stop_nodes().await?;
+    let clock = ShiftedClock::set(test.cluster.node_mut(1)?, Timestamp::now())?;
+    test.cluster.start_all()?;
+    test.cluster.ready().await?;
+    let expiry = Timestamp::now() + SignedDuration::from_hours(40 * 24);
+    let token = hs256_token(&json!({"sub": "a", "exp": expiry.as_second()}));
+    let mut of_token = test.lease_request("joe", &token).await?;
+    let mut of_user = test.lease_request("root", "pw").await?;
+    for _ in 0..20 {
+        clock.skip(SignedDuration::from_hours(6 * 24))?;
+        // The node is stale for a moment.
+        let time = wait_for("a poll", async || test.renew(&mut of_user).await.map(Some)).await?;
+        assert_eq!(time, Some(WEEK), "{}", clock.now());
+        assert_eq!(test.renew(&mut of_token).await?.is_some(), clock.now() < expiry);
+    }
+    test.passed()
+}

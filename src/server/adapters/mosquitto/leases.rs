@@ -122,7 +122,7 @@ pub(super) async fn of_clients(
     let mut bytes = 0;
     let patience = Patience::of(Waiter::Renewal, BATCH_TIME);
     for group in clients.chunks_mut(CONCURRENT_LEASES) {
-        for issued in try_join_all(group.iter_mut().map(|sent| of_client(call, sent, patience))).await? {
+        for issued in try_join_all(group.iter_mut().map(|sent| of_client(call, query, sent, patience))).await? {
             bytes += issued
                 .as_ref()
                 .map_or(0, |issued| issued.lease.list.len() + issued.lease.subscriptions.len());
@@ -146,6 +146,7 @@ pub(super) async fn of_clients(
 
 async fn of_client(
     call: &AdapterCall<'_>,
+    query: PluginQuery,
     sent: &mut RequestFields,
     patience: Patience,
 ) -> CallResult<Option<IssuedLease>> {
@@ -159,10 +160,15 @@ async fn of_client(
     for share in take_list(sent, "shares")? {
         client.accesses.push(share.access(Action::Subscribe)?);
     }
-    Ok(call
-        .login
-        .lease(client, expiry_check(sent)?, readmissions::note_in(sent)?)
-        .await?)
+    let shares = client.accesses.iter().map(|share| share.topic.clone()).collect();
+    let note = readmissions::note_in(sent)?;
+    let Some(mut issued) = call.login.lease(client, expiry_check(sent)?, note).await? else {
+        return Ok(None);
+    };
+    if issued.has_lost_authenticator && !query.gives_up_on_members() {
+        issued.lost_topics = shares;
+    }
+    Ok(Some(issued))
 }
 
 /// The changes after the revision that the plugin has seen. `revision` is the one that it will see next.

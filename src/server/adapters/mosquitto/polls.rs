@@ -74,7 +74,7 @@ pub(super) async fn poll(call: &AdapterCall<'_>, query: PluginQuery, request: Re
         response.names.clear();
         response.everybody = true;
     }
-    add_revoked(call, &take_list(&mut fields, "clients")?, &mut response).await?;
+    add_revoked(call, query, &take_list(&mut fields, "clients")?, &mut response).await?;
     if query.bridges_outages {
         response.staleness_ms = news.freshness.staleness.map(|staleness| staleness.as_millis());
     } else {
@@ -93,7 +93,12 @@ pub(super) async fn poll(call: &AdapterCall<'_>, query: PluginQuery, request: Re
     Ok(json_response(&response))
 }
 
-async fn add_revoked(call: &AdapterCall<'_>, suspects: &[RequestFields], response: &mut PollFields) -> CallResult {
+async fn add_revoked(
+    call: &AdapterCall<'_>,
+    query: PluginQuery,
+    suspects: &[RequestFields],
+    response: &mut PollFields,
+) -> CallResult {
     let mut clients = Vec::new();
     for (position, sent) in (0..).zip(suspects) {
         if unreadable_names::has_any(sent) {
@@ -103,7 +108,7 @@ async fn add_revoked(call: &AdapterCall<'_>, suspects: &[RequestFields], respons
     }
     for client in call.login.find_revoked(clients, Standing::Revoked).await? {
         response.revoked.insert(client.position);
-        if client.must_log_in {
+        if client.must_log_in && (query.gives_up_on_members() || !client.has_lost_authenticator) {
             response.must_log_in.insert(client.position);
         }
     }

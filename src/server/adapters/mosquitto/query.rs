@@ -16,6 +16,12 @@ pub(super) struct PluginQuery {
 }
 
 impl PluginQuery {
+    /// Whether the plugin takes the shares from a member that does not log in again. An earlier one keeps them for good, so
+    /// there a client loses them together with its authenticator.
+    pub(super) const fn gives_up_on_members(self) -> bool {
+        self.renews_readmissions
+    }
+
     /// A later plugin can send further values.
     pub(super) fn parse(query: Option<&str>) -> Self {
         let mut parsed = Self::default();
