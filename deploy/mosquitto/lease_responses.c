@@ -115,7 +115,9 @@ static void read_list(struct leases *leases, struct lease *lease, const cJSON *f
     set_list(leases, lease, text_of(fields, "list"), text_of(fields, "subscriptions"));
     lease->terms.confirmed_at = asked_at;
     lease->terms.renewable_until = asked_at + renewable_ms;
-    lease->refresh_at = renewable_ms ? asked_at + renewable_ms * 3 / 4 : NEVER;
+    /* The answer of a source can end while the node waits for the next one. */
+    bool has_next_list = renewable_ms || (has_room_for_buckets(fields) && has_flag(fields, "needs_lookup"));
+    lease->refresh_at = has_next_list ? asked_at + renewable_ms * 3 / 4 : NEVER;
 }
 
 /* Does nothing if `lease` or `fields` is NULL. The request must have had the note of the lease's readmission. */

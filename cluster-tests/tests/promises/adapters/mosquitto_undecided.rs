@@ -156,6 +156,16 @@ async fn a_slow_source_costs_no_message_and_no_subscription() -> Result<()> {
     test.passed().await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_list_is_renewed_although_its_answer_has_ended_on_the_way() -> Result<()> {
+    let test = BrokerTest::with("").await?;
+    let source = test.add_listed_source("100ms").await?;
+    source.server.set_delay(Duration::from_millis(150));
+    let _meter = test.device("meter").connect().await?;
+    source.wait_for_lookups("meter", 2).await?;
+    test.passed().await
+}
+
 async fn check_queue_outlasts_source(body: Value) -> Result<()> {
     let test = BrokerTest::with("").await?;
     let source = test.add_source(body, json!({"ttl": "1m"})).await?;
