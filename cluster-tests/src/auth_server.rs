@@ -73,7 +73,7 @@ struct Script {
 
 /// The server. Stops when dropped.
 pub struct AuthServer {
-    address: SocketAddr,
+    pub address: SocketAddr,
     /// Reserves the port while the server is stopped.
     _reserved: TcpSocket,
     script: Arc<Mutex<Script>>,

@@ -330,6 +330,11 @@ enum answer decide(struct plugin *plugin, const struct question *question) {
     if (verdict != ASK_NODE) {
         return answer_of(verdict);
     }
+    /* A failure for each message would keep the ticks from renewing the lists, so ever more messages would wait. */
+    if (plugin->nodes.has_waited_in_vain && question->use != TO_SUBSCRIBE
+        && ask_lease(plugin, question, IN_OUTAGE) == ALLOW) {
+        return ALLOWED;
+    }
     enum answer answer = decide_without_list(plugin, question);
     if (question->client && question->event->access == MOSQ_ACL_READ && answer != DENIED
         && match_list(plugin, question) == ASK_NODE) {

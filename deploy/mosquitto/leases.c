@@ -17,7 +17,6 @@ static void measure(struct leases *leases, struct lease *lease) {
     }
     leases->offline_bytes -= lease->bytes;
     lease->bytes = bytes_with_texts(lease->names, lease->session);
-    lease->bytes += lease->list ? lease->list->bytes : 0;
     lease->bytes += lease->readmission.note ? strlen(lease->readmission.note) : 0;
     leases->offline_bytes += lease->bytes;
 }
@@ -52,11 +51,27 @@ static struct topic_list *share_list(struct leases *leases, const char *messages
     return *stored;
 }
 
+/* A list counts once, however many offline leases share it. `list` can be NULL. */
+static void add_offline_user(struct leases *leases, struct topic_list *list) {
+    if (list && !list->offline_users++) {
+        leases->offline_bytes += list->bytes;
+    }
+}
+
+static void remove_offline_user(struct leases *leases, struct topic_list *list) {
+    if (list && !--list->offline_users) {
+        leases->offline_bytes -= list->bytes;
+    }
+}
+
 /* Removes the list if the texts are NULL. */
 void set_list(struct leases *leases, struct lease *lease, const char *messages, const char *subscriptions) {
     struct topic_list *old = lease->list;
     lease->list = messages ? share_list(leases, messages, subscriptions) : NULL;
-    measure(leases, lease);
+    if (!lease->client) {
+        add_offline_user(leases, lease->list);
+        remove_offline_user(leases, old);
+    }
     if (old && !--old->users) {
         tdelete(old, &leases->lists, compare_lists);
         free(old);
@@ -283,6 +298,7 @@ void take_lease_offline(struct plugin *plugin, struct lease *lease, bool keeps_s
     list_remove(&lease->by_use);
     lease->client->lease = NULL;
     lease->client = NULL;
+    add_offline_user(plugin->leases, lease->list);
     lease->used_at = coarse_now_ms();
     lease->is_kept = keeps_session;
     /* The list of a session outlasts the end of its login. */
@@ -319,6 +335,7 @@ struct lease *begin_lease(struct plugin *plugin, struct client *client, bool is_
     struct lease *earlier = is_readmission ? find_readmitting_lease(leases, client->id) : NULL;
     if (lease && earlier) {
         continue_lease(leases, lease, earlier);
+        plugin->nodes.first_list_end = least(plugin->nodes.first_list_end, list_end(&leases->common, &lease->terms));
     }
     free_lease(plugin, find_offline_lease(leases, names));
 

@@ -24,6 +24,8 @@ struct topic_list {
     const char *subscriptions;
     size_t bytes;
     long users;
+    /* Those of them without a connection. */
+    long offline_users;
 };
 
 /* The state of the cluster that a list comes from. Revisions of different epochs cannot be compared. */
@@ -79,7 +81,7 @@ struct lease {
     struct lease **batch_slot;
     struct list_node by_use;
     struct list_node among_wanted;
-    /* Its part of `offline_bytes`. */
+    /* Its part of `offline_bytes`, without its list. */
     size_t bytes;
     char text[];
 };

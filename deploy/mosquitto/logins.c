@@ -179,7 +179,7 @@ static bool send_and_wait(struct plugin *plugin, struct login *login, enum prior
         return false;
     }
     int64_t started_us = now_us();
-    login->wait_end = started_us / 1000 + wait.ms;
+    login->wait_end = started_us / 1000 + limit_wait(plugin, wait.ms);
     use_answered_tag(plugin, login->key.tag);
     begin_round(plugin, login);
     wait_for(plugin, login);

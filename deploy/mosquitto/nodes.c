@@ -10,6 +10,9 @@
 #define BACKOFF_FACTOR 10
 /* After this time without a failed request, the next one begins a new outage. */
 #define OUTAGE_GAP_MS 10000
+/* A wait ends this long before the list of a subscriber, but a healthy node still gets time for its response. */
+#define TICK_MARGIN_MS 500
+#define SHORTEST_WAIT_MS 50
 /* New connections use a changed file of CAs after this time. By default, libcurl keeps the file for a day. */
 #define CA_CACHE_SECONDS 5L
 
@@ -202,6 +205,7 @@ cJSON *read_decision(struct plugin *plugin, struct transfer *transfer, CURLcode 
         /* The next request goes to this node, because it knows the newest logins. */
         plugin->nodes.current = (int)(transfer->node - plugin->nodes.all);
         plugin->nodes.last_failure = 0;
+        transfer->node->has_failed_poll = false;
     } else if (now_ms() >= plugin->nodes.next_warning) {
         const char *why = reason_of_failure(transfer, error);
         log_line(MOSQ_LOG_WARNING, "%s: %.*s", transfer->node->url, (int)strcspn(why, "\r\n"), why);
@@ -222,6 +226,23 @@ void prefer_sound_node(struct plugin *plugin) {
     }
 }
 
+/* While the broker waits, no tick can disconnect a subscriber before its list ends. */
+static int64_t latest_wait_end(const struct plugin *plugin, int64_t now) {
+    int64_t list_end = plugin->nodes.first_list_end;
+    return now < list_end ? list_end - TICK_MARGIN_MS : NEVER;
+}
+
+/* Shortens a wait that begins now, if a tick must come earlier. */
+int64_t limit_wait(const struct plugin *plugin, int64_t ms) {
+    int64_t now = now_ms();
+    return least(ms, greatest(SHORTEST_WAIT_MS, latest_wait_end(plugin, now) - now));
+}
+
+static bool prepare_question(struct plugin *plugin, struct node *node, const char *endpoint, const char *body) {
+    long timeout_ms = (long)limit_wait(plugin, plugin->options.timeout_ms);
+    return prepare_transfer(plugin, &plugin->nodes.topic_transfer, node, endpoint, body, timeout_ms);
+}
+
 void sleep_before_retry(void) {
     nanosleep(&(struct timespec){.tv_nsec = RETRY_INTERVAL_MS * 1000000L}, NULL);
 }
@@ -234,7 +255,7 @@ static cJSON *ask_once(struct plugin *plugin, const char *endpoint, const char *
         if (node->silent_since && node->last_poll_response < node->avoided_until) {
             continue;
         }
-        if (!prepare_transfer(plugin, transfer, node, endpoint, body, plugin->options.timeout_ms)) {
+        if (!prepare_question(plugin, node, endpoint, body)) {
             return NULL;
         }
         return read_decision(plugin, transfer, run_transfer(transfer));
@@ -264,7 +285,8 @@ cJSON *ask_about_topic(struct plugin *plugin, const char *endpoint, const char *
     if (!plugin->nodes.last_failure || started - plugin->nodes.last_failure > OUTAGE_GAP_MS) {
         plugin->nodes.pause_end = start_of_outage(plugin, started) + plugin->options.pause_ms;
     }
-    int64_t pause_end = patience == WITH_PAUSE ? plugin->nodes.pause_end : started;
+    int64_t pause_end =
+        patience == WITH_PAUSE ? least(plugin->nodes.pause_end, latest_wait_end(plugin, started)) : started;
     for (bool is_retry = false;; is_retry = true) {
         bool is_refused = false;
         for (int attempt = 0; attempt < plugin->nodes.count; attempt++) {
@@ -276,7 +298,7 @@ cJSON *ask_about_topic(struct plugin *plugin, const char *endpoint, const char *
             if (now < node->avoided_until && !is_retry) {
                 continue;
             }
-            if (!prepare_transfer(plugin, transfer, node, endpoint, body, plugin->options.timeout_ms)) {
+            if (!prepare_question(plugin, node, endpoint, body)) {
                 return NULL;
             }
             cJSON *response = read_decision(plugin, transfer, run_transfer(transfer));
@@ -292,6 +314,7 @@ cJSON *ask_about_topic(struct plugin *plugin, const char *endpoint, const char *
         }
         if (now_ms() >= pause_end) {
             plugin->nodes.last_failure = now_ms();
+            plugin->nodes.has_waited_in_vain = plugin->has_ticks;
             return NULL;
         }
         sleep_before_retry();

@@ -58,7 +58,7 @@ struct node {
     int64_t last_poll_response;
     /* Its last poll has failed, or has shown that it is behind or has no quorum. */
     bool is_doubtful;
-    /* Its last poll has shown that it is down or cannot decide. */
+    /* Its last poll has shown that it is down or cannot decide, and it has decided nothing since. */
     bool has_failed_poll;
     /* Its last poll has shown a release before 0.3.0, which decides each message itself. */
     bool predates_leases;
@@ -200,8 +200,12 @@ struct nodes {
     int current;
     /* The broker waits for a node until then. */
     int64_t pause_end;
+    /* A tick must come before this time, to disconnect a subscriber. A time in the past means nothing. */
+    int64_t first_list_end;
     /* 0 if the last request got a decision. */
     int64_t last_failure;
+    /* The broker has waited for a decision in vain, and no tick has looked at the lists since. */
+    bool has_waited_in_vain;
     int64_t next_warning;
     struct transfer topic_transfer;
     /* The newest revision that the polls have reported. A node that is behind it must not answer. */
@@ -457,6 +461,7 @@ bool has_node_without_leases(const struct plugin *plugin);
 bool do_all_polls_fail(const struct plugin *plugin);
 void record_response(struct plugin *plugin, struct transfer *transfer, CURLcode error);
 cJSON *read_decision(struct plugin *plugin, struct transfer *transfer, CURLcode error);
+int64_t limit_wait(const struct plugin *plugin, int64_t ms);
 void sleep_before_retry(void);
 void prefer_sound_node(struct plugin *plugin);
 cJSON *ask_about_topic(struct plugin *plugin, const char *endpoint, const char *body, enum patience patience);

@@ -23,18 +23,41 @@
 /* A node reads at most 1 MiB, and the request can also list suspects. */
 #define MAX_LEASE_BATCH_BYTES 200000
 
-static bool is_about_to_end(const struct plugin *plugin, const struct lease *lease, int64_t now) {
-    const struct common_terms *common = &plugin->leases->common;
+/* Whether the lease is that of a subscriber, and may not be renewed in time. */
+static bool is_endangered(const struct leases *leases, const struct lease *lease, int64_t now) {
     if (!lease->list || !lease->client->may_have_subscriptions) {
         return false;
     }
     /* A source that is missing for one client slows down the polls, so they may not have reached this one yet. */
-    bool can_be_renewed = !lease->lacks_source && !lease->origin.needs_lookup && now >= plugin->leases->recovers_at;
-    if (can_be_renewed || now - last_confirmation(common, &lease->terms) < RENEWAL_MS) {
+    return lease->lacks_source || lease->origin.needs_lookup || now < leases->recovers_at;
+}
+
+static bool is_about_to_end(const struct plugin *plugin, const struct lease *lease, int64_t now) {
+    const struct common_terms *common = &plugin->leases->common;
+    if (now - last_confirmation(common, &lease->terms) < RENEWAL_MS) {
         return false;
     }
     return now
         >= list_end(common, &lease->terms) - END_MARGIN_MS - least(plugin->options.timeout_ms, MAX_WAIT_MARGIN_MS);
+}
+
+/* The end of a list that gets no further confirmation. It is 0 if lists are too short for a disconnect in time, because
+ * only waiting can save a message then. */
+static int64_t end_without_renewal(const struct common_terms *common, int64_t confirmed_at) {
+    int64_t lifetime_ms = common->cache_ms + common->stale_ms;
+    bool is_long_enough = common->cache_ms && lifetime_ms >= RENEWAL_MS + END_MARGIN_MS + MAX_WAIT_MARGIN_MS;
+    return is_long_enough ? confirmed_at + lifetime_ms : 0;
+}
+
+static void watch_list_end(struct plugin *plugin, const struct lease *lease, int64_t now) {
+    if (is_about_to_end(plugin, lease, now)) {
+        count_undecided(plugin, UNDECIDED_SUBSCRIBER, lease->lacks_source ? KNOWN_TO_NODE : NO_NODE, lease->names);
+        disconnect_soon(plugin, lease->client, UNDECIDED);
+        return;
+    }
+    const struct common_terms *common = &plugin->leases->common;
+    int64_t end = end_without_renewal(common, last_confirmation(common, &lease->terms));
+    plugin->nodes.first_list_end = least(plugin->nodes.first_list_end, end);
 }
 
 /* Mosquitto cannot postpone a delivery, but it queues the messages for a client that is offline. So a subscriber is
@@ -44,11 +67,15 @@ void watch_list_ends(struct plugin *plugin, int64_t now) {
     if (now - leases->last_watch < WATCH_INTERVAL_MS) {
         return;
     }
-    /* The broker itself has stood still without waiting for a node, and the polls need a moment to catch up. */
-    if (now - leases->last_watch > RENEWAL_MS && plugin->nodes.last_failure <= leases->last_watch) {
+    /* The broker itself has stood still beyond the end of its lists, and the polls need a moment to catch up. */
+    bool has_stood_still = now - leases->last_watch > RENEWAL_MS && !plugin->nodes.has_waited_in_vain;
+    if (has_stood_still && now >= plugin->nodes.first_list_end) {
         leases->watching_since = now;
     }
     leases->last_watch = now;
+    plugin->nodes.has_waited_in_vain = false;
+    /* The last poll has not confirmed the lists that it has touched. */
+    plugin->nodes.first_list_end = end_without_renewal(&leases->common, leases->common.renewed_at - POLL_INTERVAL_MS);
     /* After a rollback no list is renewed, but such a node decides the deliveries. */
     if (now - leases->watching_since < RENEWAL_MS || has_node_without_leases(plugin)) {
         return;
@@ -59,13 +86,15 @@ void watch_list_ends(struct plugin *plugin, int64_t now) {
     if (!leases->has_missing_source && now >= leases->recovers_at) {
         return;
     }
+    /* The loop then sees each subscriber, whose list can be newer than the last poll. */
+    if (now < leases->recovers_at) {
+        plugin->nodes.first_list_end = end_without_renewal(&leases->common, now);
+    }
     leases->has_missing_source = false;
     for (struct lease *lease = list_first(&leases->connected); lease; lease = list_next(&lease->by_use)) {
         leases->has_missing_source |= lease->lacks_source;
-        if (is_about_to_end(plugin, lease, now)) {
-            enum undecided_cause cause = lease->lacks_source ? KNOWN_TO_NODE : NO_NODE;
-            count_undecided(plugin, UNDECIDED_SUBSCRIBER, cause, lease->names);
-            disconnect_soon(plugin, lease->client, UNDECIDED);
+        if (is_endangered(leases, lease, now)) {
+            watch_list_end(plugin, lease, now);
         }
     }
 }

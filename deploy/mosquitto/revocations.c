@@ -212,6 +212,15 @@ static void begin_request(struct plugin *plugin, int index) {
     end_batch(plugin, watch, NULL);
 }
 
+/* A poll also times out if the broker has not read its response, or if the node is busy with the broker's logins. That
+ * is no outage, in which a revoked device could return. */
+static bool is_timeout_an_outage(const struct revocations *state, const struct transfer *poll) {
+    if (poll->node->silent_since) {
+        return true;
+    }
+    return state->stood_still_until <= poll->started && poll->node->last_response <= poll->started;
+}
+
 static void end_request(struct plugin *plugin, struct watch *watch, CURLcode error) {
     struct revocations *state = plugin->revocations;
     long status = 0;
@@ -248,10 +257,7 @@ static void end_request(struct plugin *plugin, struct watch *watch, CURLcode err
         }
     }
     watch->is_current = is_list;
-    /* A poll also times out if the broker has not read its response. That is no outage, in which a revoked device could
-     * return. */
-    bool is_own_delay = error == CURLE_OPERATION_TIMEDOUT && state->stood_still_until > watch->transfer.started;
-    if (!is_own_delay || watch->transfer.node->silent_since) {
+    if (error != CURLE_OPERATION_TIMEDOUT || is_timeout_an_outage(state, &watch->transfer)) {
         watch->transfer.node->has_failed_poll = has_failed;
     }
     watch->issues_leases = cJSON_HasObjectItem(response, "changes");

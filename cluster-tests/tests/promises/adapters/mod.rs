@@ -1,6 +1,7 @@
 //! Brokers and proxies, configured with the lines from their pages of the manual.
 
 mod binary_passwords;
+mod changed_plugin;
 mod contracts;
 mod disconnects;
 mod dynamic_security;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use cluster_tests::calls::{create_user, set_algorithm};
+use cluster_tests::auth_server::{AuthServer, Reply, Request};
+use cluster_tests::calls::{create_user, set_algorithm, set_rules};
 use cluster_tests::device::DeviceSettings;
 use cluster_tests::mqtt::{Connect, MqttClient};
 use cluster_tests::proxy::{Fault, Proxy};
@@ -14,7 +15,8 @@ use jiff::Timestamp;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
-use super::fleets::plugin_lines_for;
+use super::changed_plugin::SourceChange;
+use super::fleets::{plugin_lines, plugin_lines_for};
 use super::mosquitto_undecided::{BrokerTest, PASSWORD, wait_for_disconnect};
 
 const BRIDGING: &str = "plugin_opt_cache_ms 500\nplugin_opt_stale_ms 600000\n";
@@ -260,5 +262,158 @@ async fn a_broker_that_has_stood_still_has_no_outage() -> Result<()> {
     let_pass(UNTIL_STALE).await;
     kill_process(broker, Signal::CONT)?;
     assert!(!test.admits(login).await?);
+    test.passed().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_decision_of_a_node_ends_an_outage() -> Result<()> {
+    let mut test = BrokerTest::with("").await?;
+    test.shell.text(ADMIT).await?;
+    let link = Proxy::open(test.test.node).await?;
+    let lines = plugin_lines_for(&test.test, &[link.address()])? + BRIDGING;
+    test.broker = Mosquitto::start(&(lines + "plugin_opt_timeout_ms 10000")).await?;
+    let login = Connect::new("meter", PASSWORD);
+    test.connect_once(login).await?;
+    test.wait_for_polls(1).await?;
+
+    // This is too slow for a poll, but not for a login.
+    link.set(Fault::Delay(Duration::from_secs(1)));
+    let_pass(2 * UNTIL_STALE).await;
+    test.shell.text("user disable meter --wait").await?;
+    let mut newcomer = Connect::new("app", PASSWORD).send(test.broker.address()).await?;
+    let_pass(UNTIL_STALE).await;
+    assert!(!test.admits(login).await?);
+    assert_eq!(newcomer.reason_code().await?, Some(0));
+    test.passed().await
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Wait {
+    ForLogin,
+    ForTopic,
+}
+
+/// The options would let the broker wait for longer than this test does.
+async fn check_disconnect_despite(wait: Wait, fault: Fault, test: &BrokerTest, lines: &str) -> Result<()> {
+    let link = Proxy::open(test.test.node).await?;
+    let lines = lines.replace(&test.test.node.to_string(), &link.address().to_string());
+    let options = "plugin_opt_stale_ms 1000\nplugin_opt_timeout_ms 60000\nplugin_opt_pause_ms 60000\n";
+    let broker = Mosquitto::start(&(lines + options)).await?;
+    let device = |name| DeviceSettings::new(broker.address(), name, PASSWORD);
+    let app = device("app").subscribing_to("data/#").connect().await?;
+    let meter = device("meter").connect().await?;
+    let_pass(UNTIL_STALE).await;
+
+    link.set(fault);
+    let _newcomer = match wait {
+        Wait::ForLogin => Some(device("other").start()),
+        Wait::ForTopic => {
+            meter.publish("data/kwh", 0);
+            None
+        }
+    };
+    let disconnect = wait_for_disconnect(&app).await;
+    disconnect.with_context(|| format!("{wait:?} with {fault:?}"))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_wait_keeps_a_subscriber_connected_beyond_its_list() -> Result<()> {
+    let test = BrokerTest::with("").await?;
+    let _source = test
+        .add_source(json!({"topic": "${topic}"}), json!({"ttl": "1m"}))
+        .await?;
+    let lines = plugin_lines_for(&test.test, &[test.test.node])?;
+    tokio::try_join!(
+        check_disconnect_despite(Wait::ForLogin, Fault::Silence, &test, &lines),
+        check_disconnect_despite(Wait::ForTopic, Fault::Silence, &test, &lines),
+        check_disconnect_despite(Wait::ForTopic, Fault::Cut, &test, &lines),
+    )?;
+    test.passed().await
+}
+
+/// Lets devices visit whose lists together exceed the plugin's memory for absent ones. Returns whether the first one gets in
+/// during an outage. The last one must.
+async fn keeps_first_of_many(first_rule: &str) -> Result<bool> {
+    const DEVICES: usize = 60;
+    let smaller_limit = SourceChange {
+        file: "leases.c",
+        old: "MAX_OFFLINE_BYTES (192 << 20)",
+        new: "MAX_OFFLINE_BYTES (192 << 10)",
+    };
+    let built = smaller_limit.build()?;
+    let mut test = BrokerTest::start(1, |test| {
+        let lines = plugin_lines(test)? + BRIDGING;
+        std::fs::copy(
+            built.path().join("portcullis.so"),
+            test.folder.path().join("portcullis.so"),
+        )?;
+        Ok(lines)
+    })
+    .await?;
+    test.shell.text(ADMIT).await?;
+    let long_rules: Vec<_> = (0..10).map(|number| format!("allow all {number:0500}")).collect();
+    let mut rules = vec![first_rule];
+    rules.extend(long_rules.iter().map(String::as_str));
+    set_rules(&test.test.cluster.client(1).await?, "", &rules).await?;
+    let ids: Vec<_> = (0..DEVICES).map(|number| format!("pump-{number}")).collect();
+    let login_of = |number: usize| Connect {
+        client_id: &ids[number],
+        ..Connect::new("meter", PASSWORD)
+    };
+    for number in 0..DEVICES {
+        test.connect_once(login_of(number)).await?.disconnect().await?;
+    }
+    test.begin_outage().await?;
+    test.connect_once(login_of(DEVICES - 1)).await?;
+    let is_kept = test.admits(login_of(0)).await?;
+    test.passed().await?;
+    Ok(is_kept)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn absent_devices_with_equal_rules_share_their_memory() -> Result<()> {
+    assert!(keeps_first_of_many("allow all data/#").await?);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn absent_devices_with_own_rules_are_forgotten_in_their_order() -> Result<()> {
+    assert!(!keeps_first_of_many("allow all data/${clientid}").await?);
+    Ok(())
+}
+
+/// A mock stands for a load balancer whose polls pass while its questions fail. A real one does that only by chance.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_question_is_not_repeated_for_each_subscriber() -> Result<()> {
+    const SUBSCRIBERS: usize = 20;
+    let is_question = |request: &Request| request.line().contains("/authorize");
+    let balancer = AuthServer::start(move |request| {
+        if is_question(request) {
+            return Reply::status("503 Service Unavailable");
+        }
+        Reply::json(json!({}))
+    })
+    .await?;
+    let mut test = BrokerTest::with("").await?;
+    let lines = plugin_lines_for(&test.test, &[test.test.node, balancer.address])?;
+    test.broker = Mosquitto::start(&(lines + BRIDGING + "plugin_opt_timeout_ms 5000")).await?;
+    let root = test.root().connect().await?;
+    let mut subscribers = Vec::new();
+    for number in 0..SUBSCRIBERS {
+        let login = Connect {
+            client_id: &format!("app-{number}"),
+            ..Connect::new("app", PASSWORD)
+        };
+        let mut subscriber = test.connect_once(login).await?;
+        subscriber.subscribe("data/#").await?;
+        subscribers.push(subscriber);
+    }
+    test.begin_outage().await?;
+
+    root.publish("data/cmd", 0);
+    for subscriber in &mut subscribers {
+        assert!(subscriber.next_topic().await?.starts_with("data/cmd"));
+    }
+    assert_eq!(balancer.requests().into_iter().filter(is_question).count(), 1);
     test.passed().await
 }
