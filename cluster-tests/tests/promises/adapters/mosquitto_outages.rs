@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cluster_tests::auth_server::{AuthServer, Reply, Request};
-use cluster_tests::calls::{create_user, set_algorithm, set_rules};
+use cluster_tests::calls::{create_authenticator, create_user, set_algorithm, set_rules};
 use cluster_tests::device::DeviceSettings;
 use cluster_tests::mqtt::{Connect, MqttClient};
 use cluster_tests::proxy::{Fault, Proxy};
@@ -284,6 +284,31 @@ async fn the_first_decision_of_a_node_ends_an_outage() -> Result<()> {
     let_pass(UNTIL_STALE).await;
     assert!(!test.admits(login).await?);
     assert_eq!(newcomer.reason_code().await?, Some(0));
+    test.passed().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_login_that_a_change_overtakes_keeps_its_queue() -> Result<()> {
+    let test = BrokerTest::with("").await?;
+    let backend = AuthServer::start(|_| Reply::json(json!({"result": "allow"}))).await?;
+    let body = json!({"username": "${username}", "password": "${password}"});
+    let settings = json!({"method": "post", "url": backend.url(), "body": body});
+    let authenticator = json!({"id": "web", "mechanism": "password_based", "backend": "http", "settings": settings});
+    create_authenticator(&test.test.cluster.client(1).await?, authenticator).await?;
+    let pump = test.device("pump").subscribing_to("data/#").connect().await?;
+    pump.leave().await?;
+    test.root().start().publish_all("data/cmd", 0..5).await?;
+
+    test.shell.script("authenticator purge-cache web").await?;
+    backend.set_delay(Duration::from_secs(1));
+    let requests = backend.requests().len();
+    pump.come_back();
+    wait_for("the login", async || {
+        Ok((backend.requests().len() > requests).then_some(()))
+    })
+    .await?;
+    test.shell.script("authenticator purge-cache web").await?;
+    pump.receive_all(0..5).await?;
     test.passed().await
 }
 

@@ -20,7 +20,7 @@ use super::{client, take_list};
 use crate::adapters::call::{AdapterCall, CallError, CallResult};
 use crate::adapters::field_list::FieldList;
 use crate::adapters::messages::{RequestFields, json_response, read_body};
-use crate::login::{LoginRequest, LoginResponse, Readmission};
+use crate::login::{LoginError, LoginRequest, LoginResponse, Readmission};
 use crate::permissions::{ExpiryCheck, MissingSource, PastLogin};
 
 /// A login of a released plugin waits this long for the rules of its lease. If they come later, the first message finds them.
@@ -217,11 +217,20 @@ impl PluginLogin<'_> {
             } else {
                 ""
             };
-            // The login holds without a lease, so errors are dropped.
-            let issued = login.lease(self.connected(&admission)?, ExpiryCheck::Exact, note).await;
-            lease = issued.ok().flatten();
+            match login.lease(self.connected(&admission)?, ExpiryCheck::Exact, note).await {
+                Ok(issued) => lease = issued,
+                Err(LoginError::Undecided { reason, .. }) if self.query.bridges_outages => {
+                    return self.demand_retry(reason);
+                }
+                // An earlier plugin admits its clients without a lease.
+                Err(_) => {}
+            }
         }
         if self.query.bridges_outages {
+            // A change has ended the login while it was decided. Its list would deny the whole queue.
+            if lease.as_ref().is_some_and(|issued| issued.lease.must_log_in) {
+                return self.demand_retry(Reason::Stale);
+            }
             let mut missing = lease.as_ref().and_then(|issued| issued.lease.missing_source.clone());
             if missing.is_none() {
                 missing = self.prepare_queue_check(&admission).await?;
@@ -275,9 +284,13 @@ impl PluginLogin<'_> {
         self.call
             .login
             .list_denial_at(&source.id, &self.connected(admission)?, source.reason, why);
+        self.demand_retry(source.reason)
+    }
+
+    fn demand_retry(&self, reason: Reason) -> CallResult<Response> {
         // After an error the plugin would repeat the last step of an exchange at another node, which can take that for a replay.
         if self.fields.text(&["auth_method"])?.is_empty() {
-            return Err(CallError::Undecided(source.reason));
+            return Err(CallError::Undecided(reason));
         }
         Ok(json_response(&json!({"result": "undecided"})))
     }
