@@ -41,7 +41,8 @@ async fn admits_from_one_address(client: &Client, password: &str) -> Result<bool
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_clock_is_outvoted_decides_and_writes_with_the_right_time() -> Result<()> {
-    let test = start(3).await?;
+    let mut test = start(3).await?;
+    test.advance(SignedDuration::ZERO).await?;
     for id in [test.cluster.follower().await?, test.cluster.leader().await?] {
         let client = test.cluster.client(id).await?;
         test.clock(id).move_to(DAY * 300)?;
@@ -54,7 +55,8 @@ async fn a_node_whose_clock_is_outvoted_decides_and_writes_with_the_right_time()
             user rotate guessed --overlap 1s --password-stdin <<< next";
         test.shell(id)?.script(script).await?;
 
-        test.clock(id).move_to(SignedDuration::ZERO)?;
+        // Each node must hear that this clock is right again. Otherwise the next wrong clock would seem to have a majority.
+        test.advance(SignedDuration::ZERO).await?;
         wait_for("the end of the overlap", async || {
             Ok((!is_allowed(&client, "guessed", "right").await?).then_some(()))
         })
