@@ -198,7 +198,7 @@ impl fmt::Display for Findings {
             ("missing", &self.absences),
             ("locked out", &self.lockouts),
         ] {
-            for finding in list.iter().take(8) {
+            for finding in list.iter().take(40) {
                 write!(f, "\n  {kind}: {finding}")?;
             }
         }

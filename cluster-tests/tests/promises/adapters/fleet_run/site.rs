@@ -23,7 +23,7 @@ use tempfile::TempDir;
 
 use super::changes::Operator;
 use super::commuters;
-use super::members::{LoginKind, PASSWORD, RightsOrigin, SERVICES, identities};
+use super::members::{LoginKind, PASSWORD, RightsOrigin, SERVICES, SUPERUSER, identities};
 use super::receipts::RETURNER;
 use super::settings::Settings;
 use crate::adapters::fleets::plugin_lines_for;
@@ -143,9 +143,9 @@ impl Service {
         create_user(&client, RETURNER, PASSWORD).await?;
         service.add_users(&client).await?;
         add_built_in_users(&client, settings).await?;
-        Shell::new(&service.test.cluster, 1)?
-            .text(&settings.cluster_command())
-            .await?;
+        let shell = Shell::new(&service.test.cluster, 1)?;
+        shell.text(&settings.cluster_command()).await?;
+        shell.text(&format!("user update {SUPERUSER} --superuser true")).await?;
         service.add_authenticators(&client).await?;
         service.add_sources(&client, settings.keeps_old_answers).await?;
         service.test.cluster.agree().await?;
