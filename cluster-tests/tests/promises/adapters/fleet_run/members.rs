@@ -21,7 +21,7 @@ const DEVICES_PER_SLEEPER: usize = 13;
 const TOKEN_SECONDS: u64 = 25;
 /// Two collectors receive all messages of the devices, and two commanders send messages to them.
 pub(super) const SERVICES: [&str; 4] = ["collector-3", "collector-5", "commander-3", "commander-5"];
-/// This commander needs no source, so messages keep coming for the devices whose source has failed.
+/// No rule source decides about a superuser, so this service keeps publishing to the devices while a source is down.
 pub(super) const SUPERUSER: &str = SERVICES[3];
 const COLLECTORS: [usize; 2] = [0, 1];
 const COMMANDERS: [usize; 2] = [2, 3];
