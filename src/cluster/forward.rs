@@ -23,6 +23,8 @@ const SEARCH_TIMEOUT: Duration = Duration::from_millis(900);
 /// A membership change searches longer, because it can include an election: a leader that is to be removed first hands over leadership.
 const MEMBERSHIP_SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// The switch of a site gets this much more time than another write, which suffices for the largest copy.
+const SWITCH_TIME: Duration = Duration::from_secs(300);
 
 impl Cluster {
     /// Encrypts the secrets of a command, commits it, and returns the outcome of the leader.
@@ -54,6 +56,9 @@ impl Cluster {
             let mut timeout = self.inner.settings.write_timeout();
             if bulk_writes::is_bulk(&envelope.command, encoded.len()) {
                 timeout += bulk_writes::MAX_WAIT;
+            }
+            if envelope.command.is_switch() {
+                timeout += SWITCH_TIME;
             }
             drop(envelope);
             let response = self.inner.forward_to_leader(Request::Write(encoded), timeout).await?;

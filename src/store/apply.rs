@@ -6,6 +6,7 @@ pub(super) mod history;
 use super::command::{check_options, drop_expired};
 use super::entry::{CommittedEntry, Envelope, Payload};
 use super::error::StoreError;
+use super::fork::Fork;
 use super::key;
 use super::operators::{AccountRecord, Role};
 use super::reply::{Outcome, Refusal, Reply};
@@ -26,13 +27,28 @@ pub(super) fn entry(
         let reply = Reply::Done;
         return Ok(Outcome { revision, reply });
     };
-    command(view, changes, requests, entry, envelope)
+    let tx = Transaction::new(view, changes, revision, envelope)?;
+    command(tx, requests, entry, envelope)
+}
+
+/// Applies a command to a fork. After a refusal, the fork can have a part of its changes.
+pub(super) fn to_fork(
+    fork: &Fork,
+    requests: &mut RequestIndex,
+    entry: &CommittedEntry,
+    envelope: &Envelope,
+) -> Result<Outcome, StoreError> {
+    let mut changes = Changes::new();
+    let mut tx = Transaction::new(&fork.view, &mut changes, entry.index, envelope)?;
+    tx.fork = Some(fork);
+    let outcome = command(tx, requests, entry, envelope)?;
+    fork.take(&changes)?;
+    Ok(outcome)
 }
 
 /// Applies one command in a transaction of its own.
 fn command(
-    view: &View,
-    changes: &mut Changes,
+    mut tx: Transaction<'_>,
     requests: &mut RequestIndex,
     entry: &CommittedEntry,
     envelope: &Envelope,
@@ -42,7 +58,6 @@ fn command(
         let reply = Reply::Refused(refusal);
         return Ok(Outcome { revision, reply });
     }
-    let mut tx = Transaction::new(view, changes, revision, envelope)?;
     let first = requests.recall(&tx)?;
     #[cfg(feature = "planted-faults")]
     let first = if is_applied_twice(envelope) { None } else { first };

@@ -29,14 +29,14 @@ struct BanTerms {
     end_for_tenants: Timestamp,
 }
 
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct NetworkSize {
     is_ipv6: bool,
     prefix_length: u8,
 }
 
 /// When each ban of one namespace ends.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct BanExpiries {
     usernames: HashMap<String, BanTerms>,
     client_ids: HashMap<String, BanTerms>,
@@ -108,6 +108,16 @@ pub(super) struct BanIndex {
     /// Lets logins skip the lock in a cluster without bans.
     namespaces: AtomicUsize,
     by_namespace: RwLock<BTreeMap<String, BanExpiries>>,
+}
+
+impl Clone for BanIndex {
+    fn clone(&self) -> Self {
+        let by_namespace = self.by_namespace.read().clone();
+        Self {
+            namespaces: by_namespace.len().into(),
+            by_namespace: RwLock::new(by_namespace),
+        }
+    }
 }
 
 impl BanIndex {

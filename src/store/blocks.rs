@@ -111,6 +111,15 @@ pub(super) struct BlockTables {
     database: Arc<Database>,
 }
 
+impl Clone for BlockTables {
+    fn clone(&self) -> Self {
+        Self {
+            tables: RwLock::new(self.copy()),
+            database: Arc::clone(&self.database),
+        }
+    }
+}
+
 impl BlockTables {
     pub(super) fn new(database: Arc<Database>) -> Self {
         Self {

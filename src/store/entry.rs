@@ -6,7 +6,7 @@ use portcullis_model::auth::{Since, Timestamp, encoding, is_unset};
 use serde::{Deserialize, Serialize};
 
 use super::actor::Actor;
-use super::command::{Command, CopyStep};
+use super::command::Command;
 use super::operators::Role;
 
 /// Who writes, and under which conditions.
@@ -96,12 +96,12 @@ pub enum Payload {
 }
 
 impl CommittedEntry {
-    /// Whether the entry replaces the copy of a site.
-    pub(super) fn is_switch(&self) -> bool {
-        let Payload::Command(envelope) = &self.payload else {
-            return false;
-        };
-        matches!(&envelope.command, Command::UpdateCopy(update) if update.step != CopyStep::Keep)
+    /// The command, if it replaces the copy of a site.
+    pub(super) fn switch(&self) -> Option<&Envelope> {
+        match &self.payload {
+            Payload::Command(envelope) if envelope.command.is_switch() => Some(envelope),
+            _ => None,
+        }
     }
 
     /// Whether applying the entry takes only microseconds.

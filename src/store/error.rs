@@ -11,6 +11,9 @@ pub enum StoreError {
     Damaged { what: String, why: String },
     #[error("store: {0} has a format that this release does not know: install the release that wrote it")]
     UnknownFormat(String),
+    /// The log has all that is missing.
+    #[error("store: the node has stopped while it wrote a large change")]
+    Unfinished,
     /// The cluster has a version that this program does not know.
     #[error("{0}")]
     TooNew(String),
@@ -42,7 +45,7 @@ impl StoreError {
     pub(super) fn is_damage(&self) -> bool {
         use io::ErrorKind as Kind;
         match self {
-            Self::Damaged { .. } => true,
+            Self::Damaged { .. } | Self::Unfinished => true,
             Self::UnknownFormat(_) | Self::TooNew(_) | Self::Mismatch(_) => false,
             Self::Io { source, .. } => matches!(
                 source.kind(),

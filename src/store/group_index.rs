@@ -48,7 +48,7 @@ impl Default for MemberNames {
     }
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Members {
     count: u64,
     names: MemberNames,
@@ -93,7 +93,7 @@ pub(super) struct GroupIndex {
     content: RwLock<IndexedSets>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct IndexedSets {
     sets: BTreeMap<Vec<u8>, Members>,
     all_names: usize,
@@ -101,6 +101,14 @@ struct IndexedSets {
 
 fn set_key(owner: &[u8], set: UserSet<'_>) -> Vec<u8> {
     [owner, set.name().as_bytes()].concat()
+}
+
+impl Clone for GroupIndex {
+    fn clone(&self) -> Self {
+        Self {
+            content: RwLock::new(self.content.read().clone()),
+        }
+    }
 }
 
 impl GroupIndex {

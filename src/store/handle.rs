@@ -1,7 +1,6 @@
 //! The handle on the applied state of this node.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, Guard};
@@ -61,7 +60,6 @@ struct Inner {
     view: ArcSwap<View>,
     applied: watch::Sender<u64>,
     authenticators: watch::Sender<u64>,
-    is_switching: AtomicBool,
     disk: OnceLock<Disk>,
     /// The folder is dropped last, because its lock protects the database.
     dir: DataDir,
@@ -128,7 +126,6 @@ impl Store {
         let inner = Inner {
             applied: watch::Sender::new(writer.view.applied.load().index),
             authenticators: watch::Sender::new(0),
-            is_switching: AtomicBool::new(false),
             view: ArcSwap::new(Arc::clone(&writer.view)),
             writer: Mutex::new(writer),
             disk: OnceLock::new(),
@@ -142,10 +139,15 @@ impl Store {
         let _ = self.inner.disk.set(disk);
     }
 
-    /// Applies committed entries as one batch and returns an outcome for each. The result depends only on the state and the entries.
+    /// Applies committed entries and returns an outcome for each. The result depends only on the state and the entries.
     /// Blocking.
     pub fn apply(&self, entries: &[CommittedEntry]) -> Result<Vec<Outcome>, StoreError> {
-        self.apply_with(&mut self.inner.writer.lock(), entries)
+        let mut writer = self.inner.writer.lock();
+        let mut outcomes = Vec::with_capacity(entries.len());
+        for run in entries.chunk_by(|one, next| one.switch().is_none() && next.switch().is_none()) {
+            outcomes.extend(self.apply_with(&mut writer, run)?);
+        }
+        Ok(outcomes)
     }
 
     /// Like [`Self::apply`], for a few entries, on a thread that must not block. `None` if it would have to, or would take long.
@@ -158,24 +160,25 @@ impl Store {
     }
 
     fn apply_with(&self, writer: &mut Writer, entries: &[CommittedEntry]) -> Result<Vec<Outcome>, StoreError> {
-        if entries.iter().any(CommittedEntry::is_switch) {
-            self.inner.is_switching.store(true, Ordering::SeqCst);
-        }
+        // This thread frees a replaced view, so that no login has to.
+        let before = Arc::clone(&writer.view);
         let AppliedRun {
             outcomes,
             authenticators_changed,
+            writes,
         } = writer.apply(entries)?;
-        if authenticators_changed {
-            self.inner.authenticators.send_modify(|version| *version += 1);
+        let is_replaced = !Arc::ptr_eq(&before, &writer.view);
+        if is_replaced || authenticators_changed {
+            // Under this lock, no login gets the new view with the old chains.
+            self.inner.authenticators.send_if_modified(|version| {
+                self.inner.view.store(Arc::clone(&writer.view));
+                *version += u64::from(authenticators_changed);
+                authenticators_changed
+            });
         }
-        self.inner.is_switching.store(false, Ordering::Release);
         self.inner.applied.send_replace(writer.view.applied.load().index);
+        writer.save(writes)?;
         Ok(outcomes)
-    }
-
-    /// Whether a site is replacing its copy, so that readers can see parts of two. [`Self::watch_applied`] reports the end.
-    pub fn is_switching(&self) -> bool {
-        self.inner.is_switching.load(Ordering::Acquire)
     }
 
     /// Nothing is applied until the result is dropped. Blocking.

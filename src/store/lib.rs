@@ -15,6 +15,7 @@ pub mod disk;
 mod entry;
 mod equal_hashes;
 mod error;
+mod fork;
 pub mod format_0;
 mod group_index;
 mod handle;

@@ -48,7 +48,7 @@ pub(super) struct RememberedRequest {
 }
 
 /// Finds remembered requests by their names.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct RequestIndex {
     indexes: HashMap<RequestName, u64>,
     oldest_first: VecDeque<(u64, RequestName)>,

@@ -40,6 +40,17 @@ impl Default for RightsChanges {
     }
 }
 
+impl Clone for RightsChanges {
+    fn clone(&self) -> Self {
+        let copy = |revision: &AtomicU64| AtomicU64::new(revision.load(Ordering::Acquire));
+        Self {
+            of_all: copy(&self.of_all),
+            of_any_bucket: copy(&self.of_any_bucket),
+            by_bucket: self.by_bucket.iter().map(copy).collect(),
+        }
+    }
+}
+
 impl RightsChanges {
     pub(super) fn record_all(&self, revision: u64) {
         self.of_all.store(revision, Ordering::Release);

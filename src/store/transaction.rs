@@ -9,10 +9,14 @@ use serde::de::DeserializeOwned;
 
 use super::entry::{Envelope, WriteOptions};
 use super::error::StoreError;
+use super::fork::Fork;
 use super::operators::OperatorRecord;
 use super::reply::Refusal;
 use super::view::View;
 use super::{key, value};
+
+/// A fork takes the changes of a command in pieces of this many.
+const PIECE: usize = if cfg!(test) { 4 } else { 20_000 };
 
 /// The new value of a record; `None` deletes it.
 type NewValue = Option<Vec<u8>>;
@@ -45,6 +49,8 @@ pub(super) struct Transaction<'a> {
     pub version: u32,
     /// The state before the run.
     view: &'a View,
+    /// This is set if `view` belongs to a fork.
+    pub fork: Option<&'a Fork>,
     /// The changes of the run so far, this command's included.
     changes: &'a mut Changes,
     /// What this command has replaced in `changes`.
@@ -66,6 +72,7 @@ impl<'a> Transaction<'a> {
             options: &envelope.options,
             if_revision: envelope.options.if_revision,
             view,
+            fork: None,
             changes,
             replaced: Vec::new(),
         };
@@ -88,6 +95,18 @@ impl<'a> Transaction<'a> {
     /// The keys of the records that this command has written or deleted so far.
     pub(super) fn written_keys(&self) -> impl Iterator<Item = &[u8]> {
         self.replaced.iter().map(|(key, _)| key.as_slice())
+    }
+
+    /// Hands the changes so far to the fork, if they are many. They are then beyond a rollback, so a refusal must drop the fork.
+    pub(super) fn end_piece(&mut self) -> Result<(), StoreError> {
+        if let Some(fork) = self.fork
+            && self.replaced.len() >= PIECE
+        {
+            self.record_changed_rights();
+            self.replaced.clear();
+            fork.take(&std::mem::take(self.changes))?;
+        }
+        Ok(())
     }
 
     pub(super) fn rollback(&mut self) {

@@ -19,6 +19,12 @@ const SAMPLE_STEP: u32 = 64;
 #[derive(Default)]
 struct KeySet(RwLock<BTreeSet<Box<[u8]>>>);
 
+impl Clone for KeySet {
+    fn clone(&self) -> Self {
+        Self(RwLock::new(self.0.read().clone()))
+    }
+}
+
 impl KeySet {
     fn set(&self, key: &[u8], is_member: bool) {
         let mut keys = self.0.write();
@@ -105,6 +111,17 @@ fn rank(key: &[u8]) -> SampleRank {
     SampleRank {
         round: checksum % SAMPLE_STEP,
         checksum,
+    }
+}
+
+impl Clone for UserIndex {
+    fn clone(&self) -> Self {
+        Self {
+            flagged: self.flagged.clone(),
+            sampled: self.sampled.clone(),
+            groups: self.groups.clone(),
+            version: self.version().into(),
+        }
     }
 }
 

@@ -67,7 +67,7 @@ impl StateSize {
     }
 }
 
-/// The state as readers see it. An installed snapshot replaces it as a whole.
+/// The state as readers see it. An installed snapshot replaces it as a whole, and so does the switch of a site.
 pub(super) struct View {
     pub database: Arc<Database>,
     /// The tables that have a [`key::block_prefix`].
@@ -146,11 +146,14 @@ impl DecodedRecords {
     }
 }
 
-pub(super) struct ViewUpdate {
-    /// The values that sled must store.
-    pub writes: Writes,
-    /// Whether an authenticator or a chain has changed.
-    pub authenticators_changed: bool,
+fn has_written(writes: &Writes, tables: &[u8]) -> bool {
+    let mut written = writes.iter().filter_map(|(key, _)| key.first());
+    written.any(|table| tables.contains(table))
+}
+
+/// Whether an authenticator or a chain has changed.
+pub(super) fn changes_authenticators(writes: &Writes) -> bool {
+    has_written(writes, &[key::AUTHENTICATORS, key::CHAINS, key::KEY_RING])
 }
 
 impl View {
@@ -170,6 +173,24 @@ impl View {
             applied: ArcSwap::default(),
             prefix_count: PrefixCount::default(),
             root_keys: ArcSwap::default(),
+        }
+    }
+
+    /// A view of the same state, which shares the blocks. Must be called with the lock of the writer.
+    pub(super) fn copy(&self) -> Self {
+        Self {
+            database: Arc::clone(&self.database),
+            blocks: self.blocks.clone(),
+            size: StateSize(self.size.bytes().into()),
+            users: self.users.clone(),
+            bans: self.bans.clone(),
+            rights_changes: self.rights_changes.clone(),
+            key_watchers: KeyWatchers::default(),
+            records: RwLock::new(self.records().clone()),
+            decoded: ArcSwap::new(self.decoded.load_full()),
+            applied: ArcSwap::new(self.applied.load_full()),
+            prefix_count: PrefixCount::default(),
+            root_keys: ArcSwap::new(self.root_keys.load_full()),
         }
     }
 
@@ -276,15 +297,10 @@ impl View {
         Ok(())
     }
 
-    /// Shows readers the changes of a run, and updates the hash of `applied`.
-    pub(super) fn update(&self, changes: &Changes, applied: &mut AppliedState) -> Result<ViewUpdate, StoreError> {
+    /// Shows readers the changes of a run, and updates the hash of `applied`. Returns what sled must store.
+    pub(super) fn update(&self, changes: &Changes, applied: &mut AppliedState) -> Result<Writes, StoreError> {
         let mut writes = Writes::new();
         self.change_records(changes, applied, &mut writes);
-        let has_changed = |tables: &[u8]| {
-            let mut changed = writes.iter().filter_map(|(key, _)| key.first());
-            changed.any(|table| tables.contains(table))
-        };
-        let authenticators_changed = has_changed(&[key::AUTHENTICATORS, key::CHAINS, key::KEY_RING]);
         let others = [
             key::OPERATORS,
             key::SETTINGS,
@@ -295,17 +311,14 @@ impl View {
             key::FOLLOWING,
             key::COPIED_CHAIN,
         ];
-        if authenticators_changed || has_changed(&others) {
+        if changes_authenticators(&writes) || has_written(&writes, &others) {
             self.decode_records()?;
         }
         // Blocks change after the key ring, because users can have its newest key.
         self.change_blocks(changes, applied, &mut writes)?;
         self.key_watchers.add(changes);
         self.applied.store(Arc::new(applied.clone()));
-        Ok(ViewUpdate {
-            writes,
-            authenticators_changed,
-        })
+        Ok(writes)
     }
 
     /// The highest number in a table with blocks; 0 if it is empty.

@@ -12,12 +12,17 @@ use sled::IVec;
 
 use super::database::{Database, Writes};
 use super::error::StoreError;
+use super::key;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// So many bytes are written at once, without waiting for the interval.
 const BATCH_BYTES: usize = 2 << 20;
 /// If more bytes are queued, apply waits for sled.
 const MAX_WAITING_BYTES: usize = 16 << 20;
+/// sled needs many times the bytes of a batch in memory. More than this is written value by value.
+const MAX_ATOMIC_BYTES: usize = MAX_WAITING_BYTES + BATCH_BYTES;
+/// This stands for the applied index meanwhile. After a crash, the store is built again from the snapshot and the log.
+pub(super) const UNFINISHED: &[u8] = b"unfinished";
 
 pub(super) struct WriteBehind {
     backlog: Arc<Backlog>,
@@ -138,18 +143,29 @@ impl Backlog {
 
     fn flush(&self) -> Result<(), StoreError> {
         let _writing = self.writing.lock();
-        let values = {
-            let mut waiting = self.waiting.lock();
-            waiting.check()?;
-            waiting.bytes = 0;
-            std::mem::take(&mut waiting.values)
-        };
+        let mut waiting = self.waiting.lock();
+        waiting.check()?;
+        let bytes = std::mem::take(&mut waiting.bytes);
+        let values = std::mem::take(&mut waiting.values);
+        drop(waiting);
         if values.is_empty() {
             return Ok(());
         }
-        catch_unwind(AssertUnwindSafe(|| self.database.write(values)))
+        catch_unwind(AssertUnwindSafe(|| self.write(values, bytes)))
             .unwrap_or_else(|_| Err(StoreError::damaged("database", "sled panicked while writing it")))
             .inspect_err(|error| self.waiting.lock().failure = Some(error.to_string()))
+    }
+
+    fn write(&self, mut values: BTreeMap<Vec<u8>, Option<IVec>>, bytes: usize) -> Result<(), StoreError> {
+        if bytes <= MAX_ATOMIC_BYTES {
+            return self.database.write(values);
+        }
+        let applied_index = values.remove_entry([key::META].as_slice());
+        self.database.write([(vec![key::META], Some(UNFINISHED.into()))])?;
+        for value in values {
+            self.database.write([value])?;
+        }
+        self.database.write(applied_index)
     }
 }
 

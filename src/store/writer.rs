@@ -8,16 +8,17 @@ use sled::IVec;
 
 use super::data_dir::DataDir;
 use super::database::{Database, Writes};
-use super::entry::{CommittedEntry, Payload};
+use super::entry::{CommittedEntry, Envelope, Payload};
 use super::error::StoreError;
+use super::fork::{FinishedFork, Fork};
 use super::pending_snapshot::{PendingSnapshot, check_space};
-use super::reply::Outcome;
+use super::reply::{Outcome, Reply};
 use super::requests::RequestIndex;
 use super::snapshot_file::SnapshotReader;
 use super::transaction::Changes;
 use super::version::{NEWEST_VERSION, check_version};
-use super::view::{AppliedState, View, ViewUpdate};
-use super::write_behind::WriteBehind;
+use super::view::{AppliedState, View, changes_authenticators};
+use super::write_behind::{UNFINISHED, WriteBehind};
 use super::{apply, data_dir, key, value};
 use crate::disk::{Disk, is_mostly_waste};
 
@@ -42,6 +43,8 @@ pub(super) struct AppliedRun {
     pub outcomes: Vec<Outcome>,
     /// Whether an authenticator or a chain has changed.
     pub authenticators_changed: bool,
+    /// The caller must pass these to [`Writer::save`].
+    pub writes: Writes,
 }
 
 impl Writer {
@@ -73,6 +76,7 @@ impl Writer {
                         "the database ends at entry {index}, the snapshot at {in_snapshot}"
                     ));
                 }
+                Err(error @ StoreError::Unfinished) => reason = Some(error.to_string()),
                 Err(error) if error.is_damage() => {
                     reason = Some(error.to_string());
                     is_damaged = true;
@@ -204,6 +208,9 @@ impl Writer {
             for item in db.iter() {
                 let (key, value) = item?;
                 if key.first() == Some(&key::META) {
+                    if value == UNFINISHED {
+                        return Err(StoreError::Unfinished);
+                    }
                     meta = Some(read_meta(&value)?);
                 } else {
                     view.load(&key, value, &mut found)?;
@@ -238,41 +245,86 @@ impl Writer {
         })
     }
 
-    /// Applies a run of entries: to memory at once, and to the database later.
+    /// Applies a run of entries to memory. A switch must be a run of its own, and replaces `view`.
     pub(super) fn apply(&mut self, entries: &[CommittedEntry]) -> Result<AppliedRun, StoreError> {
         if self.has_failed {
             return Err(StoreError::damaged("state", "an earlier run of entries has failed"));
         }
-        // The flag stays set after every error and panic below.
+        // The flag stays set after every error and panic, up to the end of `save`.
         self.has_failed = true;
         self.view.database.check_open()?;
 
-        let mut applied = AppliedState::clone(&self.view.applied.load());
+        let mut applied = self.position_after(entries)?;
+        if let [entry] = entries
+            && let Some(envelope) = entry.switch()
+            && let Some(run) = self.switch(entry, envelope, applied.clone())?
+        {
+            return Ok(run);
+        }
         let mut changes = Changes::new();
         let mut outcomes = Vec::with_capacity(entries.len());
+        for entry in entries {
+            outcomes.push(apply::entry(&self.view, &mut changes, &mut self.requests, entry)?);
+        }
+        let writes = self.view.update(&changes, &mut applied)?;
+        self.applied_run(outcomes, writes, &applied)
+    }
+
+    /// The state after these entries, still with the hash from before them.
+    fn position_after(&self, entries: &[CommittedEntry]) -> Result<AppliedState, StoreError> {
+        let mut applied = AppliedState::clone(&self.view.applied.load());
         for entry in entries {
             if !applied.position.is_empty() && entry.index <= applied.index {
                 let why = format!("entry {} was already applied", entry.index);
                 return Err(StoreError::damaged("log", why));
             }
-            outcomes.push(apply::entry(&self.view, &mut changes, &mut self.requests, entry)?);
             applied.index = entry.index;
             applied.position = entry.position.clone();
             if let Payload::Membership(membership) = &entry.payload {
                 applied.membership = membership.clone();
             }
         }
-        let ViewUpdate {
-            mut writes,
-            authenticators_changed,
-        } = self.view.update(&changes, &mut applied)?;
-        writes.push(meta_record(self.incarnation, &applied)?);
-        self.behind.add(writes)?;
-        self.has_failed = false;
+        Ok(applied)
+    }
+
+    /// Changes nothing and returns `None` if the switch is refused. An ordinary run then records that refusal.
+    fn switch(
+        &mut self,
+        entry: &CommittedEntry,
+        envelope: &Envelope,
+        applied: AppliedState,
+    ) -> Result<Option<AppliedRun>, StoreError> {
+        let fork = Fork::of(&self.view, applied);
+        let mut requests = self.requests.clone();
+        let outcome = apply::to_fork(&fork, &mut requests, entry, envelope)?;
+        if matches!(outcome.reply, Reply::Refused(_)) {
+            return Ok(None);
+        }
+        let FinishedFork { view, applied, writes } = fork.finish()?;
+        self.view = Arc::new(view);
+        self.requests = requests;
+        self.applied_run(vec![outcome], writes, &applied).map(Some)
+    }
+
+    fn applied_run(
+        &self,
+        outcomes: Vec<Outcome>,
+        mut writes: Writes,
+        applied: &AppliedState,
+    ) -> Result<AppliedRun, StoreError> {
+        writes.push(meta_record(self.incarnation, applied)?);
         Ok(AppliedRun {
             outcomes,
-            authenticators_changed,
+            authenticators_changed: changes_authenticators(&writes),
+            writes,
         })
+    }
+
+    /// Queues the writes of a run for the database. Blocks if that is far behind.
+    pub(super) fn save(&mut self, writes: Writes) -> Result<(), StoreError> {
+        self.behind.add(writes)?;
+        self.has_failed = false;
+        Ok(())
     }
 
     /// Begins a snapshot of the present state. `None` while another one is being written.

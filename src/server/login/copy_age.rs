@@ -4,12 +4,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use portcullis_model::auth::{BoxFuture, Clock, Instant, Reason};
+use portcullis_model::auth::{Clock, Instant, Reason};
 use portcullis_model::fields::exact_duration;
 use portcullis_store::Store;
 use portcullis_store::sites::Following;
 
-use super::service::{LoginError, LoginService};
+use super::service::LoginError;
 
 /// Measures the age with both clocks. The wall clock knows how long the site was off, but it can be set back or lost in a power cut.
 #[derive(Default)]
@@ -71,22 +71,5 @@ impl CopyAge {
             return undecided(Reason::Stale, why);
         }
         Ok(())
-    }
-}
-
-impl LoginService {
-    /// Waits until no reader can see parts of two copies. The future is boxed, so that the future of a login stays small.
-    pub(super) fn wait_for_switch(&self, timeout: Duration) -> BoxFuture<'_, Result<(), LoginError>> {
-        Box::pin(async move {
-            let mut applied = self.store.watch_applied();
-            let switched = applied.wait_for(|_| !self.store.is_switching());
-            match tokio::time::timeout(timeout, switched).await {
-                Ok(Ok(_)) => Ok(()),
-                _ => Err(LoginError::Undecided {
-                    reason: Reason::NotReady,
-                    message: "this site is switching to a new copy".to_owned(),
-                }),
-            }
-        })
     }
 }

@@ -157,9 +157,6 @@ impl LoginService {
         requirement: ReadRequirement,
         timeout: Duration,
     ) -> Result<Freshness, LoginError> {
-        if self.store.is_switching() {
-            self.wait_for_switch(timeout).await?;
-        }
         let fresh = self.cluster.before_read(requirement, timeout).await;
         let freshness = fresh.map_err(|error| LoginError::Undecided {
             reason: error.reason,

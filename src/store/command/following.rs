@@ -3,7 +3,7 @@
 use portcullis_model::auth::{Feature, NoAuthenticator};
 use serde::{Deserialize, Serialize};
 
-use super::{ApplyResult, Definition, Secrets, SettingsChange, UpdateSettings, switch};
+use super::{ApplyResult, Command, Definition, Secrets, SettingsChange, UpdateSettings, switch};
 use crate::action::ChangeAction;
 use crate::history::ChangeSummary;
 use crate::operators::Role;
@@ -108,6 +108,13 @@ pub struct UpdateCopy {
     pub changes: Vec<StagedChange>,
     pub step: CopyStep,
     pub state: CopyState,
+}
+
+impl Command {
+    /// Whether the command replaces the copy of a site, which takes seconds if much has changed.
+    pub fn is_switch(&self) -> bool {
+        matches!(self, Self::UpdateCopy(update) if update.step != CopyStep::Keep)
+    }
 }
 
 impl Definition for UpdateCopy {

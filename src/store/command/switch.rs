@@ -1,6 +1,6 @@
 //! Puts the staged changes of a site in force. Records get local revisions, and end logins as the same local change would.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use portcullis_model::auth::{
     AuthenticatorKey, AuthenticatorRecord, Ban, ChainRules, ClusterSettings, Moment, RuleSet, UserKey, UserOwner,
@@ -30,15 +30,18 @@ pub(super) fn to_staged(tx: &mut Transaction<'_>, replaces_chain: bool) -> Writt
         clear_own_chain(tx, chain, replaces_chain)?;
     }
 
+    let mut owners = HashSet::new();
     for staged_key in tx.keys_with(&[key::STAGED])? {
         let change: StagedChange = tx.require("staged change", "", &staged_key)?;
         tx.remove(staged_key);
+        owners.extend(key::to_user(&change.key).map(|user| user.owner()));
         match change.new {
             Some(new) => put(tx, chain, change.key, new)?,
             None => remove(tx, &change.key)?,
         }
+        tx.end_piece()?;
     }
-    check_whole(tx, &copy, old.as_ref())?;
+    check_whole(tx, &copy, old.as_ref(), &owners)?;
     set_order(tx, &copy)
 }
 
@@ -46,6 +49,7 @@ pub(super) fn to_staged(tx: &mut Transaction<'_>, replaces_chain: bool) -> Writt
 pub(super) fn to_nothing(tx: &mut Transaction<'_>) -> Written {
     for mark in tx.keys_with(&[key::COPY_MARKS])? {
         remove(tx, &Position::from_bytes(mark.get(1..).unwrap_or_default()).key)?;
+        tx.end_piece()?;
     }
     Ok(())
 }
@@ -96,19 +100,21 @@ fn clear_own_chain(tx: &mut Transaction<'_>, chain: &str, replaces_chain: bool) 
     Ok(())
 }
 
-/// Refuses a copy that no centre can have had.
-fn check_whole(tx: &Transaction<'_>, copy: &CopiedChain, old: Option<&CopiedChain>) -> Written {
+/// Refuses a copy that no centre can have had. `owners` are those of the changed users, and their order makes no difference.
+fn check_whole(
+    tx: &Transaction<'_>,
+    copy: &CopiedChain,
+    old: Option<&CopiedChain>,
+    owners: &HashSet<UserOwner>,
+) -> Written {
     let chain = &copy.scope.chain;
     let listed: BTreeSet<_> = copy.order.iter().map(|id| key::authenticator(chain, id)).collect();
     let stored = tx.keys_with(&key::within_chain(key::AUTHENTICATORS, chain))?;
     if listed != stored || listed.len() != copy.order.len() {
         return Err(inconsistent("its order does not name each authenticator once"));
     }
-    for written in tx.written_keys() {
-        if let Some(user) = key::to_user(written)
-            && tx.exists(written)
-            && users::check_authenticator(tx, &user.owner()).is_err()
-        {
+    for owner in owners {
+        if users::check_authenticator(tx, owner).is_err() && !tx.keys_with(&key::users_of(owner))?.is_empty() {
             return Err(inconsistent("it has a user without an authenticator"));
         }
     }

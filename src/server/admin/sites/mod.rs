@@ -16,7 +16,8 @@
 //!
 //! | Where it could | What prevents it |
 //! |---|---|
-//! | It has no copy, an old one, or half of two | `login/copy_age.rs` |
+//! | It has no copy, or an old one | `login/copy_age.rs` |
+//! | It has half of two copies | `fork.rs` in the store |
 //! | A name outside the scope reaches a later authenticator, or a certificate has no user | `ScopeGuard` in the backends |
 //! | A question has only such a name | `permissions/forgotten.rs` |
 //! | A login falls back from a tenant whose users it lacks | `Store::has_users` |
