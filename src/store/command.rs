@@ -269,6 +269,7 @@ commands! {
     following::Unfollow -> (),
     following::UpdateCopy -> (),
     twins::ChangeWithTwins -> Reply,
+    following::LiftSiteLimits -> (),
     #[cfg(feature = "next-version")]
     cluster::NextVersionProbe -> (),
 }

@@ -385,7 +385,7 @@ impl UserDirectory for Store {
         if self.view().blocks.has_table(&key::namespaces_of(chain, authenticator)) {
             return true;
         }
-        self.lacks_users(chain, authenticator) && self.copied_chain().is_some_and(|copy| !copy.namespaces.is_empty())
+        self.lacks_users(chain, authenticator) && self.site_limits().is_some_and(|copy| !copy.namespaces.is_empty())
     }
 
     fn is_copied(&self, chain: &str) -> bool {

@@ -79,6 +79,8 @@ pub(super) const COPIED_CHAIN: u8 = 36;
 pub(super) const COPY_MARKS: u8 = 37;
 /// The changes of the copy that wait for the switch, by position.
 pub(super) const STAGED: u8 = 38;
+/// The last [`COPIED_CHAIN`] of a cluster that has stopped following; one record.
+pub(super) const FORMER_COPY: u8 = 39;
 
 /// The kind in the key of a ban of addresses.
 const NETWORK_BAN: &str = "3";

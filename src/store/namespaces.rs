@@ -47,7 +47,7 @@ impl Store {
         databases.any(|id| self.has_users(chain, &UserName { namespace, user_id: "" }.owner(id)))
             || has_sets(RuleSetKind::Namespace)
             || has_sets(RuleSetKind::Group)
-            || decoded.copied_chain.as_ref().is_some_and(is_at_centre)
+            || decoded.site_limits().is_some_and(is_at_centre)
             || decoded
                 .operators
                 .values()

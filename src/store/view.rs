@@ -100,12 +100,17 @@ pub(super) struct DecodedRecords {
     pub shared_keys: Option<Arc<SharedKeys>>,
     pub following: Option<Arc<Following>>,
     pub copied_chain: Option<Arc<CopiedChain>>,
+    former_copy: Option<Arc<CopiedChain>>,
     /// Without a key ring nothing is encrypted, and the node is not ready.
     has_key_ring: bool,
     pub keys: Option<Arc<OpenKeys>>,
 }
 
 impl DecodedRecords {
+    pub(super) fn site_limits(&self) -> Option<&Arc<CopiedChain>> {
+        self.copied_chain.as_ref().or(self.former_copy.as_ref())
+    }
+
     /// Decrypts a secret of the record with the key `place`. If that fails, the text becomes one that no backend accepts.
     pub(super) fn decrypt(&self, place: &[u8], text: &mut String) {
         if self.has_key_ring {
@@ -310,6 +315,7 @@ impl View {
             key::VALID_FROM,
             key::FOLLOWING,
             key::COPIED_CHAIN,
+            key::FORMER_COPY,
         ];
         if changes_authenticators(&writes) || has_written(&writes, &others) {
             self.decode_records()?;
@@ -355,6 +361,7 @@ impl View {
                 .map(|(seeds, open)| Arc::new(open.keys.derive(seeds))),
             following: self.get(&[key::FOLLOWING])?,
             copied_chain: self.get(&[key::COPIED_CHAIN])?,
+            former_copy: self.get(&[key::FORMER_COPY])?,
             has_key_ring: wrapped.is_some(),
             keys: keys.map(Arc::new),
         };

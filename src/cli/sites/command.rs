@@ -91,6 +91,9 @@ Example:
     Follow(FollowOptions),
     /// Stop following the centre, and keep the copy as this cluster's own
     Unfollow {
+        /// Also stop deciding by the chain, tenant and groups of the site
+        #[arg(long)]
+        lift_limits: bool,
         #[command(flatten)]
         confirmation: Confirmation,
     },
@@ -119,7 +122,10 @@ pub(in crate::cli) async fn run(command: SiteCommand, global: &GlobalOptions) ->
             centre::accept_restore(name, confirmation, global).await?;
         }
         SiteCommand::Follow(options) => following::follow(options, global).await?,
-        SiteCommand::Unfollow { confirmation } => following::unfollow(confirmation, global).await?,
+        SiteCommand::Unfollow {
+            lift_limits,
+            confirmation,
+        } => following::unfollow(lift_limits, confirmation, global).await?,
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -83,16 +83,28 @@ pub(super) async fn get(global: &GlobalOptions) -> anyhow::Result<()> {
     Ok(())
 }
 
-pub(super) async fn unfollow(confirmation: Confirmation, global: &GlobalOptions) -> anyhow::Result<()> {
+pub(super) async fn unfollow(
+    lift_limits: bool,
+    confirmation: Confirmation,
+    global: &GlobalOptions,
+) -> anyhow::Result<()> {
     if confirmation.will_ask() {
         let warning = "No ban or deletion of the centre reaches this cluster any more, and its copy never expires.";
-        confirmation.accept(&[warning.to_owned()])?;
+        let mut warnings = vec![warning.to_owned()];
+        if lift_limits {
+            let warning = "Listeners fall back to `global`, and clients of other tenants or groups can get in.";
+            warnings.push(warning.to_owned());
+        }
+        confirmation.accept(&warnings)?;
     }
-    let ended = global.connect().await?.sites().unfollow(pb::UnfollowRequest {}).await?;
-    global.show(ended.get_ref(), |ended| {
+    let request = pb::UnfollowRequest { lift_limits };
+    let ended = global.connect().await?.sites().unfollow(request).await?.into_inner();
+    global.show(&ended, |ended| {
         format!(
             "This cluster follows no centre any more, and can change all its chains (revision {})",
             ended.revision
         )
-    })
+    })?;
+    warn(&ended.warnings);
+    Ok(())
 }

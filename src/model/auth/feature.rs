@@ -85,6 +85,9 @@ pub enum Feature {
     Twins,
     /// A command says if its time is doubtful, and apply replaces stored times that lie in the future.
     WrongClocks,
+    /// A site has the public files of its centre, takes revocations early, and keeps its limits when it stops following.
+    /// A centre can forget a machine of a site, and deletes the sites of a deleted tenant.
+    UnattendedSites,
 }
 
 impl Feature {
@@ -132,7 +135,7 @@ impl Feature {
             | Self::EmqxSources
             | Self::OutageAdmission
             | Self::Sites => 4,
-            Self::Twins | Self::WrongClocks => 5,
+            Self::Twins | Self::WrongClocks | Self::UnattendedSites => 5,
         }
     }
 

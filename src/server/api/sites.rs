@@ -90,10 +90,9 @@ impl Sites for Admin {
     }
 
     async fn unfollow(&self, request: Request<pb::UnfollowRequest>) -> RpcResult<pb::UnfollowResponse> {
-        let (caller, _) = with_caller(request)?;
+        let (caller, request) = with_caller(request)?;
         let call = self.call(op::FollowCentre, caller, WholeCluster)?;
-        let revision = self.unfollow_centre(&call).await?;
-        Ok(pb::UnfollowResponse { revision }.into())
+        Ok(self.unfollow_centre(&call, request.lift_limits).await?.into())
     }
 
     async fn get_copy(&self, request: Request<pb::GetCopyRequest>) -> RpcResult<pb::SiteCopy> {

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use portcullis_backends::Reconciler;
 use portcullis_model::auth::{
-    Chain, Clock, ClusterSettings, Credentials, Decision, LoginOutcome, Patience, Reason, SourceCall, Waiter,
+    Chain, Clock, ClusterSettings, Credentials, Decision, GLOBAL_CHAIN, LoginOutcome, Patience, Reason, SourceCall,
+    Waiter,
 };
 use portcullis_store::Store;
 use portcullis_store::sites::SiteScope;
@@ -49,13 +50,13 @@ pub(super) struct LoginEnd {
 impl<'a> Decider<'a> {
     /// The chain that decides for the listener of a request.
     pub(super) fn choose_chain(&self, request: &mut LoginRequest) -> Result<Arc<Chain>, LoginError> {
-        match self.store.copied_chain() {
+        match self.store.site_limits() {
             Some(copy) => self.choose_at_site(request, &copy.scope),
             None => self.chain_of_listener(request),
         }
     }
 
-    /// A site limits each caller to its tenant, and uses its copy for the listeners that have no chain.
+    /// A site limits each caller to its tenant, and its copy takes the place of `global` as the default.
     fn choose_at_site(&self, request: &mut LoginRequest, scope: &SiteScope) -> Result<Arc<Chain>, LoginError> {
         if let Some(tenant) = &scope.namespace {
             if request.only_namespace.get_or_insert_with(|| tenant.clone()) != tenant {
@@ -64,7 +65,9 @@ impl<'a> Decider<'a> {
             request.choose_namespace()?;
         }
         let mut chain = self.chain_of_listener(request)?;
-        if chain.links.is_empty() && chain.name != scope.chain {
+        let is_chosen =
+            chain.name != GLOBAL_CHAIN || request.credentials.listener == GLOBAL_CHAIN || request.only_chain.is_some();
+        if (chain.links.is_empty() || !is_chosen) && chain.name != scope.chain {
             request.credentials.listener.clone_from(&scope.chain);
             chain = self.chain_of_listener(request)?;
         }

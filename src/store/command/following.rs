@@ -9,7 +9,7 @@ use crate::history::ChangeSummary;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
 use crate::secrets::{SecretField, SecretText};
-use crate::sites::{CopyMark, CopyState, Following, Position, StagedChange};
+use crate::sites::{CopiedChain, CopyMark, CopyState, Following, Position, StagedChange};
 use crate::transaction::{ApplyError, Transaction};
 use crate::{key, value};
 
@@ -70,7 +70,7 @@ impl Definition for Follow {
     }
 }
 
-/// Makes the copy the site's own.
+/// Makes the copy the site's own. The limits of its scope stay.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unfollow;
 
@@ -85,9 +85,33 @@ impl Definition for Unfollow {
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        if tx.has(Feature::UnattendedSites)
+            && let Some(copy) = tx.get::<CopiedChain>(&[key::COPIED_CHAIN])?
+        {
+            tx.put("copy", vec![key::FORMER_COPY], &copy)?;
+        }
         for table in [key::FOLLOWING, key::COPIED_CHAIN, key::COPY_MARKS, key::STAGED] {
             remove_table(tx, table)?;
         }
+        Ok(Reply::Done)
+    }
+}
+
+/// Makes a former site an ordinary cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LiftSiteLimits;
+
+impl Definition for LiftSiteLimits {
+    const SINCE: u32 = Feature::UnattendedSites.version();
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        Some(ChangeSummary::of_cluster(ChangeAction::LiftedLimitsOfSite, ""))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        remove_table(tx, key::FORMER_COPY)?;
         Ok(Reply::Done)
     }
 }
@@ -150,6 +174,7 @@ impl Definition for UpdateCopy {
             CopyStep::Keep => {}
             CopyStep::Switch => {
                 switch::to_staged(tx, following.replaces_chain)?;
+                remove_table(tx, key::FORMER_COPY)?;
                 following.replaces_chain = false;
             }
             CopyStep::Erase => {

@@ -9,7 +9,7 @@ use crate::history::ChangeSummary;
 use crate::key;
 use crate::operators::{Role, SecretHash};
 use crate::reply::{Refusal, Reply};
-use crate::sites::{MAX_SITES, SiteRecord, SiteTerms};
+use crate::sites::{CopiedChain, MAX_SITES, SiteRecord, SiteTerms};
 use crate::transaction::Transaction;
 
 /// A site whose deletion is forgotten gets no answer any more, and stops after its `max_offline`.
@@ -40,6 +40,11 @@ impl Definition for CreateSite {
         }
         if tx.exists(&[key::FOLLOWING]) {
             return Err(Refusal::invalid("site", "cannot be created at a site: create it at the centre").into());
+        }
+        let former_copy: Option<CopiedChain> = tx.get(&[key::FORMER_COPY])?;
+        if former_copy.is_some_and(|copy| copy.scope.is_partial()) {
+            let why = "would allow more than this former site does: run `portcullis site unfollow --lift-limits` first";
+            return Err(Refusal::invalid("site", why).into());
         }
         if tx.keys_with(&[key::SITES])?.len() >= MAX_SITES {
             let why = format!("cannot be created, because a cluster has at most {MAX_SITES} sites");

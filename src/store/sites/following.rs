@@ -104,9 +104,19 @@ impl Store {
         self.view().decoded.load().copied_chain.clone()
     }
 
+    /// The scope by which this cluster decides. It outlasts `unfollow`, because the cluster still lacks what is outside of it.
+    pub fn site_limits(&self) -> Option<Arc<CopiedChain>> {
+        self.view().decoded.load().site_limits().cloned()
+    }
+
+    /// Whether this chain is the copy of a site, or still has the limits of one.
+    pub fn is_chain_of_site(&self, chain: &str) -> bool {
+        self.site_limits().is_some_and(|copy| copy.scope.chain == chain)
+    }
+
     /// The tenant to which this site limits all its brokers.
     pub fn site_namespace(&self) -> Option<String> {
-        self.copied_chain()?.scope.namespace.clone()
+        self.site_limits()?.scope.namespace.clone()
     }
 
     pub fn centre_credentials(&self, following: &Following) -> SecretText {
@@ -144,7 +154,7 @@ impl Store {
 
     /// The copy, if it is of this chain and can lack users.
     pub(crate) fn partial_copy(&self, chain: &str) -> Option<Arc<CopiedChain>> {
-        self.copied_chain()
+        self.site_limits()
             .filter(|copy| copy.scope.chain == chain && copy.scope.is_partial())
     }
 }

@@ -42,6 +42,7 @@ impl Admin {
         }
         findings.extend(self.check_finalised(&list.nodes));
         findings.extend(self.check_copy());
+        findings.extend(self.check_former_site());
         findings.extend(self.check_sites());
 
         let open_warnings = self.open_chain_warnings();

@@ -1,4 +1,4 @@
-//! Lets a cluster follow a centre, by a command or by its configuration, and ends that.
+//! Lets a cluster follow a centre, by a command or by its configuration.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ const MAX_ENDPOINT_BYTES: usize = 512;
 const MAX_PEM_BYTES: usize = 256 << 10;
 /// How often a node looks whether it must begin or end following.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-const CONFIGURED: &str =
+pub(super) const CONFIGURED: &str =
     "the configuration of this node names the centre: change or remove its section `site`, and restart the node";
 
 /// What a site shows to its centre, and what it trusts.
@@ -162,18 +162,6 @@ impl Admin {
         self.write(&call.options, command).await?;
         self.own_copy()
             .ok_or_else(|| AdminError::not_found("centre", "of this cluster"))
-    }
-
-    /// Makes the copy the site's own. Returns the revision.
-    pub async fn unfollow_centre(&self, call: &Call<op::FollowCentre>) -> Result<u64, AdminError> {
-        if self.has_configured_centre() {
-            return Err(AdminError::Precondition(CONFIGURED.to_owned()));
-        }
-        self.ensure_linearizable().await?;
-        if self.store.following().is_none() {
-            return Err(AdminError::Precondition("this cluster follows no centre".to_owned()));
-        }
-        Ok(self.write(&call.options, command::Unfollow).await?.revision)
     }
 
     pub(super) fn has_own_chain(&self, chain: &str) -> bool {

@@ -8,7 +8,7 @@
 //!
 //! | At a site | |
 //! |---|---|
-//! | `follow`, `settings` | An operator or the configuration names the centre |
+//! | `follow`, `settings`, `unfollow` | An operator or the configuration names the centre, or leaves it |
 //! | `follower`, `pages`, `logins` | The leader keeps the copy equal to the scope, and reports last logins |
 //! | `copy` | How old the copy is |
 //!
@@ -42,6 +42,7 @@ mod pages;
 mod receipts;
 mod settings;
 mod tokens;
+mod unfollow;
 mod waiting;
 
 pub use self::contacts::ContactBook;

@@ -71,7 +71,7 @@ impl Bootstrapper {
             };
             let owner = &record.key;
             let revision = record.revision;
-            if self.admin.store.is_copied(&owner.chain) {
+            if self.admin.store.is_chain_of_site(&owner.chain) {
                 continue;
             }
             if self.invalid.get(owner) == Some(&revision) || self.is_imported(owner, &bootstrap) {

@@ -112,12 +112,12 @@ impl<'a> SiteAndCentre<'a> {
     }
 
     fn lacks_users(&self) -> bool {
-        !self.site.store.copied_chain().unwrap().lacking_users.is_empty()
+        !self.site.store.site_limits().unwrap().lacking_users.is_empty()
     }
 
     /// Whether this authenticator, or one before it, has users outside the scope.
     fn lacks_users_up_to(&self, authenticator: &str) -> bool {
-        let copy = self.site.store.copied_chain().unwrap();
+        let copy = self.site.store.site_limits().unwrap();
         let position = |wanted: &str| copy.order.iter().position(|id| id == wanted);
         let first = copy.lacking_users.first().and_then(|id| position(id));
         first.is_some() && first <= position(authenticator)
@@ -206,6 +206,23 @@ impl<'a> SiteAndCentre<'a> {
         self.copier.copy_all(&self.site);
         self.note_limits().await;
         self.advance(Duration::ZERO);
+        Ok(())
+    }
+
+    /// The site stops following. Its clients keep their topics, and new logins still compare with the centre as before.
+    async fn unfollow(&mut self, dice: &mut Dice) -> Result<(), String> {
+        let before = self.answers_of_site();
+        self.site.write(portcullis_store::command::Unfollow);
+        if self.answers_of_site() != before {
+            return Err("`unfollow` has changed the topics of a client".to_owned());
+        }
+        for _ in 0..STEPS_IN_RUN / 3 {
+            let step = dice.step();
+            if matches!(step, Step::LogIn(..) | Step::Wait(_) | Step::Restart) {
+                let taken = self.take(&step, dice).await;
+                taken.map_err(|difference| format!("after `unfollow`, at {step:?}: {difference}"))?;
+            }
+        }
         Ok(())
     }
 
@@ -384,6 +401,12 @@ async fn a_site_never_allows_more_than_its_centre() {
                 );
             }
         }
+        assert_eq!(
+            pair.unfollow(&mut dice).await,
+            Ok(()),
+            "seed {seed} with {:?}",
+            pair.scope()
+        );
     }
     println!("{counts:?}");
     let logins = [

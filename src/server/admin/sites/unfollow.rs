@@ -1,0 +1,71 @@
+//! Makes the copy of a site its own.
+
+use portcullis_client::pb::v1::finding::Severity;
+use portcullis_client::pb::v1::{self as pb, Finding};
+use portcullis_model::auth::GLOBAL_CHAIN;
+use portcullis_store::command;
+use portcullis_store::sites::CopiedChain;
+
+use super::follow::CONFIGURED;
+use crate::admin::access::{Call, op};
+use crate::admin::error::AdminError;
+use crate::admin::handle::Admin;
+
+/// What a cluster does only because of the scope of its copy. Each text follows the word "it".
+fn effects_of_scope(copy: &CopiedChain) -> Vec<String> {
+    let mut effects = Vec::new();
+    if copy.scope.chain != GLOBAL_CHAIN {
+        effects.push(format!(
+            "uses the chain `{}` for the listeners that have none",
+            copy.scope.chain
+        ));
+    }
+    if let Some(tenant) = &copy.scope.namespace {
+        effects.push(format!("limits all brokers to the tenant `{tenant}`"));
+    }
+    for id in &copy.lacking_users {
+        effects.push(format!("denies the names that `{id}` does not know"));
+    }
+    effects
+}
+
+impl Admin {
+    pub async fn unfollow_centre(
+        &self,
+        call: &Call<op::FollowCentre>,
+        lifts_limits: bool,
+    ) -> Result<pb::UnfollowResponse, AdminError> {
+        if self.has_configured_centre() {
+            return Err(AdminError::Precondition(CONFIGURED.to_owned()));
+        }
+        self.ensure_linearizable().await?;
+        let limits = self.store.site_limits();
+        let mut response = pb::UnfollowResponse::default();
+        if self.store.following().is_some() {
+            response.revision = self.write(&call.options, command::Unfollow).await?.revision;
+        } else if !lifts_limits || limits.is_none() {
+            return Err(AdminError::Precondition("this cluster follows no centre".to_owned()));
+        }
+        if lifts_limits && self.store.site_limits().is_some() {
+            response.revision = self.write(&call.options, command::LiftSiteLimits).await?.revision;
+        }
+        // A cluster that is not finalised cannot keep its limits.
+        if self.store.site_limits().is_none() {
+            for effect in limits.as_deref().map(effects_of_scope).unwrap_or_default() {
+                response.warnings.push(format!("this cluster no longer {effect}"));
+            }
+        }
+        Ok(response)
+    }
+
+    pub(crate) fn check_former_site(&self) -> Option<Finding> {
+        if self.store.following().is_some() {
+            return None;
+        }
+        let copy = self.store.site_limits()?;
+        let effects = effects_of_scope(&copy);
+        let found = format!("it still {}", effects.join(", and "));
+        let advice = "`portcullis site unfollow --lift-limits` ends that.";
+        (!effects.is_empty()).then(|| Finding::new(Severity::Ok, "security", "former site", found, advice))
+    }
+}
