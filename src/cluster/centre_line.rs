@@ -4,7 +4,8 @@ use std::future::Future;
 use std::time::Duration;
 
 use portcullis_client::pb::v1::{
-    FetchRecordsRequest, FetchRecordsResponse, PollSiteRequest, PollSiteResponse, ReportLoginsRequest,
+    FetchChangesRequest, FetchChangesResponse, FetchRecordsRequest, FetchRecordsResponse, PollSiteRequest,
+    PollSiteResponse, ReportLoginsRequest,
 };
 use portcullis_client::{Client, ClientError, Connection};
 use portcullis_model::text::{deepest_cause, first_chars, printable, shown_address};
@@ -57,6 +58,11 @@ impl CentreLine {
     pub async fn fetch(&self, request: FetchRecordsRequest) -> Result<FetchRecordsResponse, LineError> {
         let request = within(PAGE_TIMEOUT, request);
         self.answer(self.client.sites().fetch(request)).await
+    }
+
+    pub async fn fetch_changes(&self, request: FetchChangesRequest) -> Result<FetchChangesResponse, LineError> {
+        let request = within(PAGE_TIMEOUT, request);
+        self.answer(self.client.sites().fetch_changes(request)).await
     }
 
     pub async fn report_logins(&self, request: ReportLoginsRequest) -> Result<(), LineError> {

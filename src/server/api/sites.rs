@@ -111,6 +111,11 @@ impl Sites for Admin {
         Ok(self.answer_fetch(&site, request).await?.into())
     }
 
+    async fn fetch_changes(&self, request: Request<pb::FetchChangesRequest>) -> RpcResult<pb::FetchChangesResponse> {
+        let (site, request) = with_site(request)?;
+        Ok(self.answer_fetch_changes(&site, request).await?.into())
+    }
+
     async fn report_logins(&self, request: Request<pb::ReportLoginsRequest>) -> RpcResult<pb::ReportLoginsResponse> {
         let (site, request) = with_site(request)?;
         self.take_logins(&site, request).await?;

@@ -51,7 +51,10 @@ const CALLS: &[(&str, &str)] = &[
     ("Sites/AcceptRestore|POST /sites/restore", "asked to accept a restore"),
     ("Sites/Follow", "asked to follow a centre"),
     ("Sites/Unfollow", "asked to stop following the centre"),
-    ("Sites/Poll|Sites/Fetch|Sites/ReportLogins", "called as a site"),
+    (
+        "Sites/Poll|Sites/Fetch|Sites/FetchChanges|Sites/ReportLogins",
+        "called as a site",
+    ),
     ("Bans/List", "listed the bans"),
     ("Bans/Add|POST /bans/new", "submitted a ban"),
     ("Bans/Remove|POST /bans/remove", "asked to lift a ban"),

@@ -1,6 +1,6 @@
 //! Lets a site follow a centre, stages the changes of its copy, and ends that.
 
-use portcullis_model::auth::{Feature, NoAuthenticator};
+use portcullis_model::auth::{Feature, NoAuthenticator, Since, is_unset};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Command, Definition, Secrets, SettingsChange, UpdateSettings, switch};
@@ -9,7 +9,7 @@ use crate::history::ChangeSummary;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
 use crate::secrets::{SecretField, SecretText};
-use crate::sites::{CopiedChain, CopyMark, CopyState, Following, Position, StagedChange};
+use crate::sites::{CopiedChain, CopyMark, CopyState, EarlyRevocation, Following, Position, StagedChange};
 use crate::transaction::{ApplyError, Transaction};
 use crate::{key, value};
 
@@ -132,6 +132,9 @@ pub struct UpdateCopy {
     pub changes: Vec<StagedChange>,
     pub step: CopyStep,
     pub state: CopyState,
+    /// These take effect at once.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<5>")]
+    pub revocations: Vec<EarlyRevocation>,
 }
 
 impl Command {
@@ -153,7 +156,11 @@ impl Definition for UpdateCopy {
 
     fn summary(&self) -> Option<ChangeSummary> {
         match self.step {
-            CopyStep::Keep => None,
+            CopyStep::Keep if self.revocations.is_empty() => None,
+            CopyStep::Keep => {
+                let detail = "only revocations".to_owned();
+                Some(ChangeSummary::of_cluster(ChangeAction::CopiedFromCentre, "").with_detail([Some(detail)]))
+            }
             CopyStep::Switch => {
                 let revision = format!("revision {} of the centre", self.state.centre_revision);
                 Some(ChangeSummary::of_cluster(ChangeAction::CopiedFromCentre, "").with_detail([Some(revision)]))
@@ -167,6 +174,9 @@ impl Definition for UpdateCopy {
         tx.check_revision("centre", &following.site, following.revision)?;
         // The commands that a switch uses must not compare their objects with that revision.
         tx.if_revision = None;
+        for revocation in &self.revocations {
+            revocation.apply(tx)?;
+        }
         for change in &self.changes {
             stage(tx, change)?;
         }

@@ -10,6 +10,7 @@ use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, UserKey};
 use super::audience::Audience;
 use super::changed_keys::ChangedKeys;
 use super::copied::{COPIED_TABLES, CopiedRecord, Position, fingerprint};
+use super::recent::RecentChanges;
 use super::record::SiteRecord;
 use super::selection::Selection;
 use crate::error::StoreError;
@@ -54,6 +55,7 @@ pub struct ScopeIndex {
     shelf_by_key: HashMap<Arc<[u8]>, usize>,
     /// The selection of each site by its name. They hold until `decoded` changes, or a shelf gets or loses all its records.
     selections: HashMap<String, Arc<Selection>>,
+    pub(super) recent: RecentChanges,
 }
 
 /// A key with its stored value. `None` if the record is deleted.
@@ -77,6 +79,7 @@ impl ScopeIndex {
                 shelf_by_audience: HashMap::new(),
                 shelf_by_key: HashMap::new(),
                 selections: HashMap::new(),
+                recent: RecentChanges::default(),
             };
             for table in COPIED_TABLES {
                 index.read_again(&view, view.keys_with(&[table])?)?;
@@ -125,6 +128,7 @@ impl ScopeIndex {
         }
         self.set_decoded(decoded);
         self.revision = revision;
+        self.recent.date(revision);
         Ok(true)
     }
 
@@ -158,6 +162,13 @@ impl ScopeIndex {
             let record = CopiedRecord::of_stored(&key, &bytes, decoded)?;
             new_fingerprint = fingerprint(&record.encode()?);
             new_shelf = Audience::of(&record, decoded).map(|audience| self.shelf_of(audience));
+        }
+
+        let old_fingerprint = old_shelf.and_then(|number| self.shelves.get(number)?.fingerprints.get(&position));
+        if old_fingerprint != Some(&new_fingerprint) {
+            for shelf in BTreeSet::from_iter(old_shelf.into_iter().chain(new_shelf)) {
+                self.recent.add(&position, shelf);
+            }
         }
 
         let mut has_other_shelves = false;

@@ -179,7 +179,7 @@ impl ScopeIndex {
     }
 
     /// `None` if the record was deleted since the last refresh, or has left the scope.
-    fn stored_record(&self, site: &SiteRecord, key: &[u8]) -> Result<Option<CopiedRecord>, StoreError> {
+    pub(super) fn stored_record(&self, site: &SiteRecord, key: &[u8]) -> Result<Option<CopiedRecord>, StoreError> {
         let view = self.store.view();
         let Some(bytes) = view.read(key, |bytes| bytes.map(<[u8]>::to_vec)) else {
             return Ok(None);

@@ -50,6 +50,7 @@ impl CentreAndSite {
             changes: self.draft.take_page(page, |_| true).unwrap(),
             step,
             state: CopyState::default(),
+            revocations: Vec::new(),
         }
     }
 

@@ -109,7 +109,7 @@ operations! {
     // A centre decides about the users of a site for good.
     FollowCentre ["Sites/Follow" "Sites/Unfollow"] on WholeCluster: UnlimitedAdmin, Change;
     GetCopy ["Sites/GetCopy"] on WholeCluster: AtLeast(Viewer), Read;
-    CopyScope ["Sites/Poll" "Sites/Fetch" "Sites/ReportLogins"] on (): Site, Unrecorded;
+    CopyScope ["Sites/Poll" "Sites/Fetch" "Sites/FetchChanges" "Sites/ReportLogins"] on (): Site, Unrecorded;
 
     DumpConfiguration ["Configuration/Dump"] on WholeCluster: AtLeast(Viewer), Read;
     // Cluster settings also need `UpdateSettings`, sign-in settings `UpdateSignIn`, and sites `ManageSites`.

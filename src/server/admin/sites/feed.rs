@@ -1,4 +1,4 @@
-//! Answers the calls of sites: polls, pages of records, and reports of logins.
+//! Answers the calls of sites: polls, and reports of logins.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use portcullis_client::pb::v1::SiteStanding;
 use portcullis_cluster::ReadRequirement;
 use portcullis_model::auth::{LastLogin, Timestamp, UserMatch, UserOwner};
 use portcullis_model::text::{first_chars, non_empty, printable};
-use portcullis_store::sites::{MAX_CHUNK_BITS, PageRequest, ScopeSummary, SiteContact, SiteRecord};
+use portcullis_store::sites::{ScopeSummary, SiteRecord};
 use tokio::time::{Instant, timeout_at};
 
 use super::tokens::SiteCaller;
@@ -16,22 +16,17 @@ use crate::admin::handle::Admin;
 
 /// Proxies often end a request after a minute.
 pub(super) const MAX_WAIT: Duration = Duration::from_secs(55);
-pub(super) const MAX_PAGE_BYTES: usize = 1 << 20;
 pub(super) const MAX_REPORTED_LOGINS: usize = 1000;
 /// A site calls again within this time after a poll, unless its line is down.
 const NEXT_CALL: Duration = Duration::from_secs(20);
-/// A site needs time to receive a page, and to switch to a large copy.
-const NEXT_CALL_AFTER_PAGE: Duration = Duration::from_secs(60);
-/// This leaves room for the longest key of a record, which has several names of up to 1 KiB.
-const MAX_POSITION_BYTES: usize = 4 << 10;
 const MAX_PROBLEM_CHARS: usize = 200;
 const MAX_RELEASE_CHARS: usize = 32;
 const MAX_CLUSTER_ID_CHARS: usize = 64;
 
 /// A site with a valid token, at a node that is fresh enough to answer it.
-struct Admitted {
-    site: SiteRecord,
-    standing: SiteStanding,
+pub(super) struct Admitted {
+    pub(super) site: SiteRecord,
+    pub(super) standing: SiteStanding,
     staleness: Duration,
 }
 
@@ -54,24 +49,6 @@ impl Drop for RunningPoll<'_> {
     }
 }
 
-impl Admitted {
-    fn state(&self, scope: ScopeSummary) -> pb::ScopeState {
-        let mut state = pb::ScopeState {
-            standing: self.standing.into(),
-            epoch: self.site.epoch,
-            ..pb::ScopeState::default()
-        };
-        if self.standing == SiteStanding::Served {
-            state.revision = scope.revision;
-            state.digest = scope.digest;
-            state.records = scope.records;
-            state.staleness_ms = millis(self.staleness);
-            state.chain.clone_from(&self.site.terms.scope.chain);
-        }
-        state
-    }
-}
-
 pub(super) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
@@ -90,7 +67,7 @@ impl Admin {
         let applied = self.store.applied().index;
         let mut scope = self.scope_of(&admitted).await?;
         if request.is_test {
-            let scope = Some(admitted.state(scope));
+            let scope = Some(self.scope_state(&admitted, scope));
             return Ok(pb::PollSiteResponse { scope, waited_ms: 0 });
         }
 
@@ -109,7 +86,7 @@ impl Admin {
             poll.is_outdated = scope.digest != before;
         }
         Ok(pb::PollSiteResponse {
-            scope: Some(admitted.state(scope)),
+            scope: Some(self.scope_state(&admitted, scope)),
             waited_ms: millis(started.elapsed()),
         })
     }
@@ -177,57 +154,6 @@ impl Admin {
         }
     }
 
-    /// Returns the chunks of a site's scope whose digests differ from those that it sends.
-    pub async fn answer_fetch(
-        &self,
-        caller: &SiteCaller,
-        request: pb::FetchRecordsRequest,
-    ) -> Result<pb::FetchRecordsResponse, AdminError> {
-        if request.chunk_bits > MAX_CHUNK_BITS || request.digests.len() > 1 << request.chunk_bits {
-            let why = format!("must be at most {MAX_CHUNK_BITS}, with at most one digest for each chunk");
-            return Err(AdminError::invalid("chunk_bits", why));
-        }
-        if request.from.len() > MAX_POSITION_BYTES {
-            return Err(AdminError::invalid("from", "is no position"));
-        }
-        let admitted = self.admit_site(caller, request.position.unwrap_or_default()).await?;
-        let _call = self.site_feed.begin_call(&admitted.site.name)?;
-        if admitted.standing != SiteStanding::Served {
-            return Ok(pb::FetchRecordsResponse {
-                scope: Some(admitted.state(ScopeSummary::default())),
-                ..pb::FetchRecordsResponse::default()
-            });
-        }
-
-        let now = self.clock.now();
-        self.site_contacts
-            .begin(&admitted.site, now, |contact: &mut SiteContact| {
-                contact.expected_until = now.plus(NEXT_CALL_AFTER_PAGE);
-                contact.digest = None;
-                contact.is_up_to_date = false;
-                contact.is_held = false;
-                contact.problem = None;
-            });
-        let wanted = PageRequest {
-            chunk_bits: request.chunk_bits,
-            from: request.from.to_vec(),
-            digests: request.digests,
-            max_bytes: MAX_PAGE_BYTES.min(request.max_bytes as usize),
-        };
-        let site = admitted.site.clone();
-        let page = self.with_index(move |index| index.page(&site, &wanted)).await?;
-        let ranges = page.ranges.into_iter().map(|range| pb::fetch_records_response::Range {
-            from: range.from.into(),
-            to: range.to.map(Into::into),
-            records: range.records.into_iter().map(Into::into).collect(),
-        });
-        Ok(pb::FetchRecordsResponse {
-            scope: Some(admitted.state(page.scope)),
-            ranges: ranges.collect(),
-            next: page.next.map(Into::into),
-        })
-    }
-
     /// Treats the logins of a site like those of this node. Users outside its scope are ignored.
     pub async fn take_logins(&self, caller: &SiteCaller, request: pb::ReportLoginsRequest) -> Result<(), AdminError> {
         if request.owners.iter().map(|owner| owner.logins.len()).sum::<usize>() > MAX_REPORTED_LOGINS {
@@ -270,7 +196,28 @@ impl Admin {
         Ok(())
     }
 
-    async fn admit_site(&self, caller: &SiteCaller, position: pb::CopyPosition) -> Result<Admitted, AdminError> {
+    pub(super) fn scope_state(&self, admitted: &Admitted, scope: ScopeSummary) -> pb::ScopeState {
+        let mut state = pb::ScopeState {
+            standing: admitted.standing.into(),
+            epoch: admitted.site.epoch,
+            cluster_version: self.store.cluster_version(),
+            ..pb::ScopeState::default()
+        };
+        if admitted.standing == SiteStanding::Served {
+            state.revision = scope.revision;
+            state.digest = scope.digest;
+            state.records = scope.records;
+            state.staleness_ms = millis(admitted.staleness);
+            state.chain.clone_from(&admitted.site.terms.scope.chain);
+        }
+        state
+    }
+
+    pub(super) async fn admit_site(
+        &self,
+        caller: &SiteCaller,
+        position: pb::CopyPosition,
+    ) -> Result<Admitted, AdminError> {
         let is_ahead = |site: &SiteRecord| {
             let has_later_revision = position.revision > self.revision();
             position.epoch > site.epoch || position.epoch == site.epoch && has_later_revision

@@ -17,6 +17,7 @@ use super::feed::{MAX_WAIT, millis};
 use super::follow::connection;
 use super::logins::LoginReports;
 use super::pages::FIRST_PAGE_BYTES;
+use super::recent::ChangeCursor;
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 
@@ -78,6 +79,7 @@ pub(super) struct Follower<'a> {
     /// A blocking thread has the draft while it compares a page.
     pub(super) draft: Option<CopyDraft>,
     pub(super) page_bytes: usize,
+    pub(super) cursor: ChangeCursor,
     refused: Option<RefusedUpdate>,
     /// Why the last attempt to update the copy has failed although the line has worked.
     stuck: Option<String>,
@@ -105,6 +107,7 @@ impl<'a> Follower<'a> {
             admin,
             draft: Some(run_blocking(move || CopyDraft::load(&store)).await),
             page_bytes: FIRST_PAGE_BYTES,
+            cursor: ChangeCursor::default(),
             refused: None,
             stuck: None,
             pending: Some(following.revision),
@@ -338,15 +341,22 @@ impl<'a> Follower<'a> {
         step: CopyStep,
         state: CopyState,
     ) -> Result<(), RoundError> {
+        let command = UpdateCopy {
+            changes,
+            step,
+            state,
+            revocations: Vec::new(),
+        };
+        self.write_command(command).await
+    }
+
+    pub(super) async fn write_command(&mut self, command: UpdateCopy) -> Result<(), RoundError> {
         let options = WriteOptions {
             if_revision: Some(self.following.revision),
             ..WriteOptions::system()
         };
-        let command = UpdateCopy {
-            changes,
-            step,
-            state: state.clone(),
-        };
+        let step = command.step;
+        let state = command.state.clone();
         let written = self.admin.write(&options, command).await;
         let revision = written.map_err(RoundError::Write)?.revision;
         if self.following.state.problem.is_some() && state.problem.is_none() {

@@ -3,13 +3,13 @@
 //! | At the centre | |
 //! |---|---|
 //! | `definitions`, `advice` | Operators create and change sites, and learn what works differently there |
-//! | `tokens`, `feed`, `waiting` | A site calls, and waits for a change of its scope |
+//! | `tokens`, `feed`, `waiting`, `records` | A site calls, waits for a change of its scope, and fetches it |
 //! | `contacts`, `overview`, `receipts` | What those calls say about each site. No call is written through Raft |
 //!
 //! | At a site | |
 //! |---|---|
 //! | `follow`, `settings`, `unfollow` | An operator or the configuration names the centre, or leaves it |
-//! | `follower`, `pages`, `logins` | The leader keeps the copy equal to the scope, and reports last logins |
+//! | `follower`, `recent`, `pages`, `logins` | The leader keeps the copy equal to the scope, and reports last logins |
 //! | `copy` | How old the copy is |
 //!
 //! # A site never allows more than its centre
@@ -40,6 +40,8 @@ mod logins;
 mod overview;
 mod pages;
 mod receipts;
+mod recent;
+mod records;
 mod settings;
 mod tokens;
 mod unfollow;

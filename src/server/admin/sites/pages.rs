@@ -4,22 +4,23 @@ use std::time::Duration;
 
 use portcullis_client::pb::v1 as pb;
 use portcullis_cluster::CentreLine;
+use portcullis_model::auth::Instant;
 use portcullis_model::tasks::run_blocking;
 use portcullis_model::text::{first_chars, printable};
 use portcullis_store::command::CopyStep;
 use portcullis_store::sites::{
     CopiedRecord, CopyDraft, CopyError, CopyState, RecordPage, RecordRange, ScopeSummary, StagedChange,
 };
+use prost::Message as _;
 
-use super::feed::MAX_PAGE_BYTES;
 use super::follow::own_chain_error;
 use super::follower::{Follower, MIN_BACKOFF, RoundError, SeenScope};
+use super::records::{MAX_PAGE_BYTES, MIN_PAGE_BYTES};
 use crate::admin::error::AdminError;
 
-pub(super) const FIRST_PAGE_BYTES: usize = 64 << 10;
-const MIN_PAGE_BYTES: usize = 8 << 10;
-/// Pages grow or shrink to about this time. A break then loses little, and the pings of the centre do not wait behind a page.
-const PAGE_TIME: Duration = Duration::from_secs(4);
+pub(super) const FIRST_PAGE_BYTES: usize = 32 << 10;
+/// Pages grow or shrink to about this time. A break then loses little, and a revocation does not wait long behind a page.
+const PAGE_TIME: Duration = Duration::from_secs(3);
 /// Encryption adds a third, and one further record can have half a MiB. An entry of the log has at most one.
 const WRITE_BYTES: usize = 256 << 10;
 const MAX_ERROR_CHARS: usize = 300;
@@ -32,6 +33,32 @@ struct TakenPage {
     draft_records: u64,
 }
 
+/// A request for a page that is on its way.
+pub(super) struct PageCall {
+    bytes: usize,
+    sent_at: Instant,
+}
+
+impl PageCall {
+    pub(super) fn max_bytes(&self) -> u32 {
+        u32::try_from(self.bytes).unwrap_or(u32::MAX)
+    }
+}
+
+pub(super) enum PageOutcome {
+    /// The site has switched, or the centre no longer serves it.
+    Ended,
+    Staged {
+        has_changes: bool,
+        next: Option<Vec<u8>>,
+    },
+}
+
+pub(super) fn misleading_pages() -> RoundError {
+    let why = "its pages do not lead to its digest".to_owned();
+    RoundError::Stuck(CopyError::Invalid(why).to_string())
+}
+
 impl Follower<'_> {
     /// Returns after a switch, or after one pass over all chunks. The scope can have changed meanwhile.
     pub(super) async fn copy_pages(&mut self, line: &CentreLine, mut scope: SeenScope) -> Result<(), RoundError> {
@@ -42,35 +69,52 @@ impl Follower<'_> {
             return Err(RoundError::Stuck(own_chain_error(chain)));
         }
         let mut from = Vec::new();
-        let mut has_changes = false;
+        let mut has_any_change = false;
         loop {
-            let response = self.fetch(line, &mut scope, from.clone()).await?;
-            if !self.is_served(&scope).await? {
+            if self.copy_recent_changes(line, &mut scope).await?.is_break() {
                 return Ok(());
             }
-            let page = self.take_page(response, &scope).await?;
-            if !page.changes.is_empty() {
-                has_changes = true;
-                self.backoff = MIN_BACKOFF;
-            }
-            let progress = CopyState {
-                progress: Some((page.draft_records, scope.state.records)),
-                problem: None,
-                ..self.aged()
+            let response = self.fetch(line, &mut scope, from.clone()).await?;
+            let PageOutcome::Staged { has_changes, next } = self.use_page(response, &scope).await? else {
+                return Ok(());
             };
-            if page.draft_digest == scope.state.digest {
-                return self.switch(page.changes, &scope, progress).await;
-            }
-            self.stage(page.changes, &progress).await?;
-            match page.next {
+            has_any_change |= has_changes;
+            match next {
                 Some(next) if next > from => from = next,
-                None if has_changes => return Ok(()),
-                _ => {
-                    let why = "its pages do not lead to its digest".to_owned();
-                    return Err(RoundError::Stuck(CopyError::Invalid(why).to_string()));
-                }
+                None if has_any_change => return Ok(()),
+                _ => return Err(misleading_pages()),
             }
         }
+    }
+
+    /// Stages the changes of a page, and switches if the draft is then equal to the scope.
+    pub(super) async fn use_page(
+        &mut self,
+        response: pb::FetchRecordsResponse,
+        scope: &SeenScope,
+    ) -> Result<PageOutcome, RoundError> {
+        if !self.is_served(scope).await? {
+            return Ok(PageOutcome::Ended);
+        }
+        let page = self.take_page(response, scope).await?;
+        let has_changes = !page.changes.is_empty();
+        if has_changes {
+            self.backoff = MIN_BACKOFF;
+        }
+        let progress = CopyState {
+            progress: Some((page.draft_records, scope.state.records)),
+            problem: None,
+            ..self.aged()
+        };
+        if page.draft_digest == scope.state.digest {
+            self.switch(page.changes, scope, progress).await?;
+            return Ok(PageOutcome::Ended);
+        }
+        self.stage(page.changes, &progress).await?;
+        Ok(PageOutcome::Staged {
+            has_changes,
+            next: page.next,
+        })
     }
 
     /// Replaces `scope` by the one of the page.
@@ -80,36 +124,54 @@ impl Follower<'_> {
         scope: &mut SeenScope,
         from: Vec<u8>,
     ) -> Result<pb::FetchRecordsResponse, RoundError> {
-        let page_bytes = self.page_bytes;
+        let call = self.begin_page();
         let wanted = self
             .draft
             .as_ref()
-            .map(|draft| draft.request(scope.state.records, from, page_bytes));
+            .map(|draft| draft.request(scope.state.records, from, call.bytes));
         let wanted = wanted.unwrap_or_default();
         let request = pb::FetchRecordsRequest {
             position: Some(self.position()),
             chunk_bits: wanted.chunk_bits,
             from: wanted.from.into(),
             digests: wanted.digests,
-            max_bytes: u32::try_from(page_bytes).unwrap_or(u32::MAX),
+            max_bytes: call.max_bytes(),
         };
-        // The size stays halved if the call fails.
-        self.page_bytes = MIN_PAGE_BYTES.max(page_bytes / 2);
-        let sent_at = self.admin.clock.instant();
-        let mut response = line.fetch(request).await?;
-        let took = self.admin.clock.instant().since(sent_at);
-        if took < PAGE_TIME / 2 && response.next.is_some() {
-            self.page_bytes = MAX_PAGE_BYTES.min(page_bytes * 2);
-        } else if took < PAGE_TIME {
-            self.page_bytes = page_bytes;
-        }
-
-        *scope = SeenScope {
-            state: response.scope.take().unwrap_or_default(),
-            sent_at,
-            waited: Duration::ZERO,
-        };
+        let response = line.fetch(request).await?;
+        *scope = self.end_page(&call, &response);
         Ok(response)
+    }
+
+    /// The size of pages stays halved if the call fails.
+    pub(super) fn begin_page(&mut self) -> PageCall {
+        let bytes = self.page_bytes;
+        self.page_bytes = MIN_PAGE_BYTES.max(bytes / 2);
+        PageCall {
+            bytes,
+            sent_at: self.admin.clock.instant(),
+        }
+    }
+
+    /// Chooses the size of the next page, and returns the scope of this one.
+    pub(super) fn end_page(&mut self, call: &PageCall, response: &pb::FetchRecordsResponse) -> SeenScope {
+        let took = self.admin.clock.instant().since(call.sent_at);
+        let is_full = response.next.is_some() && response.encoded_len() > call.bytes * 3 / 4;
+        if took < PAGE_TIME / 2 && is_full {
+            self.page_bytes = MAX_PAGE_BYTES.min(call.bytes * 2);
+        } else if took < PAGE_TIME {
+            self.page_bytes = call.bytes;
+        }
+        SeenScope {
+            state: response.scope.clone().unwrap_or_default(),
+            sent_at: call.sent_at,
+            waited: Duration::ZERO,
+        }
+    }
+
+    /// The draft must be loaded again when the store has other changes than it has taken.
+    pub(super) async fn load_draft(&mut self) {
+        let store = self.admin.store.clone();
+        self.draft = Some(run_blocking(move || CopyDraft::load(&store)).await);
     }
 
     async fn take_page(
@@ -181,12 +243,13 @@ impl Follower<'_> {
         if changes.iter().map(StagedChange::bytes).sum::<usize>() > WRITE_BYTES {
             self.stage(std::mem::take(&mut changes), &progress).await?;
         }
+        // The line can be thinner when the next large update comes.
+        self.page_bytes = self.page_bytes.min(FIRST_PAGE_BYTES);
         let is_first = self.following.state.digest.is_none();
         match self.write(changes, CopyStep::Switch, self.confirmed(scope)).await {
             Err(RoundError::Write(error @ (AdminError::Invalid(_) | AdminError::AlreadyExists { .. }))) => {
                 // The store has not taken the changes that came with the switch.
-                let store = self.admin.store.clone();
-                self.draft = Some(run_blocking(move || CopyDraft::load(&store)).await);
+                self.load_draft().await;
                 Err(refused(scope, &CopyError::Invalid(error.to_string()).to_string()))
             }
             Ok(()) if is_first => {

@@ -24,7 +24,7 @@ const WITHOUT_CALL: &[&str] = &[
     "with_login_caches keep_collecting_denials keep_removing_expired_bans",
     "keep_following keep_site_contacts keep_waking_sites site_samples readiness",
     // The token of a site allows them.
-    "authenticate_site answer_poll answer_fetch take_logins",
+    "authenticate_site answer_poll answer_fetch answer_fetch_changes take_logins",
 ];
 
 fn sources(folder: &str) -> Vec<(PathBuf, String)> {

@@ -73,6 +73,7 @@ impl SiteCopier {
             changes,
             step: if is_complete { CopyStep::Switch } else { CopyStep::Keep },
             state: CopyState::default(),
+            revocations: Vec::new(),
         });
         self.from = page.next.unwrap_or_default();
         is_complete
