@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use portcullis_model::auth::{
     AuthenticatorKey, AuthenticatorRecord, BackendUsage, BoxFuture, ClientIdentity, Clock, Credentials, Health,
     LookupName, LookupSource, NameProof, Provider, ProviderError, ProviderStatus, Reason, SourceReply, SourceRequest,
-    StepLimit, Timestamp, TrustedAuthority, UserPresence, Verdict,
+    StepLimit, Timestamp, TrustedAuthority, UsedFiles, UserPresence, Verdict,
 };
 use portcullis_model::fields::Violation;
 use tokio::sync::SetOnce;
@@ -25,6 +25,7 @@ use super::backend::{Context, Opened, unavailable};
 use super::egress::check_secret_hosts;
 use super::expression::Precondition;
 use super::failures::FailedClients;
+use super::public_files::{public_names, used_files};
 use super::secret_folder::SecretFolder;
 use super::site::{ScopeGuard, Withheld};
 use super::ssl::CertificateEnd;
@@ -48,6 +49,7 @@ pub(super) struct OpenAuthenticator {
     is_conditional_list: bool,
     max_login_age: Option<Duration>,
     certificates: Vec<CertificateEnd>,
+    public_files: Arc<UsedFiles>,
     scope: ScopeGuard,
     clock: Arc<dyn Clock>,
     failed: FailedClients,
@@ -87,6 +89,7 @@ impl OpenAuthenticator {
             timeout: record.timeout,
             max_login_age: login_age::max_age_of(record),
             certificates: CertificateEnd::all_in(&record.settings, &context.secrets_dir),
+            public_files: Arc::new(used_files(&record.settings, &context.secrets_dir)),
             scope: ScopeGuard {
                 key: record.key.clone(),
                 users: Arc::clone(&context.users),
@@ -278,6 +281,21 @@ impl Instance {
     pub(super) fn open_now(record: &AuthenticatorRecord, context: &Context) -> Arc<Self> {
         let opened = catch_panic(|| OpenAuthenticator::open(record, context));
         Self::with(Some(opened), context.secrets_dir.clone(), context.clock.now())
+    }
+
+    /// `None` if the settings name no public file. Otherwise this waits until the authenticator is open.
+    pub(super) async fn public_files(&self, settings: &str) -> Option<Arc<UsedFiles>> {
+        if self.provider().is_none() && public_names(settings).is_empty() {
+            return None;
+        }
+        match self.wait_until_open().await {
+            Ok(opened) if *opened.public_files == UsedFiles::default() => None,
+            Ok(opened) => Some(Arc::clone(&opened.public_files)),
+            Err(_) => Some(Arc::new(UsedFiles {
+                is_incomplete: true,
+                ..UsedFiles::default()
+            })),
+        }
     }
 
     pub(super) fn is_opening(&self) -> bool {

@@ -39,6 +39,7 @@ mod passwords;
 mod placeholders;
 mod pool;
 mod postgresql;
+mod public_files;
 mod reconcile;
 mod redis;
 mod remote;

@@ -9,8 +9,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use portcullis_model::auth::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, AuthenticatorReport, Chain, Clock, Health, Link,
-    LiveChains, LoginMetrics, OnFailure, Provider, ProviderError, ProviderStatus, STORED_RULES, SourceLink,
-    SourcePlace, TrustedAuthority,
+    LiveChains, LoginMetrics, OnFailure, Provider, ProviderError, ProviderStatus, PublicFiles, STORED_RULES,
+    SourceLink, SourcePlace, TrustedAuthority,
 };
 use portcullis_model::tasks::run_blocking;
 use tokio::sync::watch;
@@ -34,12 +34,14 @@ pub struct Reconciler {
     /// The authenticators in the order of their chains. An update holds the lock throughout, so that an older state cannot replace a newer
     /// one. Logins may wait for the lock, so nothing is read from disk or opened under it.
     running: Mutex<Vec<RunningAuthenticator>>,
+    reopened: watch::Sender<()>,
 }
 
 /// A stored authenticator with its instance on this node.
 #[derive(Clone)]
 struct RunningAuthenticator {
     record: AuthenticatorRecord,
+    copied_files: Arc<PublicFiles>,
     instance: Arc<Instance>,
     metrics: Arc<LoginMetrics>,
 }
@@ -62,6 +64,7 @@ impl Reconciler {
             context,
             chains: LiveChains::default(),
             running: Mutex::default(),
+            reopened: watch::Sender::new(()),
         };
         drop_later(reconciler.update(&mut reconciler.running.lock()));
         reconciler
@@ -260,7 +263,7 @@ impl Reconciler {
         limit: Duration,
     ) -> Result<Arc<Instance>, ProviderError> {
         let record = record.clone();
-        let context = self.context.clone();
+        let context = self.context_with_copied(&Arc::new(self.feed.copied_files(&record.key)));
         let opened = spawn_blocking(move || OpenAuthenticator::open(&record, &context)).await;
         let opened = opened.map_err(|error| unavailable(error.to_string()))??;
         let instance = Instance::opened(opened, self.clock().now());
@@ -302,13 +305,17 @@ impl Reconciler {
     fn keep_or_open(&self, before: &RunningByKey, record: AuthenticatorRecord) -> RunningAuthenticator {
         let before = before.get(&record.key);
         let before = before.filter(|before| is_same_kind(&before.record, &record));
+        let copied_files = Arc::new(self.feed.copied_files(&record.key));
         match before {
-            Some(before) if can_keep(&before.record, &record) => RunningAuthenticator {
-                record,
-                ..before.clone()
-            },
+            Some(before) if can_keep(&before.record, &record) && before.copied_files == copied_files => {
+                RunningAuthenticator {
+                    record,
+                    ..before.clone()
+                }
+            }
             _ => RunningAuthenticator {
-                instance: Instance::open(&record, &self.context),
+                instance: Instance::open(&record, &self.context_with_copied(&copied_files)),
+                copied_files,
                 record,
                 metrics: before.map_or_else(|| self.new_metrics(), |before| Arc::clone(&before.metrics)),
             },
@@ -362,6 +369,7 @@ fn chains_of(running: &[RunningAuthenticator]) -> HashMap<String, Arc<Chain>> {
         record,
         instance,
         metrics,
+        ..
     } in running
     {
         let provider = Arc::clone(instance) as Arc<dyn Provider>;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use portcullis_model::auth::Secret;
+use portcullis_model::auth::{PublicFiles, Secret};
 use portcullis_model::text::{MAX_PEM_BYTES, read_file};
 
 use crate::secrets::{SecretField, SecretSource, named_secrets, secret_fields};
@@ -22,6 +22,8 @@ pub fn names_missing_secret(error: &str) -> bool {
 pub struct SecretFolder {
     path: PathBuf,
     held: FileContents,
+    /// A site has these from its centre, and does not read them itself.
+    copied: Arc<PublicFiles>,
     /// Whether the authenticator's settings have a `file:` or `env:` value.
     pub(super) is_in_use: bool,
 }
@@ -49,6 +51,20 @@ impl<P: Into<PathBuf>> From<P> for SecretFolder {
 
 /// The methods that read files block.
 impl SecretFolder {
+    pub(super) fn with_copied(&self, copied: &Arc<PublicFiles>) -> Self {
+        Self {
+            copied: Arc::clone(copied),
+            ..self.clone()
+        }
+    }
+
+    pub(super) fn copy_of(&self, source: &SecretSource) -> Option<&[u8]> {
+        if source.value().is_some() {
+            return None;
+        }
+        self.copied.get(&String::from(source.clone())).map(Vec::as_slice)
+    }
+
     pub(super) fn read(&self, name: &Path, limit: usize) -> Result<Secret, String> {
         match self.held.get(name) {
             Some(content) if content.expose().len() <= limit => Ok(Secret::clone(content)),
@@ -85,6 +101,9 @@ impl SecretFolder {
     pub(super) fn changes(&self, settings: &str) -> ChangedFiles {
         let mut changes = ChangedFiles::default();
         for SecretField { path, source } in secret_fields("", &serde_json::from_str(settings).unwrap_or_default()) {
+            if self.copy_of(&source).is_some() {
+                continue;
+            }
             let SecretSource::File(name) = source else {
                 continue;
             };

@@ -103,6 +103,9 @@ impl SecretSource {
 
     /// The bytes as this node has them now. Refuses a file of more than `limit` bytes. This function blocks.
     pub(super) fn read(&self, secrets_dir: &SecretFolder, limit: usize) -> Result<Secret, String> {
+        if let Some(copied) = secrets_dir.copy_of(self) {
+            return Ok(Secret::new(copied));
+        }
         match self {
             Self::Value(secret) => Ok(secret.clone()),
             Self::Variable(name) => std::env::var(name)

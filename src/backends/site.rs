@@ -24,6 +24,9 @@ impl ScopeGuard {
     pub(super) fn restrict(&self, verdict: Verdict, credentials: &Credentials) -> Verdict {
         let has_found_no_user = match &verdict {
             Verdict::Allow(identity) => identity.user.is_none(),
+            Verdict::Ignore(rejection) if rejection.reason == Reason::CertificateUntrusted => {
+                self.users.lacks_pins(&self.key.chain, &self.key.id)
+            }
             Verdict::Ignore(rejection) => has_looked_up_name(rejection.reason, credentials),
             Verdict::Deny(_) | Verdict::Continue(_) => false,
         };

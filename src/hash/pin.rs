@@ -1,7 +1,7 @@
 //! What a user of a certificate authenticator has in place of a password hash: the SHA-256 of its certificate, or nothing.
 
 /// No password authenticator can read such a record.
-pub(super) const PREFIX: &str = "$certificate$";
+pub(super) const PREFIX: &str = portcullis_model::auth::CERTIFICATE_RECORD;
 pub(super) const NO_PASSWORD: &str = "a user of a certificate authenticator has no password";
 
 /// The record for a fingerprint in hex, also as OpenSSL prints it. Empty text pins no certificate.

@@ -7,7 +7,7 @@ use arc_swap::{ArcSwap, Guard};
 use parking_lot::{Mutex, MutexGuard};
 use portcullis_model::auth::{
     AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, ChainRules, ClusterKey, ClusterSettings, KeyRing,
-    SharedKeys, UserDirectory, UserOwner, UserRecord,
+    PublicFiles, SharedKeys, UserDirectory, UserOwner, UserRecord,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -18,6 +18,7 @@ use super::entry::CommittedEntry;
 use super::error::StoreError;
 use super::pending_snapshot::PendingSnapshot;
 use super::reply::Outcome;
+use super::sites::CopiedChain;
 use super::snapshot_file::{SnapshotHeader, SnapshotReader};
 use super::user_list::{UserPage, UserQuery, list_users};
 use super::view::{AppliedState, View};
@@ -397,6 +398,11 @@ impl UserDirectory for Store {
             .is_some_and(|copy| copy.lacking_users.iter().any(|id| id == authenticator))
     }
 
+    fn lacks_pins(&self, chain: &str, authenticator: &str) -> bool {
+        let has_all = |copy: Arc<CopiedChain>| copy.with_all_pins.iter().any(|id| id == authenticator);
+        self.lacks_users(chain, authenticator) && !self.site_limits().is_some_and(has_all)
+    }
+
     fn sample(&self, chain: &str, authenticator: &str, count: usize) -> Vec<String> {
         let owner = key::user(chain, authenticator, "");
         let view = self.inner.view.load_full();
@@ -415,6 +421,10 @@ impl KeyRing for Store {
 impl AuthenticatorFeed for Store {
     fn authenticators(&self) -> Vec<AuthenticatorRecord> {
         self.view().decoded.load().authenticators.clone()
+    }
+
+    fn copied_files(&self, key: &AuthenticatorKey) -> PublicFiles {
+        self.files_from_centre(key)
     }
 
     fn authenticators_version(&self) -> u64 {

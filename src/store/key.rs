@@ -81,6 +81,8 @@ pub(super) const COPY_MARKS: u8 = 37;
 pub(super) const STAGED: u8 = 38;
 /// The last [`COPIED_CHAIN`] of a cluster that has stopped following; one record.
 pub(super) const FORMER_COPY: u8 = 39;
+/// The pieces of the public files that a site has from its centre, by authenticator, name and number.
+pub(super) const COPIED_FILES: u8 = 40;
 
 /// The kind in the key of a ban of addresses.
 const NETWORK_BAN: &str = "3";
@@ -103,6 +105,15 @@ pub(super) fn deleted_site(name: &str, revision: u64) -> Vec<u8> {
 
 pub(super) fn copy_mark(position: &Position) -> Vec<u8> {
     [vec![COPY_MARKS], position.to_bytes()].concat()
+}
+
+/// The prefix of the copied files of an authenticator.
+pub(super) fn files_of(owner: &AuthenticatorKey) -> Vec<u8> {
+    named(COPIED_FILES, &[&owner.chain, &owner.id, ""])
+}
+
+pub(super) fn file_piece(owner: &AuthenticatorKey, name: &str, number: u16) -> Vec<u8> {
+    [&files_of(owner), name.as_bytes(), &[0], &number.to_be_bytes()].concat()
 }
 
 pub(super) fn staged(position: &Position) -> Vec<u8> {

@@ -158,7 +158,10 @@ fn has_written(writes: &Writes, tables: &[u8]) -> bool {
 
 /// Whether an authenticator or a chain has changed.
 pub(super) fn changes_authenticators(writes: &Writes) -> bool {
-    has_written(writes, &[key::AUTHENTICATORS, key::CHAINS, key::KEY_RING])
+    has_written(
+        writes,
+        &[key::AUTHENTICATORS, key::CHAINS, key::KEY_RING, key::COPIED_FILES],
+    )
 }
 
 impl View {

@@ -2,12 +2,16 @@
 //!
 //! A new key, CA or CRL can withdraw trust, so it applies at once. A new credential applies when the backend has accepted it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
-use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, Provider as _, ProviderStatus};
+use portcullis_model::auth::{
+    AuthenticatorKey, AuthenticatorRecord, Provider as _, ProviderStatus, PublicFiles, UsedFiles,
+};
 use portcullis_model::tasks::run_blocking;
+use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::{Reconciler, RunningAuthenticator, chains_of, wait_for_probe};
@@ -72,7 +76,7 @@ impl Reconciler {
     }
 
     async fn retry(&self, mut entry: RunningAuthenticator) {
-        let folder = self.context.secrets_dir.clone();
+        let folder = self.context.secrets_dir.with_copied(&entry.copied_files);
         let settings = entry.record.settings.clone();
         let files = run_blocking(move || folder.holding_all(&settings)).await;
         let reopened = open(&entry.record, self.context_with(files)).await;
@@ -119,6 +123,30 @@ impl Reconciler {
         }
     }
 
+    /// The CAs, CRLs and public keys with which the enabled authenticators decide now.
+    pub async fn public_files(&self) -> BTreeMap<AuthenticatorKey, Arc<UsedFiles>> {
+        self.catch_up();
+        let entries = self.running.lock().clone();
+        let mut all = BTreeMap::new();
+        for RunningAuthenticator { record, instance, .. } in entries {
+            if record.enabled
+                && let Some(files) = instance.public_files(&record.settings).await
+            {
+                all.insert(record.key, files);
+            }
+        }
+        all
+    }
+
+    /// Reports when an authenticator has been opened with other files.
+    pub fn watch_files(&self) -> watch::Receiver<()> {
+        self.reopened.subscribe()
+    }
+
+    pub(super) fn context_with_copied(&self, files: &Arc<PublicFiles>) -> Context {
+        self.context_with(self.context.secrets_dir.with_copied(files))
+    }
+
     fn context_with(&self, secrets_dir: SecretFolder) -> Context {
         Context {
             secrets_dir,
@@ -135,6 +163,7 @@ impl Reconciler {
         };
         same.instance = Arc::clone(&entry.instance);
         self.chains.replace(self.chains.version(), chains_of(&running));
+        self.reopened.send_replace(());
         if entry.instance.error().is_none() {
             let AuthenticatorKey { chain, id } = &entry.record.key;
             tracing::info!(%chain, authenticator = %id, "authenticator reopened");

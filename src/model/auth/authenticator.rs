@@ -1,5 +1,6 @@
 //! A configured authenticator, and the port that reports changes of the configuration.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -98,4 +99,20 @@ pub trait AuthenticatorFeed: Send + Sync {
     fn authenticators(&self) -> Vec<AuthenticatorRecord>;
     /// Grows with every change of an authenticator.
     fn authenticators_version(&self) -> u64;
+
+    /// The files that a site has from its centre for an authenticator. They take the place of those on its disk.
+    fn copied_files(&self, _key: &AuthenticatorKey) -> PublicFiles {
+        PublicFiles::new()
+    }
+}
+
+/// CAs, CRLs and public keys as PEM, by their names in the settings, such as `file:ca.crl`.
+pub type PublicFiles = BTreeMap<String, Vec<u8>>;
+
+/// The public files that an authenticator uses on this node.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct UsedFiles {
+    pub files: PublicFiles,
+    /// The settings name a further one, which this node cannot use.
+    pub is_incomplete: bool,
 }

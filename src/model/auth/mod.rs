@@ -51,7 +51,7 @@ pub use self::activity::{Denial, DeniedLogin, FirstLogin, LoginActivity, LoginCo
 pub use self::address::parse_address;
 pub use self::authenticator::{
     ANONYMOUS, AnonymousRights, AuthenticatorFeed, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, OnFailure,
-    default_id,
+    PublicFiles, UsedFiles, default_id,
 };
 pub use self::ban::{Ban, ClientSelector, network_name, parse_network};
 pub use self::ban_doubt::BanDoubt;
@@ -112,6 +112,6 @@ pub use self::testing::TestClock;
 pub use self::topic::{covers, overlaps};
 pub use self::topic_list::{subscription_list, topic_list};
 pub use self::trace::{LoginTrace, Phase, PhaseTimer, StepTimes};
-pub use self::user::{Rehasher, UserDirectory, UserKey};
+pub use self::user::{CERTIFICATE_RECORD, Rehasher, UserDirectory, UserKey};
 pub use self::user_fields::{NewUser, UserChange, UserRecord};
 pub use self::user_history::{LastLogin, OldPassword};

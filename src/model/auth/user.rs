@@ -9,6 +9,9 @@ use super::reason::Reason;
 use super::secrets::Secret;
 use super::user_fields::UserRecord;
 
+/// A user of a certificate authenticator has this in place of a password hash, followed by its pin if it has one.
+pub const CERTIFICATE_RECORD: &str = "$certificate$";
+
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct UserKey {
     /// `global` or a listener's id.
@@ -59,6 +62,11 @@ pub trait UserDirectory: Send + Sync {
     /// Whether a login can name a user of this authenticator that only the centre has.
     fn lacks_users(&self, _chain: &str, _authenticator: &str) -> bool {
         false
+    }
+
+    /// Whether one of those users can be pinned to a certificate, which then needs no CA.
+    fn lacks_pins(&self, chain: &str, authenticator: &str) -> bool {
+        self.lacks_users(chain, authenticator)
     }
 
     /// The IDs of up to `count` users of an authenticator: an arbitrary choice, but the same on every node. Can take milliseconds.

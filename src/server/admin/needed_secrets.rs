@@ -10,7 +10,9 @@ use portcullis_store::Store;
 pub fn needed_secrets(store: &Store) -> Vec<String> {
     let mut references = Vec::new();
     for record in store.authenticators() {
-        references.extend(named_secrets(&record.settings));
+        let copied = store.copied_files(&record.key);
+        let named = named_secrets(&record.settings).into_iter();
+        references.extend(named.filter(|reference| !copied.contains_key(&reference.name)));
     }
     if let Some(provider) = &store.sign_in().provider {
         references.extend(named_secrets(provider.expose()));

@@ -213,6 +213,9 @@ impl Definition for DeleteAuthenticator {
         };
         tx.remove(key);
         tx.remove(key::bootstraps(&self.key));
+        for piece in tx.keys_with(&key::files_of(&self.key))? {
+            tx.remove(piece);
+        }
         if tx.has(Feature::Tickets) {
             tx.remove(key::valid_from(&self.key));
         }

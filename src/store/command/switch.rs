@@ -184,6 +184,7 @@ fn put(tx: &mut Transaction<'_>, chain: &str, key: Vec<u8>, new: StagedRecord) -
             revocations::record(tx, RevocationCause::Banned, Revoked::Ban { namespace, subject })?;
         }
         CopiedRecord::NamespaceDeletion(name, deletion) => put_deletion(tx, &name, deletion, keeps_logins)?,
+        CopiedRecord::FilePiece(piece) => write(tx, key, &piece)?,
     }
     write(tx, mark_key, &mark)
 }
@@ -193,9 +194,11 @@ fn logins_from(record: &CopiedRecord) -> Moment {
         CopiedRecord::Authenticator(_, moment) => *moment,
         CopiedRecord::User(_, user) => user.valid_from,
         CopiedRecord::NamespaceDeletion(_, deletion) => deletion.moment,
-        CopiedRecord::Chain(_) | CopiedRecord::ChainRules(..) | CopiedRecord::RuleSet(..) | CopiedRecord::Ban(_) => {
-            Moment::default()
-        }
+        CopiedRecord::Chain(_)
+        | CopiedRecord::ChainRules(..)
+        | CopiedRecord::RuleSet(..)
+        | CopiedRecord::Ban(_)
+        | CopiedRecord::FilePiece(_) => Moment::default(),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Which sites get a record. Records with the same audience are indexed together, so a thousand sites can share them.
 
-use portcullis_model::auth::{RuleSetKey, RuleSetKind, UserOwner, is_separator};
+use portcullis_model::auth::{CERTIFICATE_RECORD, RuleSetKey, RuleSetKind, UserOwner, UserRecord, is_separator};
 
 use super::copied::CopiedRecord;
 use super::record::SiteScope;
@@ -11,6 +11,7 @@ pub(super) enum Audience {
     Users {
         owner: UserOwner,
         groups: Vec<String>,
+        are_pinned: bool,
     },
     RuleSets {
         chain: String,
@@ -29,6 +30,7 @@ impl Audience {
             CopiedRecord::User(key, user) => Some(Self::Users {
                 owner: key.owner(),
                 groups: user.groups.clone(),
+                are_pinned: is_pinned(user),
             }),
             CopiedRecord::RuleSet(key, _) => Some(Self::RuleSets {
                 chain: key.chain.clone(),
@@ -37,13 +39,16 @@ impl Audience {
             }),
             CopiedRecord::Ban(ban) => Some(Self::Namespace(ban.namespace.clone())),
             CopiedRecord::NamespaceDeletion(name, _) => Some(Self::Namespace(name.clone())),
-            CopiedRecord::Chain(_) | CopiedRecord::ChainRules(..) | CopiedRecord::Authenticator(..) => None,
+            CopiedRecord::Chain(_)
+            | CopiedRecord::ChainRules(..)
+            | CopiedRecord::Authenticator(..)
+            | CopiedRecord::FilePiece(_) => None,
         }
     }
 
     pub(super) fn has(&self, scope: &SiteScope) -> bool {
         match self {
-            Self::Users { owner, groups } => scope.has_user(owner, groups),
+            Self::Users { owner, groups, .. } => scope.has_user(owner, groups),
             Self::RuleSets {
                 chain,
                 namespace,
@@ -64,6 +69,12 @@ impl Audience {
             _ => None,
         }
     }
+}
+
+fn is_pinned(user: &UserRecord) -> bool {
+    let records = std::iter::once(&user.password).chain(&user.old_password.hash);
+    let mut pins = records.filter_map(|record| record.expose().strip_prefix(CERTIFICATE_RECORD));
+    pins.any(|pin| !pin.is_empty())
 }
 
 fn tenants_in_name(set: &RuleSetKey, decoded: &DecodedRecords) -> Vec<String> {

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use portcullis_model::auth::{
     AclRule, AuthenticatorRecord, Ban, ChainRules, ClusterSettings, LastLogin, Moment, NoAuthenticator, RuleSet,
-    RuleSetKey, Timestamp, UserKey, UserRecord, namespace_error,
+    RuleSetKey, Since, Timestamp, UserKey, UserRecord, is_unset, namespace_error,
 };
 use serde::{Deserialize, Serialize};
 
+use super::files::FilePiece;
 use super::record::SiteScope;
 use crate::command::user_place;
 use crate::error::StoreError;
@@ -34,6 +35,8 @@ pub enum CopiedRecord {
     RuleSet(RuleSetKey, RuleSet),
     Ban(Box<Ban>),
     NamespaceDeletion(String, NamespaceDeletion),
+    /// Only a site with cluster version 5 gets these.
+    FilePiece(Box<FilePiece>),
 }
 
 /// What a site knows about its copy as a whole.
@@ -48,6 +51,9 @@ pub struct CopiedChain {
     /// The sorted checksums of the names of the centre's namespaces. A site must not learn the names of other tenants.
     pub namespaces: Vec<u32>,
     pub settings: ClusterSettings,
+    /// The ids of the certificate authenticators whose users outside the scope have no pins.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<5>")]
+    pub with_all_pins: Vec<String>,
 }
 
 /// Why a site does not take what its centre has sent.
@@ -175,6 +181,7 @@ impl CopiedRecord {
             Self::RuleSet(set, _) => key::of_rule_set(set),
             Self::Ban(ban) => key::ban(&ban.namespace, &ban.subject),
             Self::NamespaceDeletion(name, _) => key::deleted_namespace(name),
+            Self::FilePiece(piece) => key::file_piece(&piece.owner, &piece.name, piece.number),
         }
     }
 
@@ -186,6 +193,7 @@ impl CopiedRecord {
             Self::Authenticator(record, _) => Some(&record.key.chain),
             Self::User(user, _) => Some(&user.chain),
             Self::RuleSet(set, _) => Some(&set.chain),
+            Self::FilePiece(piece) => Some(&piece.owner.chain),
             Self::Ban(_) | Self::NamespaceDeletion(..) => None,
         }
     }
@@ -221,6 +229,7 @@ impl CopiedRecord {
             Self::RuleSet(set, _) => [set.namespace.as_str(), &set.name],
             Self::Ban(ban) => [ban.namespace.as_str(), ""],
             Self::NamespaceDeletion(name, _) => [name.as_str(), ""],
+            Self::FilePiece(piece) => [piece.owner.id.as_str(), &piece.name],
         };
         names.into_iter().chain(self.chain()).all(|name| !name.contains('\0'))
     }
@@ -230,7 +239,11 @@ impl CopiedRecord {
             Self::ChainRules(_, rules) => &rules.acl,
             Self::User(_, user) => &user.acl,
             Self::RuleSet(_, set) => &set.acl,
-            Self::Chain(_) | Self::Authenticator(..) | Self::Ban(_) | Self::NamespaceDeletion(..) => &[],
+            Self::Chain(_)
+            | Self::Authenticator(..)
+            | Self::Ban(_)
+            | Self::NamespaceDeletion(..)
+            | Self::FilePiece(_) => &[],
         }
     }
 
@@ -244,6 +257,7 @@ impl CopiedRecord {
             Self::RuleSet(set, _) => format!("the {} `{}`", set.kind.noun(), set.subject()),
             Self::Ban(ban) => format!("the ban of `{}`", ban.subject),
             Self::NamespaceDeletion(name, _) => format!("the namespace `{name}`"),
+            Self::FilePiece(piece) => format!("`{}`", piece.name),
         }
     }
 
@@ -256,9 +270,12 @@ impl CopiedRecord {
                     .map(|hash| SecretField::password(user_place(key), hash))
                     .collect()
             }
-            Self::Chain(_) | Self::ChainRules(..) | Self::RuleSet(..) | Self::Ban(_) | Self::NamespaceDeletion(..) => {
-                Vec::new()
-            }
+            Self::Chain(_)
+            | Self::ChainRules(..)
+            | Self::RuleSet(..)
+            | Self::Ban(_)
+            | Self::NamespaceDeletion(..)
+            | Self::FilePiece(_) => Vec::new(),
         }
     }
 }

@@ -10,6 +10,7 @@ use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, UserKey};
 use super::audience::Audience;
 use super::changed_keys::ChangedKeys;
 use super::copied::{COPIED_TABLES, CopiedRecord, Position, fingerprint};
+use super::files::{ChainFiles, FilesByAuthenticator};
 use super::recent::RecentChanges;
 use super::record::SiteRecord;
 use super::selection::Selection;
@@ -35,9 +36,11 @@ pub struct ScopeSummary {
     pub digest: u64,
     pub records: u64,
     pub users: u64,
+    /// This node cannot use a public file that the chain names.
+    pub lacks_files: bool,
 }
 
-/// All methods can block.
+/// All methods can block. Their `version` is the newest cluster version that both the site and the centre have.
 pub struct ScopeIndex {
     pub(super) store: Store,
     has_secrets: fn(&AuthenticatorRecord) -> bool,
@@ -53,8 +56,10 @@ pub struct ScopeIndex {
     pub(super) shelves: Vec<Shelf>,
     shelf_by_audience: HashMap<Audience, usize>,
     shelf_by_key: HashMap<Arc<[u8]>, usize>,
-    /// The selection of each site by its name. They hold until `decoded` changes, or a shelf gets or loses all its records.
-    selections: HashMap<String, Arc<Selection>>,
+    /// The selection of each site by its name and version. They hold until `decoded` or a file changes, or a shelf gets or loses all its records.
+    selections: HashMap<(String, u32), Arc<Selection>>,
+    used_files: FilesByAuthenticator,
+    pub(super) files: BTreeMap<String, Arc<ChainFiles>>,
     pub(super) recent: RecentChanges,
 }
 
@@ -79,6 +84,8 @@ impl ScopeIndex {
                 shelf_by_audience: HashMap::new(),
                 shelf_by_key: HashMap::new(),
                 selections: HashMap::new(),
+                used_files: FilesByAuthenticator::new(),
+                files: BTreeMap::new(),
                 recent: RecentChanges::default(),
             };
             for table in COPIED_TABLES {
@@ -96,6 +103,16 @@ impl ScopeIndex {
         if is_wasteful || !self.catch_up()? {
             *self = Self::build(&self.store, self.has_secrets)?;
         }
+        Ok(())
+    }
+
+    /// Sets the public files of this node. It must follow each refresh.
+    pub fn set_files(&mut self, used: FilesByAuthenticator) -> Result<(), StoreError> {
+        if used != self.used_files {
+            self.files = ChainFiles::by_chain(&used)?;
+            self.selections.clear();
+        }
+        self.used_files = used;
         Ok(())
     }
 
@@ -202,14 +219,15 @@ impl ScopeIndex {
         })
     }
 
-    pub(super) fn selection(&mut self, site: &SiteRecord) -> Result<Arc<Selection>, StoreError> {
-        if let Some(known) = self.selections.get(&site.name)
+    pub(super) fn selection(&mut self, site: &SiteRecord, version: u32) -> Result<Arc<Selection>, StoreError> {
+        let key = (site.name.clone(), version);
+        if let Some(known) = self.selections.get(&key)
             && known.terms == site.terms
         {
             return Ok(Arc::clone(known));
         }
-        let selection = Arc::new(Selection::new(self, &site.terms)?);
-        self.selections.insert(site.name.clone(), Arc::clone(&selection));
+        let selection = Arc::new(Selection::new(self, &site.terms, version)?);
+        self.selections.insert(key, Arc::clone(&selection));
         Ok(selection)
     }
 
@@ -217,14 +235,17 @@ impl ScopeIndex {
         selection.shelves.iter().filter_map(|number| self.shelves.get(*number))
     }
 
-    pub fn summary(&mut self, site: &SiteRecord) -> Result<ScopeSummary, StoreError> {
-        let selection = self.selection(site)?;
+    pub fn summary(&mut self, site: &SiteRecord, version: u32) -> Result<ScopeSummary, StoreError> {
+        let selection = self.selection(site, version)?;
         let mut summary = ScopeSummary {
             revision: self.revision,
-            digest: selection.own.values().fold(0, |sum, one| sum.wrapping_add(*one)),
-            records: selection.own.len() as u64,
-            users: 0,
+            lacks_files: selection.files.is_incomplete,
+            ..ScopeSummary::default()
         };
+        for fingerprint in selection.own.values().chain(selection.files.fingerprints.values()) {
+            summary.digest = summary.digest.wrapping_add(*fingerprint);
+            summary.records += 1;
+        }
         for shelf in self.shelves_of(&selection) {
             let records = shelf.fingerprints.len() as u64;
             summary.digest = summary.digest.wrapping_add(shelf.digest);

@@ -24,6 +24,7 @@ mod contact;
 mod copied;
 mod draft;
 mod early;
+mod files;
 mod following;
 mod index;
 mod page;
@@ -38,6 +39,7 @@ pub use self::copied::{CENTRE_AUTHOR, CopiedChain, CopiedRecord, CopyError, MAX_
 pub(crate) use self::copied::{Position, decision_settings, with_own_settings};
 pub use self::draft::CopyDraft;
 pub use self::early::{CHANGED_EARLY, EarlyRevocation, SentRevocations};
+pub use self::files::{FilePiece, FilesByAuthenticator};
 pub(crate) use self::following::{CopyMark, StagedRecord, check_own_write};
 pub use self::following::{CopyState, Following, StagedChange};
 pub use self::index::{ScopeIndex, ScopeSummary};

@@ -92,14 +92,14 @@ struct WantedChunks {
 
 impl ScopeIndex {
     /// A record that has changed since the last refresh is sent as it is now. The site then misses the digest, and asks again.
-    pub fn page(&mut self, site: &SiteRecord, request: &PageRequest) -> Result<RecordPage, StoreError> {
-        let selection = self.selection(site)?;
+    pub fn page(&mut self, site: &SiteRecord, version: u32, request: &PageRequest) -> Result<RecordPage, StoreError> {
+        let selection = self.selection(site, version)?;
         let chunks = Chunks::new(request.chunk_bits);
         let wanted = self.wanted_chunks(&selection, request);
         let mut page = RecordPage {
             ranges: Vec::new(),
             next: wanted.next.and_then(|chunk| chunks.start(chunk)),
-            scope: self.summary(site)?,
+            scope: self.summary(site, version)?,
         };
         let mut made_for_site = Vec::new();
         let mut bytes = 0;
@@ -118,9 +118,11 @@ impl ScopeIndex {
                 }
                 let record = if selection.own.contains_key(&position) {
                     if made_for_site.is_empty() {
-                        made_for_site = self.records_made_for(&site.terms);
+                        made_for_site = self.records_made_for(&site.terms, version);
                     }
                     made_for_site.iter().find(|one| *one.key() == *position.key).cloned()
+                } else if let Some(piece) = selection.files.records.get(&position) {
+                    Some(piece.clone())
                 } else {
                     self.stored_record(site, &position.key)?
                 };
@@ -142,7 +144,9 @@ impl ScopeIndex {
         let start = Position::from_bytes(&chunks.start(first).unwrap_or_default());
         let entries = || {
             let lists = self.shelves_of(selection).map(|shelf| &shelf.fingerprints);
-            lists.chain([&selection.own]).flat_map(|list| list.range(&start..))
+            lists
+                .chain([&selection.own, &selection.files.fingerprints])
+                .flat_map(|list| list.range(&start..))
         };
 
         let mut contents = vec![ChunkContent::default(); chunks.count()];

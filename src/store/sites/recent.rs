@@ -72,9 +72,14 @@ impl RecentChanges {
 
 impl ScopeIndex {
     /// A page with one range for each record that has changed in the scope of a site, or has left it.
-    pub fn changes(&mut self, site: &SiteRecord, request: &ChangesRequest) -> Result<RecordPage, StoreError> {
+    pub fn changes(
+        &mut self,
+        site: &SiteRecord,
+        version: u32,
+        request: &ChangesRequest,
+    ) -> Result<RecordPage, StoreError> {
         let mut page = RecordPage {
-            scope: self.summary(site)?,
+            scope: self.summary(site, version)?,
             ..RecordPage::default()
         };
         let from = Position::from_bytes(&request.from);

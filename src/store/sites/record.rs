@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use portcullis_model::auth::{Timestamp, UserOwner};
+use portcullis_model::auth::{AuthenticatorRecord, Timestamp, UserOwner};
 use serde::{Deserialize, Serialize};
 
 use crate::handle::Store;
@@ -57,6 +57,11 @@ impl SiteScope {
     /// Whether the site can lack users of its chain.
     pub const fn is_partial(&self) -> bool {
         self.namespace.is_some() || !self.groups.is_empty()
+    }
+
+    /// Whether a login at the site can name a user of this authenticator that is outside the scope.
+    pub fn can_lack_users_of(&self, record: &AuthenticatorRecord) -> bool {
+        !self.groups.is_empty() || self.namespace.is_some() && record.mechanism == "certificate"
     }
 
     pub fn has_user(&self, owner: &UserOwner, groups: &[String]) -> bool {

@@ -1,13 +1,15 @@
 //! What one site gets: the shelves of its scope, and the records that are made for it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use portcullis_model::auth::{
-    AuthenticatorRecord, ChainRules, ClusterSettings, NoAuthenticator, OnFailure, Timestamp, UserOwner,
+    AuthenticatorRecord, ChainRules, ClusterSettings, Feature, NoAuthenticator, OnFailure, Timestamp, UserOwner,
 };
 
 use super::audience::Audience;
 use super::copied::{CopiedChain, CopiedRecord, Position, decision_settings, fingerprint, namespace_checksum};
+use super::files::ChainFiles;
 use super::index::{ScopeIndex, Shelf};
 use super::record::{SiteScope, SiteTerms};
 use crate::error::StoreError;
@@ -17,21 +19,36 @@ pub(super) struct Selection {
     pub(super) shelves: Vec<usize>,
     /// The fingerprints of the chain, its rules and its authenticators.
     pub(super) own: BTreeMap<Position, u64>,
+    pub(super) files: Arc<ChainFiles>,
+}
+
+/// The users of an authenticator that a login at a site can name, and that the site does not get.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Outsiders {
+    None,
+    Unpinned,
+    Pinned,
 }
 
 impl Selection {
-    pub(super) fn new(index: &ScopeIndex, terms: &SiteTerms) -> Result<Self, StoreError> {
+    pub(super) fn new(index: &ScopeIndex, terms: &SiteTerms, version: u32) -> Result<Self, StoreError> {
         let mut selection = Self {
             terms: terms.clone(),
             shelves: Vec::new(),
             own: BTreeMap::new(),
+            files: Arc::default(),
         };
+        if Feature::UnattendedSites.is_in(version)
+            && let Some(files) = index.files.get(&terms.scope.chain)
+        {
+            selection.files = Arc::clone(files);
+        }
         for (number, shelf) in index.shelves.iter().enumerate() {
             if !shelf.fingerprints.is_empty() && shelf.audience.has(&terms.scope) {
                 selection.shelves.push(number);
             }
         }
-        for record in index.records_made_for(terms) {
+        for record in index.records_made_for(terms, version) {
             let position = Position::of(&record.key());
             selection.own.insert(position, fingerprint(&record.encode()?));
         }
@@ -40,16 +57,16 @@ impl Selection {
 }
 
 impl ScopeIndex {
-    pub(super) fn records_made_for(&self, terms: &SiteTerms) -> Vec<CopiedRecord> {
+    pub(super) fn records_made_for(&self, terms: &SiteTerms, version: u32) -> Vec<CopiedRecord> {
         let scope = &terms.scope;
         let all = self.decoded.authenticators.iter();
         let authenticators: Vec<_> = all.filter(|record| record.key.chain == scope.chain).collect();
-        let lacking = authenticators.iter().filter(|record| self.lacks_users(scope, record));
-        let chain = CopiedChain {
+        let mut chain = CopiedChain {
             scope: scope.clone(),
             max_offline_ms: terms.max_offline_ms,
             order: authenticators.iter().map(|record| record.key.id.clone()).collect(),
-            lacking_users: lacking.map(|record| record.key.id.clone()).collect(),
+            lacking_users: Vec::new(),
+            with_all_pins: Vec::new(),
             namespaces: self.namespace_checksums(&scope.chain),
             settings: ClusterSettings {
                 // The listener of a broker can have a chain at the centre that the site lacks, so no chain may be open.
@@ -57,6 +74,18 @@ impl ScopeIndex {
                 ..decision_settings(&self.decoded.settings)
             },
         };
+        for record in &authenticators {
+            let outsiders = self.outsiders(scope, record);
+            if outsiders != Outsiders::None {
+                chain.lacking_users.push(record.key.id.clone());
+            }
+            if outsiders == Outsiders::Unpinned
+                && record.mechanism == "certificate"
+                && Feature::UnattendedSites.is_in(version)
+            {
+                chain.with_all_pins.push(record.key.id.clone());
+            }
+        }
         let mut records = vec![CopiedRecord::Chain(Box::new(chain))];
         if let Some(rules) = self.decoded.chain_rules.get(&scope.chain) {
             let rules = ChainRules {
@@ -93,19 +122,25 @@ impl ScopeIndex {
         CopiedRecord::Authenticator(Box::new(copy), state.map(|state| state.valid_from).unwrap_or_default())
     }
 
-    /// Whether a login at the site can name a user of this authenticator that the site does not get.
-    fn lacks_users(&self, scope: &SiteScope, record: &AuthenticatorRecord) -> bool {
+    fn outsiders(&self, scope: &SiteScope, record: &AuthenticatorRecord) -> Outsiders {
+        if !scope.can_lack_users_of(record) {
+            return Outsiders::None;
+        }
         let can_be_named = |owner: &UserOwner| {
             // Also for a tenant, a certificate is compared with the users without a namespace.
             let is_compared = record.mechanism == "certificate" && owner.namespace().is_empty();
             let is_own = owner.chain() == scope.chain && owner.authenticator_id() == record.key.id;
             is_own && (is_compared || scope.has_namespace(owner.namespace()))
         };
-        let is_lacking = |shelf: &Shelf| match &shelf.audience {
-            Audience::Users { owner, groups } => can_be_named(owner) && !scope.has_user(owner, groups),
-            Audience::RuleSets { .. } | Audience::Namespace(_) => false,
+        let on_shelf = |shelf: &Shelf| match &shelf.audience {
+            Audience::Users { owner, groups, .. } if !can_be_named(owner) || scope.has_user(owner, groups) => {
+                Outsiders::None
+            }
+            Audience::Users { are_pinned: true, .. } => Outsiders::Pinned,
+            Audience::Users { .. } => Outsiders::Unpinned,
+            Audience::RuleSets { .. } | Audience::Namespace(_) => Outsiders::None,
         };
-        scope.is_partial() && self.filled_shelves().any(is_lacking)
+        self.filled_shelves().map(on_shelf).max().unwrap_or(Outsiders::None)
     }
 
     fn namespace_checksums(&self, chain: &str) -> Vec<u32> {

@@ -40,9 +40,9 @@ impl CentreAndSite {
 
     fn page(&mut self, from: Vec<u8>, max_bytes: usize) -> RecordPage {
         self.index.refresh().unwrap();
-        let records = self.index.summary(&self.record).unwrap().records;
+        let records = self.index.summary(&self.record, NEWEST_VERSION).unwrap().records;
         let request = self.draft.request(records, from, max_bytes);
-        self.index.page(&self.record, &request).unwrap()
+        self.index.page(&self.record, NEWEST_VERSION, &request).unwrap()
     }
 
     fn update(&mut self, page: &RecordPage, step: CopyStep) -> command::UpdateCopy {

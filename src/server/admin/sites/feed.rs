@@ -5,7 +5,7 @@ use std::time::Duration;
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::SiteStanding;
 use portcullis_cluster::ReadRequirement;
-use portcullis_model::auth::{LastLogin, Timestamp, UserMatch, UserOwner};
+use portcullis_model::auth::{Feature, LastLogin, Timestamp, UserMatch, UserOwner};
 use portcullis_model::text::{first_chars, non_empty, printable};
 use portcullis_store::sites::{ScopeSummary, SiteRecord};
 use tokio::time::{Instant, timeout_at};
@@ -27,6 +27,8 @@ const MAX_CLUSTER_ID_CHARS: usize = 64;
 pub(super) struct Admitted {
     pub(super) site: SiteRecord,
     pub(super) standing: SiteStanding,
+    /// See [`Admin::version_with_site`].
+    pub(super) version: u32,
     staleness: Duration,
 }
 
@@ -99,7 +101,9 @@ impl Admin {
         applied: u64,
         deadline: Instant,
     ) -> Result<(), AdminError> {
-        let changed = self.site_feed.wait_for_change(admitted.site.clone(), scope.digest);
+        let changed = self
+            .site_feed
+            .wait_for_change(admitted.site.clone(), admitted.version, scope.digest);
         // The task that wakes sites can have handled a change before this site was among them.
         let has_missed_change = self.store.site(&admitted.site.name).as_ref() != Some(&admitted.site)
             || self.store.applied().index != applied && self.scope_of(admitted).await?.digest != scope.digest;
@@ -206,6 +210,7 @@ impl Admin {
         if admitted.standing == SiteStanding::Served {
             state.revision = scope.revision;
             state.digest = scope.digest;
+            state.lacks_files = scope.lacks_files;
             state.records = scope.records;
             state.staleness_ms = millis(admitted.staleness);
             state.chain.clone_from(&admitted.site.terms.scope.chain);
@@ -242,6 +247,7 @@ impl Admin {
         Ok(Admitted {
             site,
             standing,
+            version: self.version_with_site(position.cluster_version),
             staleness,
         })
     }
@@ -251,6 +257,12 @@ impl Admin {
             return Ok(ScopeSummary::default());
         }
         let site = admitted.site.clone();
-        self.with_index(move |index| index.summary(&site)).await
+        let version = admitted.version;
+        self.with_index(move |index| index.summary(&site, version)).await
+    }
+
+    /// The newest cluster version that all nodes of a site and of this centre know.
+    pub(super) fn version_with_site(&self, of_site: u32) -> u32 {
+        of_site.max(Feature::Sites.version()).min(self.store.cluster_version())
     }
 }

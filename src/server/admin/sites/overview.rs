@@ -79,7 +79,8 @@ impl Admin {
         let site = self.stored_site(name)?;
         self.gather_contacts().await;
         let mut shown = self.site_with_advice(&site);
-        shown.users = Some(self.with_index(move |index| index.summary(&site)).await?.users);
+        let version = self.store.cluster_version();
+        shown.users = Some(self.with_index(move |index| index.summary(&site, version)).await?.users);
         Ok(shown)
     }
 

@@ -240,8 +240,17 @@ impl Follower<'_> {
         progress: CopyState,
     ) -> Result<(), RoundError> {
         // The usual small update takes one write.
-        if changes.iter().map(StagedChange::bytes).sum::<usize>() > WRITE_BYTES {
+        if scope.state.lacks_files || changes.iter().map(StagedChange::bytes).sum::<usize>() > WRITE_BYTES {
             self.stage(std::mem::take(&mut changes), &progress).await?;
+        }
+        // Another node of the centre can have the file, and a fault there must not close this site.
+        if scope.state.lacks_files
+            && let Some(name) = self.admin.store.file_lost_by_switch()
+        {
+            return Err(RoundError::Stuck(format!(
+                "a node of the centre lacks a CA, CRL or public key, so this site keeps its copy with `{}`: run `portcullis doctor` there",
+                printable(&name)
+            )));
         }
         // The line can be thinner when the next large update comes.
         self.page_bytes = self.page_bytes.min(FIRST_PAGE_BYTES);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use portcullis_client::pb::timestamp;
 use portcullis_client::pb::v1::{Receipt, SilentSite};
-use portcullis_model::auth::{KeyScope, Timestamp};
+use portcullis_model::auth::{Feature, KeyScope, Timestamp};
 use portcullis_store::sites::{SiteContact, SiteRecord};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -21,10 +21,10 @@ const GATHER_INTERVAL: Duration = Duration::from_millis(250);
 /// A site can have been confirmed this long after its last known call: at the end of that call, and in those that a crash has lost.
 const UNKNOWN_CALLS: Duration = MAX_WAIT.saturating_add(SAVE_INTERVAL).saturating_mul(2);
 
-/// A site with the digest that its scope has since the change. A deleted site has none.
+/// A site with the digests that its scope has since the change, for each cluster version. A deleted site has none.
 struct ExpectedCopy {
     site: SiteRecord,
-    digest: Option<u64>,
+    digests: Vec<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -105,12 +105,13 @@ impl Admin {
                 if !is_in_namespace || caller.chain.as_ref().is_some_and(|own| *own != scope.chain) {
                     continue;
                 }
-                let digest = if site.is_deleted {
-                    None
-                } else {
-                    Some(index.summary(&site)?.digest)
-                };
-                expected.push(ExpectedCopy { site, digest });
+                let mut digests = Vec::new();
+                if !site.is_deleted {
+                    for version in Feature::Sites.version()..=store.cluster_version() {
+                        digests.push(index.summary(&site, version)?.digest);
+                    }
+                }
+                expected.push(ExpectedCopy { site, digests });
             }
             Ok(expected)
         })
@@ -129,7 +130,8 @@ impl Admin {
                 return SiteOutcome::Lacking { until, is_in_contact };
             }
             let is_last_call = knows_all || is_in_contact && !contact.has_ended;
-            let has_same_scope = is_last_call && expected.digest.is_some() && contact.digest == expected.digest;
+            let has_same_scope =
+                is_last_call && contact.digest.is_some_and(|digest| expected.digests.contains(&digest));
             let has_revision = !site.is_deleted && contact.revision >= revision;
             if has_same_scope || has_revision || contact.has_erased_copy {
                 return SiteOutcome::Confirmed;

@@ -95,7 +95,7 @@ impl Follower<'_> {
         if can_revoke
             && matches!(
                 outcome,
-                Ok(PageOutcome::Staged { .. }) | Err(RoundError::Refused { .. })
+                Ok(PageOutcome::Staged { .. }) | Err(RoundError::Refused { .. } | RoundError::Stuck(_))
             )
         {
             let sent = SentRevocations {

@@ -44,7 +44,10 @@ impl Admin {
             max_bytes: MAX_PAGE_BYTES.min(request.max_bytes as usize),
         };
         let site = admitted.site.clone();
-        let page = self.with_index(move |index| index.page(&site, &wanted)).await?;
+        let version = admitted.version;
+        let page = self
+            .with_index(move |index| index.page(&site, version, &wanted))
+            .await?;
         Ok(self.page_response(&admitted, page))
     }
 
@@ -81,7 +84,10 @@ impl Admin {
             },
         };
         let site = admitted.site.clone();
-        let page = self.with_index(move |index| index.changes(&site, &wanted)).await?;
+        let version = admitted.version;
+        let page = self
+            .with_index(move |index| index.changes(&site, version, &wanted))
+            .await?;
         Ok(pb::FetchChangesResponse {
             page: Some(self.page_response(&admitted, page)),
             bans: revoked.bans.into_iter().map(Into::into).collect(),

@@ -5,9 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use portcullis_backends::Reconciler;
+use portcullis_model::auth::AuthenticatorFeed as _;
 use portcullis_model::tasks::run_blocking;
-use portcullis_store::StoreError;
 use portcullis_store::sites::{ScopeIndex, SiteRecord};
+use portcullis_store::{Store, StoreError};
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -32,6 +35,7 @@ pub(crate) struct SiteFeed {
 
 struct WaitingSite {
     site: SiteRecord,
+    version: u32,
     digest: u64,
     wake: oneshot::Sender<()>,
 }
@@ -66,13 +70,18 @@ impl SiteFeed {
     }
 
     /// The result completes when the record of the site changes, or its scope no longer has this digest.
-    pub(super) fn wait_for_change(&self, site: SiteRecord, digest: u64) -> oneshot::Receiver<()> {
+    pub(super) fn wait_for_change(&self, site: SiteRecord, version: u32, digest: u64) -> oneshot::Receiver<()> {
         let (wake, woken) = oneshot::channel();
         let mut waiting = self.waiting.lock();
         if waiting.len() == waiting.capacity() {
             waiting.retain(|one| !one.wake.is_closed());
         }
-        waiting.push(WaitingSite { site, digest, wake });
+        waiting.push(WaitingSite {
+            site,
+            version,
+            digest,
+            wake,
+        });
         self.has_waiting.notify_one();
         woken
     }
@@ -85,6 +94,18 @@ impl SiteFeed {
     }
 }
 
+/// A site must never get settings without the files that they name. Blocking.
+fn refresh_with_files(index: &mut ScopeIndex, store: &Store, reconciler: &Reconciler) -> Result<(), StoreError> {
+    loop {
+        let version = store.authenticators_version();
+        index.refresh()?;
+        index.set_files(Handle::current().block_on(reconciler.public_files()))?;
+        if store.authenticators_version() == version {
+            return Ok(());
+        }
+    }
+}
+
 impl Admin {
     /// Runs `read` with an index that has all changes which this node had applied before the call.
     pub(super) async fn with_index<T: Send + 'static>(
@@ -93,13 +114,19 @@ impl Admin {
     ) -> Result<T, AdminError> {
         let mut locked = Arc::clone(&self.site_feed.index).lock_owned().await;
         let store = self.store.clone();
+        let Some(reconciler) = self.reconciler.upgrade() else {
+            return Err(AdminError::unavailable(
+                UnavailableReason::NotReady,
+                "this node is stopping",
+            ));
+        };
         let result = run_blocking(move || {
             // After an error the index can lack changes, so it is put back only at the end.
             let mut index = match locked.take() {
                 Some(index) => index,
                 None => ScopeIndex::build(&store, has_secrets)?,
             };
-            index.refresh()?;
+            refresh_with_files(&mut index, &store, &reconciler)?;
             let value = read(&mut index)?;
             *locked = Some(index);
             Ok::<_, StoreError>(value)
@@ -110,6 +137,9 @@ impl Admin {
     /// This task does nothing while no site waits.
     pub async fn keep_waking_sites(self) {
         let mut applied = self.store.watch_applied();
+        let Some(mut files) = self.reconciler.upgrade().map(|reconciler| reconciler.watch_files()) else {
+            return;
+        };
         let mut ticks = interval(COMPARE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -117,7 +147,11 @@ impl Admin {
             if is_idle {
                 self.site_feed.has_waiting.notified().await;
             }
-            if applied.changed().await.is_err() {
+            let changed = tokio::select! {
+                changed = applied.changed() => changed,
+                changed = files.changed() => changed,
+            };
+            if changed.is_err() {
                 return;
             }
             ticks.tick().await;
@@ -136,7 +170,9 @@ impl Admin {
         // Dropping a sender wakes its site, also after an error.
         let unchanged = self.with_index(move |index| {
             waiting.retain(|one| {
-                let has_same_scope = index.summary(&one.site).is_ok_and(|scope| scope.digest == one.digest);
+                let has_same_scope = index
+                    .summary(&one.site, one.version)
+                    .is_ok_and(|scope| scope.digest == one.digest);
                 has_same_scope && store.site(&one.site.name).as_ref() == Some(&one.site)
             });
             Ok(waiting)

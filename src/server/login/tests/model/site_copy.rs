@@ -3,7 +3,7 @@
 use portcullis_model::auth::UserKey;
 use portcullis_store::command::{self, CopyStep};
 use portcullis_store::sites::{CopyDraft, CopyState, ScopeIndex, SiteRecord, SiteTerms};
-use portcullis_store::{SecretText, Store};
+use portcullis_store::{NEWEST_VERSION, SecretText, Store};
 
 use crate::login::tests::node::TestNode;
 
@@ -64,9 +64,9 @@ impl SiteCopier {
     /// Returns whether the site has switched.
     pub(super) fn copy_page(&mut self, site: &TestNode) -> bool {
         self.index.refresh().unwrap();
-        let records = self.index.summary(&self.site).unwrap().records;
+        let records = self.index.summary(&self.site, NEWEST_VERSION).unwrap().records;
         let request = self.draft.request(records, self.from.clone(), PAGE_BYTES);
-        let page = self.index.page(&self.site, &request).unwrap();
+        let page = self.index.page(&self.site, NEWEST_VERSION, &request).unwrap();
         let changes = self.draft.take_page(&page, |_| true).unwrap();
         let is_complete = self.draft.digest() == page.scope.digest;
         site.write(command::UpdateCopy {
