@@ -63,6 +63,7 @@ actions! {
     ErasedCopyOfCentre "erased copy of the centre",
     FinalisedVersion "finalised version",
     FollowedCentreAsSite "followed centre as site",
+    ForgotMachineOfSite "forgot machine of site",
     LiftedLimitsOfSite "lifted limits of former site",
     ImportedUsers "imported users",
     InvitedAccount "invited account",

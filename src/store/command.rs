@@ -270,6 +270,8 @@ commands! {
     following::UpdateCopy -> (),
     twins::ChangeWithTwins -> Reply,
     following::LiftSiteLimits -> (),
+    following::BeginSiteRun -> (),
+    sites::ForgetMachine -> (),
     #[cfg(feature = "next-version")]
     cluster::NextVersionProbe -> (),
 }

@@ -83,6 +83,8 @@ pub(super) const STAGED: u8 = 38;
 pub(super) const FORMER_COPY: u8 = 39;
 /// The pieces of the public files that a site has from its centre, by authenticator, name and number.
 pub(super) const COPIED_FILES: u8 = 40;
+/// The last runs of a site; one record.
+pub(super) const SITE_RUNS: u8 = 41;
 
 /// The kind in the key of a ban of addresses.
 const NETWORK_BAN: &str = "3";
@@ -336,7 +338,7 @@ pub(super) fn rights_holder(key: &[u8]) -> RightsHolder<'_> {
         Some(
             OPERATORS | RETIRED_NODES | REQUESTS | BOOTSTRAPS | SHARED_KEYS | ACCOUNTS | SESSIONS | SETUP_TOKEN
             | DELETED_USERS | CHANGES | HISTORY | REVOCATIONS | APPLIED | DELETED_RULE_SETS | UNCONFIRMED_REMOVALS
-            | MATCHED | ADMITTED_NODES | SIGN_IN | SITES | DELETED_SITES | FOLLOWING | COPY_MARKS | STAGED,
+            | MATCHED | ADMITTED_NODES | SIGN_IN | SITES | DELETED_SITES | FOLLOWING | SITE_RUNS | COPY_MARKS | STAGED,
         ) => RightsHolder::NoClient,
         _ => RightsHolder::AnyClient,
     }

@@ -87,7 +87,7 @@ pub use self::safeguards::Consequence;
 pub use self::sealing::Seal;
 pub use self::settings::Settings;
 pub use self::sites::{
-    ContactBook, DEFAULT_MAX_OFFLINE, SiteCaller, SiteFilter, SitePatch, SiteSettings, copy_finding,
+    ContactBook, DEFAULT_MAX_OFFLINE, SiteCaller, SiteFilter, SitePatch, SiteSettings, clock_difference, copy_finding,
 };
 pub use self::users::bootstrap::Bootstrapper;
 pub use self::users::bulk::{

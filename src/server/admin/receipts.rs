@@ -21,11 +21,22 @@ const COMMIT_MARGIN: Duration = Duration::from_secs(5);
 
 /// When a change stops applying, by the clock of each node.
 #[derive(Clone, Copy)]
-enum ChangeEnd {
+pub(super) enum ChangeEnd {
     Never,
     At(Timestamp),
     /// The change has banned clients that were already banned for longer.
     Unknown,
+}
+
+impl ChangeEnd {
+    /// If the change has already ended by a clock that is ahead, returns until when it should apply.
+    pub(super) fn missed_until(self, now: Timestamp, ahead: Duration) -> Option<Timestamp> {
+        match self {
+            Self::Never => None,
+            Self::At(end) => (end <= now.plus(ahead)).then_some(end),
+            Self::Unknown => Some(now.plus(ahead)),
+        }
+    }
 }
 
 impl Admin {
@@ -140,6 +151,9 @@ impl Admin {
     /// A node confirms nothing if a ban has already ended by its clock.
     fn check_clocks(&self, receipt: &mut Receipt) {
         let end = self.end_of_change(receipt.revision);
+        if matches!(end, ChangeEnd::Never) {
+            return;
+        }
         let now = self.clock.now();
         for node in self.cluster.nodes() {
             let correction = node.report.as_ref().map_or(0, |report| report.clock_correction_ms);
@@ -150,17 +164,12 @@ impl Admin {
             if ahead <= CLOCK_WARNING || !receipt.confirmed_nodes.contains(&node.id) {
                 continue;
             }
-            let until = match end {
-                ChangeEnd::Never => return,
-                ChangeEnd::At(end) if now.plus(ahead) < end => {
-                    receipt.fast_clocks.push(FastClock {
-                        node: node.id,
-                        ahead: Some(ahead.into()),
-                    });
-                    continue;
-                }
-                ChangeEnd::At(end) => end,
-                ChangeEnd::Unknown => now.plus(ahead),
+            let Some(until) = end.missed_until(now, ahead) else {
+                receipt.fast_clocks.push(FastClock {
+                    node: node.id,
+                    ahead: Some(ahead.into()),
+                });
+                continue;
             };
             receipt.confirmed_nodes.retain(|id| *id != node.id);
             receipt.silent_nodes.push(SilentNode {
@@ -173,7 +182,7 @@ impl Admin {
     }
 
     /// Only bans have an end. Of several, the first end counts.
-    fn end_of_change(&self, revision: u64) -> ChangeEnd {
+    pub(super) fn end_of_change(&self, revision: u64) -> ChangeEnd {
         let mut bans = Vec::new();
         for revocation in self.store.revocations_after(revision - 1, 1).revocations {
             if revocation.revision == revision

@@ -83,6 +83,13 @@ impl Sites for Admin {
         Ok(pb::AcceptRestoreResponse { revision }.into())
     }
 
+    async fn forget_machine(&self, request: Request<pb::ForgetMachineRequest>) -> RpcResult<pb::ForgetMachineResponse> {
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::ManageSites, caller, WholeCluster)?;
+        let revision = Self::forget_machine(self, &call, &request.name, &request.machine).await?;
+        Ok(pb::ForgetMachineResponse { revision }.into())
+    }
+
     async fn follow(&self, request: Request<pb::FollowRequest>) -> RpcResult<pb::SiteCopy> {
         let (caller, request) = with_caller(request)?;
         let call = self.call(op::FollowCentre, caller, WholeCluster)?;

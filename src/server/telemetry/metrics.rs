@@ -80,6 +80,7 @@ portcullis_remembered{kind} gauge Verified passwords, logins for later questions
 portcullis_remembered_logins_dropped_total counter Logins that this node has forgotten early, because their table was full.
 portcullis_sealed gauge Whether this node lacks the root key.
 portcullis_site_copy_age_seconds{site} gauge Time since the copy of a site was last up to date, in seconds. A site without a copy reports +Inf.
+portcullis_site_findings{site,severity} gauge Failures and warnings of a site, as `site get` shows them. A site without any has no series.
 portcullis_site_max_offline_seconds{site} gauge The age of its copy at which a site stops deciding, in seconds.
 portcullis_sites{state} gauge Sites of this centre: up_to_date, copying, new, failing, held, silent or expired.
 portcullis_snapshot_failing gauge Whether the last snapshot failed.

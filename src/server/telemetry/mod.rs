@@ -19,6 +19,6 @@ pub use self::metrics::{AuthorizationCounts, DESCRIPTIONS as METRICS, Remembered
 pub use self::process::resident_bytes;
 pub use self::refused_keys::RefusedKeys;
 pub use self::settings::{Settings, SettingsError, TraceSettings};
-pub use self::sites::{CopyAgeSample, SiteSamples};
+pub use self::sites::{CopyAgeSample, FindingsSample, SiteSamples};
 pub use self::traces::{LoginSpan, Traces};
 pub use self::undecided::{UndecidedAt, UndecidedCounts, UndecidedKind};

@@ -10,6 +10,13 @@ pub struct SiteSamples {
     /// The number of sites by the name of their state.
     pub by_state: BTreeMap<&'static str, u64>,
     pub ages: Vec<CopyAgeSample>,
+    pub findings: Vec<FindingsSample>,
+}
+
+pub struct FindingsSample {
+    pub site: String,
+    pub failures: usize,
+    pub warnings: usize,
 }
 
 pub struct CopyAgeSample {
@@ -23,6 +30,20 @@ impl SiteSamples {
     pub(super) fn add_to(&self, exposition: &mut Exposition) {
         for (state, count) in &self.by_state {
             exposition.add("portcullis_sites", &[("state", &state.to_ascii_lowercase())], count);
+        }
+        for FindingsSample {
+            site,
+            failures,
+            warnings,
+        } in &self.findings
+        {
+            for (severity, count) in [("failure", failures), ("warning", warnings)] {
+                exposition.add(
+                    "portcullis_site_findings",
+                    &[("site", site), ("severity", severity)],
+                    count,
+                );
+            }
         }
         for CopyAgeSample { site, age, max_offline } in &self.ages {
             let labels = &[("site", site.as_str())];

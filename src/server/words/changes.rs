@@ -49,6 +49,10 @@ const CALLS: &[(&str, &str)] = &[
     ),
     ("Sites/Delete|POST /sites/named/*/delete", "asked to delete a site"),
     ("Sites/AcceptRestore|POST /sites/restore", "asked to accept a restore"),
+    (
+        "Sites/ForgetMachine|POST /sites/named/*/forget",
+        "asked to forget a machine of a site",
+    ),
     ("Sites/Follow", "asked to follow a centre"),
     ("Sites/Unfollow", "asked to stop following the centre"),
     (

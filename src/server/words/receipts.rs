@@ -4,7 +4,7 @@ use pbjson_types::Timestamp;
 use portcullis_client::pb::v1::{Claim, Receipt};
 
 use super::{count, count_of};
-use crate::admin::ban_subject;
+use crate::admin::{ban_subject, clock_difference};
 
 const MAX_NAMED_SITES: usize = 3;
 
@@ -103,10 +103,17 @@ pub fn silent_sites(receipt: &Receipt, time: impl Fn(Option<Timestamp>) -> Strin
             (name, true) => format!("The deleted site {name}"),
             (name, false) => format!("The site {name}"),
         };
-        sentences.push(format!(
-            "{subject} can still accept until {}.",
-            time(site.may_accept_until)
-        ));
+        sentences.push(if site.has_unfollowed {
+            format!("{subject} has stopped following, and can accept for good.")
+        } else {
+            format!("{subject} can still accept until {}.", time(site.may_accept_until))
+        });
+        for machine in &site.machines {
+            sentences.push(format!(
+                "If its machine {machine} is gone, run `portcullis site forget {} {machine}`.",
+                site.name
+            ));
+        }
     }
     if let Some(next) = receipt.silent_sites.get(MAX_NAMED_SITES) {
         let others = count_of((receipt.silent_sites.len() - MAX_NAMED_SITES) as u64, "other site");
@@ -114,6 +121,10 @@ pub fn silent_sites(receipt: &Receipt, time: impl Fn(Option<Timestamp>) -> Strin
             "{others} can still accept until {} at the latest.",
             time(next.may_accept_until)
         ));
+    }
+    for clock in receipt.site_clocks.iter().take(MAX_NAMED_SITES) {
+        let site = if clock.name.is_empty() { "a site" } else { &clock.name };
+        sentences.push(format!("The clock of {site} is {}.", clock_difference(clock.ahead_ms)));
     }
     sentences
 }

@@ -9,7 +9,10 @@ use crate::history::ChangeSummary;
 use crate::operators::Role;
 use crate::reply::{Refusal, Reply};
 use crate::secrets::{SecretField, SecretText};
-use crate::sites::{CopiedChain, CopyMark, CopyState, EarlyRevocation, Following, Position, StagedChange};
+use crate::sites::{
+    CopiedChain, CopyMark, CopyState, EarlyRevocation, Following, MAX_EARLIER_RUNS, Position, SiteRun, SiteRuns,
+    StagedChange,
+};
 use crate::transaction::{ApplyError, Transaction};
 use crate::{key, value};
 
@@ -66,6 +69,38 @@ impl Definition for Follow {
             state,
         };
         tx.put("centre", vec![key::FOLLOWING], &following)?;
+        Ok(Reply::Done)
+    }
+}
+
+/// Begins a run of a site with this id.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BeginSiteRun(pub u32);
+
+impl Definition for BeginSiteRun {
+    const SINCE: u32 = Feature::UnattendedSites.version();
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+    const IS_ALLOWED_ON_LOW_DISK: bool = true;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        None
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let following: Following = tx.require("centre", "", &[key::FOLLOWING])?;
+        let mut runs = SiteRuns {
+            present: self.0,
+            earlier: Vec::new(),
+        };
+        if let Some(old) = tx.get::<SiteRuns>(&[key::SITE_RUNS])? {
+            let ended = SiteRun {
+                id: old.present,
+                revision: following.revision,
+            };
+            runs.earlier = [ended].into_iter().chain(old.earlier).take(MAX_EARLIER_RUNS).collect();
+        }
+        tx.put("centre", vec![key::SITE_RUNS], &runs)?;
         Ok(Reply::Done)
     }
 }

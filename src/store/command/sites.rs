@@ -9,12 +9,14 @@ use crate::history::ChangeSummary;
 use crate::key;
 use crate::operators::{Role, SecretHash};
 use crate::reply::{Refusal, Reply};
-use crate::sites::{CopiedChain, MAX_SITES, SiteRecord, SiteTerms};
+use crate::sites::{CopiedChain, GoneMachine, MAX_SITES, SiteRecord, SiteTerms};
 use crate::transaction::Transaction;
 
 /// A site whose deletion is forgotten gets no answer any more, and stops after its `max_offline`.
 const MAX_DELETED_SITES: usize = 10_000;
 const MAX_EARLIER_TERMS: usize = 10;
+/// The nodes drop the contact of such a machine, so the list only serves those that were down meanwhile.
+const MAX_GONE_MACHINES: usize = 32;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateSite {
@@ -158,6 +160,38 @@ impl Definition for AcceptRestore {
             site.epoch = tx.at.0.max(site.epoch + 1);
             tx.put("name", key, &site)?;
         }
+        Ok(Reply::Done)
+    }
+}
+
+/// Records that a machine of a site is gone. The revision stays, as for a new key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForgetMachine {
+    pub name: String,
+    /// The revision of its deletion, if the site is deleted.
+    pub deleted_at: Option<u64>,
+    pub machine: GoneMachine,
+}
+
+impl Definition for ForgetMachine {
+    const SINCE: u32 = Feature::UnattendedSites.version();
+    const ROLE: Option<Role> = Some(Role::Admin);
+    const SECRETS: Secrets<Self> = None;
+
+    fn summary(&self) -> Option<ChangeSummary> {
+        let machine = format!("machine {:08x}", self.machine.id);
+        Some(ChangeSummary::of_cluster(ChangeAction::ForgotMachineOfSite, &self.name).with_detail([Some(machine)]))
+    }
+
+    fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
+        let key = match self.deleted_at {
+            Some(revision) => key::deleted_site(&self.name, revision),
+            None => key::site(&self.name),
+        };
+        let mut site: SiteRecord = tx.require("site", &self.name, &key)?;
+        site.gone_machines.insert(0, self.machine);
+        site.gone_machines.truncate(MAX_GONE_MACHINES);
+        tx.put("name", key, &site)?;
         Ok(Reply::Done)
     }
 }

@@ -3,12 +3,14 @@
 use portcullis_model::auth::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::runs::SiteRun;
 use crate::error::StoreError;
 use crate::value;
 use crate::version::NEWEST_VERSION;
 
-/// The last call of a site. All times are by the clocks of the centre.
+/// The last call of one machine of a site. All times are by the clocks of the centre.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct SiteContact {
     pub name: String,
     /// The `created_at` of the site.
@@ -36,23 +38,61 @@ pub struct SiteContact {
     pub problem: Option<String>,
     pub address: String,
     pub release: String,
-    /// The cluster that has called, and the last other one that has called with the token of this site.
     pub cluster_id: String,
+    /// Release 0.4.0 has one contact for each site. If two clusters take turns, it notes the other one and the time.
     pub other_cluster_id: String,
-    /// When two clusters have last taken turns. The contact then describes only one of them.
     pub shared_at: Option<Timestamp>,
+    /// Without a run, the id of its cluster tells the machine from others.
+    pub run: Option<SiteRun>,
+    pub earlier_runs: Vec<SiteRun>,
+    pub first_seen_at: Timestamp,
+    pub cluster_version: u32,
+    /// A checksum of the hash of its token.
+    pub token: Option<u32>,
+    pub clock_ahead_ms: i64,
+    pub findings: Vec<SiteFinding>,
+    pub has_unfollowed: bool,
+}
+
+/// A failure or a warning of a site's own `doctor`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SiteFinding {
+    pub is_failure: bool,
+    pub check: String,
+    pub about: String,
+    pub found: String,
 }
 
 impl SiteContact {
-    /// Records which cluster calls. A site that was installed again or restored has a new id, but its old one never returns.
-    pub fn set_cluster(&mut self, id: String) {
-        if id == self.cluster_id {
-            return;
-        }
-        if !id.is_empty() && id == self.other_cluster_id {
-            self.shared_at = Some(self.seen_at);
-        }
-        self.other_cluster_id = std::mem::replace(&mut self.cluster_id, id);
+    pub fn machine(&self) -> u32 {
+        self.run
+            .map_or_else(|| crc32fast::hash(self.cluster_id.as_bytes()), |run| run.id)
+    }
+
+    /// Whether the other contact is that of the same machine, in a later run.
+    pub fn is_replaced_by(&self, other: &Self) -> bool {
+        let Some(run) = self.run else {
+            // A request for a page names no cluster.
+            if self.cluster_id.is_empty() {
+                return self.seen_at < other.seen_at;
+            }
+            return other.run.is_some() && other.cluster_id == self.cluster_id;
+        };
+        let mut earlier = other.earlier_runs.iter();
+        earlier.any(|ended| ended.id == run.id && run.revision <= ended.revision)
+    }
+
+    /// Moves the note of release 0.4.0 about a second cluster to a contact of its own.
+    pub fn take_other_cluster(&mut self) -> Option<Self> {
+        let cluster_id = std::mem::take(&mut self.other_cluster_id);
+        Some(Self {
+            seen_at: self.shared_at.take()?,
+            name: self.name.clone(),
+            site_created_at: self.site_created_at,
+            max_offline_ms: self.max_offline_ms,
+            cluster_id,
+            ..Self::default()
+        })
     }
 }
 

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use portcullis_model::auth::{Ban, ClientSelector, ClusterSettings, LastLogin, Moment, Timestamp, UserKey, UserRecord};
+use portcullis_model::auth::{
+    Ban, ClientSelector, ClusterSettings, LastLogin, Moment, Since, Timestamp, UserKey, UserRecord, is_unset,
+};
 use serde::{Deserialize, Serialize};
 
 use super::copied::{CopiedChain, CopiedRecord, Position, decision_settings};
@@ -34,7 +36,7 @@ pub struct Following {
 pub struct CopyState {
     /// The digest of the copy that is in force. `None` before the first one.
     pub digest: Option<u64>,
-    /// When the copy was last known to be equal to the scope, by the clock of the site.
+    /// When the copy was last known to be equal to the scope, by the later of the site's clock and the centre's.
     pub confirmed_at: Timestamp,
     /// The age of the copy when this state was written. A clock that is set back does not lower it.
     pub age_ms: u64,
@@ -49,6 +51,9 @@ pub struct CopyState {
     pub problem: Option<String>,
     /// While an update takes several pages: the records that the site has with those that are staged, and all of the scope.
     pub progress: Option<(u64, u64)>,
+    /// How far the clock of the site was ahead of that of the centre then.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<5>")]
+    pub clock_ahead_ms: i64,
 }
 
 /// A change that waits for the switch.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use portcullis_model::auth::{AuthenticatorRecord, Timestamp, UserOwner};
+use portcullis_model::auth::{AuthenticatorRecord, Since, Timestamp, UserOwner, is_unset};
 use serde::{Deserialize, Serialize};
 
 use crate::handle::Store;
@@ -51,6 +51,15 @@ pub struct SiteRecord {
     pub updated_by: String,
     /// The record only remains so that the site can learn of its deletion.
     pub is_deleted: bool,
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<5>")]
+    pub gone_machines: Vec<GoneMachine>,
+}
+
+/// A machine that an admin has declared gone. It counts again if it calls after `seen_at`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GoneMachine {
+    pub id: u32,
+    pub seen_at: Timestamp,
 }
 
 impl SiteScope {

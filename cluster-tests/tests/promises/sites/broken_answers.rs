@@ -37,6 +37,21 @@ impl Sites for ChangingRelay {
         Ok(page.into())
     }
 
+    async fn fetch_changes(&self, request: Request<pb::FetchChangesRequest>) -> Answer<pb::FetchChangesResponse> {
+        let mut changes = self
+            .centre
+            .sites()
+            .fetch_changes(request.into_inner())
+            .await?
+            .into_inner();
+        self.fault.lock().unwrap()(changes.page.get_or_insert_default());
+        Ok(changes.into())
+    }
+
+    async fn forget_machine(&self, _: Request<pb::ForgetMachineRequest>) -> Answer<pb::ForgetMachineResponse> {
+        Err(Status::unimplemented(""))
+    }
+
     async fn list(&self, _: Request<pb::ListSitesRequest>) -> Answer<pb::ListSitesResponse> {
         Err(Status::unimplemented(""))
     }
@@ -106,12 +121,16 @@ async fn a_broken_answer_is_named_and_leaves_the_last_copy_in_force() -> Result<
     wait_for_login(at_site, "ada", "ALLOW").await?;
 
     *fault.lock().unwrap() = lengthen_records;
-    at_centre.text("user disable ada").await?;
+    at_centre.text("user create eve --password-stdin <<< pw").await?;
     wait_for_output(at_site, "status", "upgrade this site").await?;
     wait_for_state(at_centre, "FAILING").await?;
     wait_for_output(at_centre, "user list --unused-for 1d", "1 site has reported no logins").await?;
     wait_for_output(at_centre, "site get plant-7", "this release does not know").await?;
 
+    // A site that takes no update still takes a revocation.
+    at_centre.text("user disable bob").await?;
+    wait_for_login(at_site, "bob", DISABLED).await?;
+    assert_ne!(login(at_site, "eve").await?, "ALLOW");
     let faults: [(PageFault, &str); 4] = [
         (|page| page.ranges.extend(page.ranges.clone()), "its ranges overlap"),
         (|page| page.ranges.clear(), "do not lead to its digest"),
@@ -125,7 +144,7 @@ async fn a_broken_answer_is_named_and_leaves_the_last_copy_in_force() -> Result<
         assert_eq!(login(at_site, "ada").await?, "ALLOW");
     }
     *fault.lock().unwrap() = |_| {};
-    wait_for_login(at_site, "ada", DISABLED).await?;
+    wait_for_login(at_site, "eve", "ALLOW").await?;
     serving.abort();
     pair.passed()
 }

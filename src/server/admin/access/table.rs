@@ -103,7 +103,7 @@ operations! {
     ListSites ["Sites/List" "Sites/Get"] on WholeCluster: AtLeast(Viewer), Read, on_fresh_node;
     // The token of a site reads password hashes, and never expires.
     ManageSites [
-        "Sites/Create" "Sites/Update" "Sites/Rotate" "Sites/AcceptRestore"
+        "Sites/Create" "Sites/Update" "Sites/Rotate" "Sites/AcceptRestore" "Sites/ForgetMachine"
     ] on WholeCluster: UnlimitedAdmin, Change;
     DeleteSite ["Sites/Delete"] on WholeCluster: AtLeast(Admin), Change;
     // A centre decides about the users of a site for good.

@@ -1,6 +1,6 @@
-//! Remembers the last call of each site. The nodes copy these contacts from each other, and each saves them in a file.
+//! Remembers the last call of each machine of each site. The nodes copy these contacts from each other, and each saves them in a file.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -15,6 +15,7 @@ use portcullis_store::sites::{SiteContact, SiteContacts, SiteRecord};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::machines::{CallingMachine, Machines};
 use crate::admin::handle::Admin;
 
 const FILE: &str = "sites-1";
@@ -30,11 +31,11 @@ type SiteIdentity = (String, Timestamp);
 
 #[derive(Default)]
 pub struct ContactBook {
-    contacts: Mutex<BTreeMap<SiteIdentity, SiteContact>>,
+    contacts: Mutex<BTreeMap<SiteIdentity, Machines>>,
     is_unsaved: AtomicBool,
     is_loaded: AtomicBool,
-    /// A site without a contact counts as one without a copy, so its first one is saved at once.
-    has_new_site: Notify,
+    /// Receipts do not count a machine without a contact, so its first one is saved at once.
+    has_new_machine: Notify,
 }
 
 fn identity(site: &SiteRecord) -> SiteIdentity {
@@ -42,52 +43,53 @@ fn identity(site: &SiteRecord) -> SiteIdentity {
 }
 
 impl ContactBook {
-    pub(super) fn of(&self, site: &SiteRecord) -> Option<SiteContact> {
-        self.contacts.lock().get(&identity(site)).cloned()
+    pub(super) fn of(&self, site: &SiteRecord) -> Vec<SiteContact> {
+        let contacts = self.contacts.lock();
+        contacts
+            .get(&identity(site))
+            .map(|machines| machines.0.clone())
+            .unwrap_or_default()
     }
 
-    /// Records a call that begins now. It is later than all known ones, also if the clocks of the nodes differ.
-    pub(super) fn begin(&self, site: &SiteRecord, now: Timestamp, fill: impl FnOnce(&mut SiteContact)) -> Timestamp {
+    /// Records a call that begins now. It is later than all known ones of its machine, also if the clocks of the nodes differ.
+    pub(super) fn begin(
+        &self,
+        site: &SiteRecord,
+        caller: CallingMachine<'_>,
+        now: Timestamp,
+        fill: impl FnOnce(&mut SiteContact),
+    ) -> SiteContact {
         let mut contacts = self.contacts.lock();
-        let contact = contacts.entry(identity(site)).or_insert_with(|| {
-            self.has_new_site.notify_one();
-            SiteContact {
-                name: site.name.clone(),
-                site_created_at: site.created_at,
-                ..SiteContact::default()
-            }
+        let machines = contacts.entry(identity(site)).or_default();
+        let known = machines.last_contact_of(caller).cloned();
+        let is_new = known.is_none();
+        let mut contact = known.unwrap_or_else(|| SiteContact {
+            name: site.name.clone(),
+            site_created_at: site.created_at,
+            first_seen_at: now,
+            ..SiteContact::default()
         });
+        contact.run = caller.run;
         contact.seen_at = now.max(Timestamp(contact.seen_at.0 + 1));
         contact.has_ended = false;
-        fill(contact);
+        fill(&mut contact);
+        machines.add(contact.clone());
         self.is_unsaved.store(true, Ordering::Relaxed);
-        contact.seen_at
-    }
-
-    /// Records the end of the call that began at `seen_at`, unless the site has called again since.
-    pub(super) fn end(&self, site: &SiteRecord, seen_at: Timestamp, fill: impl FnOnce(&mut SiteContact)) {
-        let mut contacts = self.contacts.lock();
-        if let Some(contact) = contacts.get_mut(&identity(site))
-            && contact.seen_at == seen_at
-        {
-            contact.has_ended = true;
-            fill(contact);
-            self.is_unsaved.store(true, Ordering::Relaxed);
+        if is_new || contact.has_unfollowed {
+            self.has_new_machine.notify_one();
         }
+        contact
     }
 
-    fn merge(&self, others: Vec<SiteContact>) {
-        let order = |contact: &SiteContact| (contact.seen_at, contact.has_ended);
+    /// Adds each contact, unless its machine has called again since.
+    pub(super) fn merge(&self, others: impl IntoIterator<Item = SiteContact>) {
         let mut contacts = self.contacts.lock();
         for mut other in others {
-            let identity = (other.name.clone(), other.site_created_at);
-            if let Some(own) = contacts.get_mut(&identity) {
-                own.shared_at = own.shared_at.max(other.shared_at);
-                other.shared_at = own.shared_at;
-            }
-            if contacts.get(&identity).is_none_or(|own| order(own) < order(&other)) {
-                contacts.insert(identity, other);
-                self.is_unsaved.store(true, Ordering::Relaxed);
+            let machines = contacts.entry((other.name.clone(), other.site_created_at)).or_default();
+            for contact in other.take_other_cluster().into_iter().chain([other]) {
+                if machines.add(contact) {
+                    self.is_unsaved.store(true, Ordering::Relaxed);
+                }
             }
         }
     }
@@ -97,7 +99,12 @@ impl ContactBook {
         if !self.is_loaded.load(Ordering::Acquire) {
             return Err("this node has not read its contacts of sites yet".to_owned());
         }
-        let contacts = self.contacts.lock().values().cloned().collect();
+        let contacts = self
+            .contacts
+            .lock()
+            .values()
+            .flat_map(|machines| machines.0.clone())
+            .collect();
         let encoded = SiteContacts { cluster_id, contacts }.encode();
         encoded.map_err(|error| error.to_string())
     }
@@ -157,7 +164,7 @@ impl Admin {
                 run_blocking(move || admin.tidy_and_save_contacts(&file)).await;
             }
             let _paused = timeout_at(started + MIN_INTERVAL, std::future::pending::<()>()).await;
-            let _elapsed = timeout(SAVE_INTERVAL, self.site_contacts.has_new_site.notified()).await;
+            let _elapsed = timeout(SAVE_INTERVAL, self.site_contacts.has_new_machine.notified()).await;
         }
     }
 
@@ -167,13 +174,17 @@ impl Admin {
             self.site_feed.drop_index();
         }
         let all = sites.into_iter().chain(self.store.deleted_sites());
-        let known: BTreeSet<_> = all.map(|site| identity(&site)).collect();
+        let known: BTreeMap<_, _> = all.map(|site| (identity(&site), site)).collect();
         // Another node can know a site that this one has not applied yet.
         let recent = Timestamp(self.clock.now().0.saturating_sub(3_600_000));
         let book = &self.site_contacts;
-        book.contacts
-            .lock()
-            .retain(|identity, contact| known.contains(identity) || contact.seen_at > recent);
+        book.contacts.lock().retain(|identity, Machines(machines)| {
+            match known.get(identity) {
+                Some(site) => self.sort_out_machines(site, machines),
+                None => machines.retain(|contact| contact.seen_at > recent),
+            }
+            !machines.is_empty()
+        });
         book.save(path, self.own_cluster_id());
     }
 }

@@ -11,13 +11,14 @@ use portcullis_model::fields::rough_duration;
 use portcullis_store::sites::SiteTerms;
 
 use super::definitions::declared_site;
+use super::health::clock_finding;
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::telemetry::CopyAgeSample;
 
 /// The `check` of the findings about the copy.
-const CHECK: &str = "centre";
+pub(super) const CHECK: &str = "centre";
 
 impl Admin {
     pub fn get_copy(&self, _: &Call<op::GetCopy>) -> Result<pb::SiteCopy, AdminError> {
@@ -108,6 +109,12 @@ impl Admin {
         let about = site_name(&copy);
         let warning = |found: &String| Finding::new(Severity::Warning, CHECK, &about, found, "");
         findings.extend(copy.warnings.iter().map(warning));
+        // Without the line, nothing shows whether the clock was set since.
+        if let Some(following) = self.store.following()
+            && following.state.problem.is_none()
+        {
+            findings.extend(clock_finding(CHECK, following.state.clock_ahead_ms));
+        }
         findings
     }
 

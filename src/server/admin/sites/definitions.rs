@@ -269,7 +269,7 @@ impl Admin {
         for site in sites {
             if site.cluster_id != cluster_id {
                 names.insert(name.clone());
-            } else if self.site_contacts.of(&site).is_some_and(|contact| contact.is_held) {
+            } else if self.machines_of(&site).iter().any(|contact| contact.is_held) {
                 names.insert(Some(site.name));
             }
         }

@@ -7,15 +7,17 @@ use portcullis_client::pb::v1::SiteStanding;
 use portcullis_cluster::ReadRequirement;
 use portcullis_model::auth::{Feature, LastLogin, Timestamp, UserMatch, UserOwner};
 use portcullis_model::text::{first_chars, non_empty, printable};
-use portcullis_store::sites::{ScopeSummary, SiteRecord};
+use portcullis_store::sites::{MAX_EARLIER_RUNS, ScopeSummary, SiteContact, SiteRecord, SiteRun};
 use tokio::time::{Instant, timeout_at};
 
-use super::tokens::SiteCaller;
+use super::health::{clock_ahead_ms, kept_findings};
+use super::machines::CallingMachine;
+use super::tokens::{SiteCaller, token_checksum};
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::handle::Admin;
 
-/// Proxies often end a request after a minute.
-pub(super) const MAX_WAIT: Duration = Duration::from_secs(55);
+/// The usual configuration of HAProxy ends a request after 50 seconds.
+pub(super) const MAX_WAIT: Duration = Duration::from_secs(45);
 pub(super) const MAX_REPORTED_LOGINS: usize = 1000;
 /// A site calls again within this time after a poll, unless its line is down.
 const NEXT_CALL: Duration = Duration::from_secs(20);
@@ -35,19 +37,24 @@ pub(super) struct Admitted {
 /// Records the end of a poll, also if its connection closes.
 struct RunningPoll<'a> {
     admin: &'a Admin,
-    site: SiteRecord,
-    seen_at: Timestamp,
-    /// The scope has changed during the poll.
-    is_outdated: bool,
+    contact: SiteContact,
 }
 
 impl Drop for RunningPoll<'_> {
     fn drop(&mut self) {
-        let now = self.admin.clock.now();
-        self.admin.site_contacts.end(&self.site, self.seen_at, |contact| {
-            contact.expected_until = now.plus(NEXT_CALL);
-            contact.is_up_to_date &= !self.is_outdated;
-        });
+        let mut contact = std::mem::take(&mut self.contact);
+        contact.has_ended = true;
+        if !contact.has_unfollowed {
+            contact.expected_until = self.admin.clock.now().plus(NEXT_CALL);
+        }
+        self.admin.site_contacts.merge([contact]);
+    }
+}
+
+pub(super) const fn stored_run(run: pb::SiteRun) -> SiteRun {
+    SiteRun {
+        id: run.id,
+        revision: run.revision,
     }
 }
 
@@ -63,6 +70,8 @@ impl Admin {
         request: pb::PollSiteRequest,
     ) -> Result<pb::PollSiteResponse, AdminError> {
         let started = Instant::now();
+        // The index can take a while, which must not count as a slow clock.
+        let ahead_ms = clock_ahead_ms(request.time_ms, self.clock.now().0);
         let position = request.position.unwrap_or_default();
         let mut admitted = self.admit_site(caller, position).await?;
         let _call = self.site_feed.begin_call(&admitted.site.name)?;
@@ -74,7 +83,7 @@ impl Admin {
         }
 
         let wait = Duration::from_millis(request.wait_ms).min(MAX_WAIT);
-        let mut poll = self.begin_poll(caller, &request, &admitted, scope, wait);
+        let mut poll = self.begin_poll(caller, &request, &admitted, scope, wait, ahead_ms);
         let has_news = match admitted.standing {
             SiteStanding::Served => ![request.digest, request.refused_digest].contains(&Some(scope.digest)),
             SiteStanding::Held => false,
@@ -85,7 +94,7 @@ impl Admin {
             let before = scope.digest;
             admitted = self.admit_site(caller, position).await?;
             scope = self.scope_of(&admitted).await?;
-            poll.is_outdated = scope.digest != before;
+            poll.contact.is_up_to_date &= scope.digest == before;
         }
         Ok(pb::PollSiteResponse {
             scope: Some(self.scope_state(&admitted, scope)),
@@ -127,16 +136,27 @@ impl Admin {
         admitted: &Admitted,
         scope: ScopeSummary,
         wait: Duration,
+        ahead_ms: i64,
     ) -> RunningPoll<'_> {
         let now = self.clock.now();
-        let site = admitted.site.clone();
+        let site = &admitted.site;
         let position = request.position.unwrap_or_default();
         let is_served = admitted.standing == SiteStanding::Served;
         let digest = if request.is_pending { None } else { request.digest };
         let has_comparable_revision = is_served && digest.is_some() && position.epoch == site.epoch;
         let shown = |text: &str, limit| first_chars(&printable(text), limit);
-        let seen_at = self.site_contacts.begin(&site, now, |contact| {
-            contact.expected_until = now.plus(wait + NEXT_CALL);
+        let cluster_id = shown(&request.cluster_id, MAX_CLUSTER_ID_CHARS);
+        let machine = CallingMachine {
+            run: position.run.map(stored_run),
+            cluster_id: Some(&cluster_id),
+        };
+        let earlier_runs = request.earlier_runs.iter().copied().take(MAX_EARLIER_RUNS);
+        let contact = self.site_contacts.begin(site, machine, now, |contact| {
+            contact.expected_until = if request.has_unfollowed {
+                Timestamp::default()
+            } else {
+                now.plus(wait + NEXT_CALL)
+            };
             contact.digest = digest;
             contact.revision = if has_comparable_revision { position.revision } else { 0 };
             contact.is_up_to_date = is_served && request.digest == Some(scope.digest);
@@ -148,14 +168,15 @@ impl Admin {
             contact.problem = non_empty(shown(&request.problem, MAX_PROBLEM_CHARS));
             contact.address = caller.address.to_canonical().to_string();
             contact.release = shown(&request.release, MAX_RELEASE_CHARS);
-            contact.set_cluster(shown(&request.cluster_id, MAX_CLUSTER_ID_CHARS));
+            contact.cluster_id.clone_from(&cluster_id);
+            contact.earlier_runs = earlier_runs.map(stored_run).collect();
+            contact.cluster_version = position.cluster_version;
+            contact.token = Some(token_checksum(&caller.secret_hash));
+            contact.clock_ahead_ms = ahead_ms;
+            contact.findings = kept_findings(&request.findings);
+            contact.has_unfollowed = request.has_unfollowed;
         });
-        RunningPoll {
-            admin: self,
-            site,
-            seen_at,
-            is_outdated: false,
-        }
+        RunningPoll { admin: self, contact }
     }
 
     /// Treats the logins of a site like those of this node. Users outside its scope are ignored.
@@ -205,6 +226,7 @@ impl Admin {
             standing: admitted.standing.into(),
             epoch: admitted.site.epoch,
             cluster_version: self.store.cluster_version(),
+            time_ms: self.clock.now().0,
             ..pb::ScopeState::default()
         };
         if admitted.standing == SiteStanding::Served {

@@ -104,17 +104,16 @@ pub(super) fn follow_command(request: &pb::FollowRequest) -> Result<command::Fol
     })
 }
 
-/// The scope of the site, from the first node of the centre that answers.
-async fn ask_centre(command: &command::Follow) -> Result<pb::ScopeState, LineError> {
-    let test = pb::PollSiteRequest {
-        is_test: true,
-        ..pb::PollSiteRequest::default()
-    };
-    // A node can lack a token that was just created, so each one is asked.
-    let asked = command.endpoints.chunks(1).map(|endpoint| {
-        let connection = connection(endpoint, &command.credentials);
-        let test = test.clone();
-        Box::pin(async move { CentreLine::connect(&connection).await?.poll(test).await })
+/// Sends a poll to all nodes of the centre, because one can lack a token that was just created. Returns the first answer.
+pub(super) async fn ask_centre(
+    endpoints: &[String],
+    credentials: &SecretText,
+    poll: pb::PollSiteRequest,
+) -> Result<pb::ScopeState, LineError> {
+    let asked = endpoints.chunks(1).map(|endpoint| {
+        let connection = connection(endpoint, credentials);
+        let poll = poll.clone();
+        Box::pin(async move { CentreLine::connect(&connection).await?.poll(poll).await })
     });
     let (response, _others) = futures_util::future::select_ok(asked).await?;
     Ok(response.scope.unwrap_or_default())
@@ -149,7 +148,11 @@ impl Admin {
         if self.has_configured_centre() && !self.follows_as(&command) {
             return Err(AdminError::Precondition(CONFIGURED.to_owned()));
         }
-        let scope = ask_centre(&command).await;
+        let test = pb::PollSiteRequest {
+            is_test: true,
+            ..pb::PollSiteRequest::default()
+        };
+        let scope = ask_centre(&command.endpoints, &command.credentials, test).await;
         let scope = scope.map_err(|error| AdminError::Precondition(with_advice(&error)))?;
         if scope.standing() == SiteStanding::Deleted {
             return Err(AdminError::Precondition(

@@ -6,20 +6,23 @@ use portcullis_client::Connection;
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::SiteStanding;
 use portcullis_cluster::{CentreLine, LineError, request};
-use portcullis_model::auth::{Instant, Timestamp};
+use portcullis_model::auth::{Feature, Instant, Timestamp};
 use portcullis_model::tasks::run_blocking;
 use portcullis_store::WriteOptions;
-use portcullis_store::command::{CopyStep, UpdateCopy};
+use portcullis_store::command::{BeginSiteRun, CopyStep, UpdateCopy};
 use portcullis_store::sites::{CopyDraft, CopyState, Following, StagedChange};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::feed::{MAX_WAIT, millis};
 use super::follow::connection;
+use super::health::clock_ahead_ms;
 use super::logins::LoginReports;
+use super::own_report::OwnReport;
 use super::pages::FIRST_PAGE_BYTES;
 use super::recent::ChangeCursor;
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
+use crate::admin::operators::tokens::random_bytes;
 
 pub(super) const MIN_BACKOFF: Duration = Duration::from_millis(500);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
@@ -93,6 +96,8 @@ pub(super) struct Follower<'a> {
     /// The problem in the record, if there is one, is that the centre does not answer.
     is_outage: bool,
     logins: LoginReports,
+    report: OwnReport,
+    has_own_run: bool,
 }
 
 impl<'a> Follower<'a> {
@@ -116,6 +121,8 @@ impl<'a> Follower<'a> {
             backoff: MIN_BACKOFF,
             written_at: admin.clock.instant(),
             logins: LoginReports::new(report_interval),
+            report: OwnReport::new(),
+            has_own_run: false,
             following,
         };
 
@@ -149,6 +156,9 @@ impl<'a> Follower<'a> {
         loop {
             ticks.tick().await;
             let scope = self.poll(&line).await?;
+            if self.begin_run(&scope).await? {
+                continue;
+            }
             let staleness = Duration::from_millis(scope.state.staleness_ms);
             match self.take_news(&line, scope).await {
                 Err(RoundError::Refused { digest, why }) => {
@@ -164,6 +174,20 @@ impl<'a> Follower<'a> {
         }
     }
 
+    /// Returns whether a run has begun now. It waits for an answer, so that restarts without the line displace no known run.
+    async fn begin_run(&mut self, scope: &SeenScope) -> Result<bool, RoundError> {
+        let version = scope.state.cluster_version.min(self.admin.store.cluster_version());
+        if self.has_own_run || !Feature::UnattendedSites.is_in(version) {
+            return Ok(false);
+        }
+        let id = u32::from_le_bytes(*random_bytes().map_err(RoundError::Write)?);
+        let written = self.admin.write(&WriteOptions::system(), BeginSiteRun(id)).await;
+        written.map_err(RoundError::Write)?;
+        self.has_own_run = true;
+        self.is_new_line = true;
+        Ok(true)
+    }
+
     pub(super) fn position(&self) -> pb::CopyPosition {
         let state = &self.following.state;
         pb::CopyPosition {
@@ -171,6 +195,7 @@ impl<'a> Follower<'a> {
             revision: state.centre_revision,
             is_held: state.is_held,
             cluster_version: self.admin.store.cluster_version(),
+            run: self.admin.own_run(self.following.revision),
         }
     }
 
@@ -180,6 +205,7 @@ impl<'a> Follower<'a> {
         {
             self.pending = None;
         }
+        let findings = self.report.findings(self.admin).await;
         let copy = self.admin.store.copied_chain();
         let max_offline_ms = copy.map_or(0, |copy| copy.max_offline_ms);
         let state = &self.following.state;
@@ -194,9 +220,8 @@ impl<'a> Follower<'a> {
             is_pending: self.pending.is_some(),
             has_erased_copy: state.is_deleted && self.pending.is_none(),
             problem: refusal.or_else(|| self.stuck.take()).unwrap_or_default(),
-            cluster_id: self.admin.own_cluster_id(),
-            release: env!("CARGO_PKG_VERSION").to_owned(),
-            is_test: false,
+            findings,
+            ..self.admin.poll_of_this_machine()
         };
         let sent_at = self.admin.clock.instant();
         let response = line.poll(request).await?;
@@ -212,7 +237,7 @@ impl<'a> Follower<'a> {
         if self.is_new_line {
             return Duration::ZERO;
         }
-        let mut wait = MAX_WAIT;
+        let mut wait = self.report.time_to_next().unwrap_or(MAX_WAIT);
         if !max_offline.is_zero() {
             wait = wait.min(max_offline / 4);
         }
@@ -285,14 +310,22 @@ impl<'a> Follower<'a> {
         let clock = &self.admin.clock;
         let since_answer = clock.instant().since(scope.sent_at).saturating_sub(scope.waited);
         let age_ms = millis(since_answer).saturating_add(scope.state.staleness_ms);
-        CopyState {
+        let answered_at = clock.now().0.saturating_sub(millis(since_answer));
+        let ahead_ms = clock_ahead_ms(answered_at, scope.state.time_ms);
+        // If a slow clock is set right later, that must not make the copy old.
+        let latest = if ahead_ms < 0 { scope.state.time_ms } else { answered_at };
+        let mut state = CopyState {
             digest: Some(scope.state.digest),
-            confirmed_at: Timestamp(clock.now().0.saturating_sub(age_ms)),
+            confirmed_at: Timestamp(latest.saturating_sub(scope.state.staleness_ms)),
             age_ms,
             epoch: scope.state.epoch,
             centre_revision: scope.state.revision,
             ..CopyState::default()
+        };
+        if self.admin.store.has(Feature::UnattendedSites) {
+            state.clock_ahead_ms = ahead_ms;
         }
+        state
     }
 
     /// The present state with the present age.
@@ -367,6 +400,7 @@ impl<'a> Follower<'a> {
         self.written_at = self.admin.clock.instant();
         if step != CopyStep::Keep {
             self.pending = Some(revision);
+            self.report.expect_change();
         }
         Ok(())
     }

@@ -4,13 +4,13 @@
 //! |---|---|
 //! | `definitions`, `advice` | Operators create and change sites, and learn what works differently there |
 //! | `tokens`, `feed`, `waiting`, `records` | A site calls, waits for a change of its scope, and fetches it |
-//! | `contacts`, `overview`, `receipts` | What those calls say about each site. No call is written through Raft |
+//! | `contacts`, `machines`, `health`, `overview`, `receipts` | What those calls say about each site. No call is written through Raft |
 //!
 //! | At a site | |
 //! |---|---|
 //! | `follow`, `settings`, `unfollow` | An operator or the configuration names the centre, or leaves it |
 //! | `follower`, `recent`, `pages`, `logins` | The leader keeps the copy equal to the scope, and reports last logins |
-//! | `copy` | How old the copy is |
+//! | `copy`, `own_report` | How old the copy is, and how the site is |
 //!
 //! # A site never allows more than its centre
 //!
@@ -36,8 +36,11 @@ mod definitions;
 mod feed;
 mod follow;
 mod follower;
+mod health;
 mod logins;
+mod machines;
 mod overview;
+mod own_report;
 mod pages;
 mod receipts;
 mod recent;
@@ -51,6 +54,7 @@ pub use self::contacts::ContactBook;
 pub use self::copy::copy_finding;
 pub use self::definitions::{DEFAULT_MAX_OFFLINE, SitePatch};
 pub(super) use self::definitions::{check_terms, declared_site, terms_of};
+pub use self::health::clock_difference;
 pub use self::overview::SiteFilter;
 pub use self::settings::SiteSettings;
 pub use self::tokens::SiteCaller;

@@ -13,14 +13,12 @@ use portcullis_store::sites::{SiteContact, SiteRecord};
 
 use super::advice::some_sites;
 use super::definitions::declared_site;
-use super::feed::MAX_WAIT;
+use super::machines::machine_id;
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 use crate::admin::paging::ListPage;
-use crate::telemetry::{CopyAgeSample, SiteSamples};
-
-const SHARED: &str = "several clusters use its token: delete this site, and create one for each of them";
+use crate::telemetry::{CopyAgeSample, FindingsSample, SiteSamples};
 
 /// Selects a page of sites.
 #[derive(Clone, Debug, Default)]
@@ -39,10 +37,40 @@ fn limit_in_force(site: &SiteRecord, contact: &SiteContact) -> Duration {
     }
 }
 
-/// If several clusters have used the token of a site, until when one of them can decide without any further change.
-pub(super) fn unseen_cluster_until(site: &SiteRecord, contact: &SiteContact) -> Option<Timestamp> {
-    let limit = limit_in_force(site, contact).max(site.terms.max_offline());
-    Some(contact.shared_at?.plus(MAX_WAIT).plus(limit))
+fn shown_machine(contact: &SiteContact, now: Timestamp) -> pb::SiteMachine {
+    pb::SiteMachine {
+        id: machine_id(contact),
+        address: contact.address.clone(),
+        last_contact: Some(timestamp(contact.seen_at)),
+        is_calling: now <= contact.expected_until,
+        has_unfollowed: contact.has_unfollowed,
+    }
+}
+
+/// Repeats the first finding of the first of these sites, and names the others.
+fn summary_of_findings(sites: &[pb::Site], severity: Severity) -> Option<Finding> {
+    let mut names = Vec::new();
+    let mut example = None;
+    for site in sites {
+        if let Some(finding) = site.findings.iter().find(|finding| finding.severity() == severity) {
+            names.push(site.name.clone());
+            example.get_or_insert(finding);
+        }
+    }
+    let example = example?;
+    let first = names.first()?;
+    let mut found = format!("{}: {}", example.about, example.found);
+    if names.len() > 1 {
+        found = format!("at {first}, {found}");
+    }
+    let advice = format!("Run `portcullis site get {first}`.");
+    Some(Finding::new(
+        severity,
+        "sites",
+        &some_sites(&names).replace('`', ""),
+        found,
+        advice,
+    ))
 }
 
 impl Admin {
@@ -65,7 +93,7 @@ impl Admin {
         sites.sort_by_key(|site| {
             let is_behind = site.state() <= State::Failing;
             let stops_at = if is_behind { site.stops_at } else { None };
-            (site.state, stops_at.map(millis))
+            (site.state, stops_at.map(millis), site.findings.is_empty())
         });
         let page = ListPage::new(sites, filter.page_size, &filter.page_token)?;
         Ok(pb::ListSitesResponse {
@@ -109,7 +137,10 @@ impl Admin {
         let is_restored = site.cluster_id != self.own_cluster_id();
         let mut shown = declared_site(&site.name, &site.terms);
         shown.revision = site.revision;
-        let Some(contact) = self.site_contacts.of(site) else {
+        let machines = self.machines_of(site);
+        shown.findings = self.findings_of_site(site, &machines);
+        shown.machines = machines.iter().map(|contact| shown_machine(contact, now)).collect();
+        let Some(contact) = machines.into_iter().next() else {
             let state = if is_restored {
                 State::Held
             } else if site.epoch != site.created_at.0 {
@@ -124,14 +155,18 @@ impl Admin {
 
         let stops_at = contact.confirmed_at.map(|at| at.plus(limit_in_force(site, &contact)));
         let is_silent = now > contact.expected_until;
-        let is_shared = unseen_cluster_until(site, &contact).is_some_and(|until| now < until);
+        let failure = shown
+            .findings
+            .iter()
+            .find(|finding| finding.severity() == Severity::Failure);
+        let failure = failure.map(|finding| format!("{}: {}", finding.about, finding.found));
         shown.set_state(if is_silent && stops_at.is_some_and(|end| now > end) {
             State::Expired
         } else if is_silent {
             State::Silent
         } else if is_restored || contact.is_held {
             State::Held
-        } else if is_shared {
+        } else if failure.is_some() {
             State::Failing
         } else if contact.is_up_to_date {
             State::UpToDate
@@ -143,22 +178,19 @@ impl Admin {
         shown.last_contact = Some(timestamp(contact.seen_at));
         shown.up_to_date_at = contact.confirmed_at.map(timestamp);
         shown.stops_at = stops_at.map(timestamp);
-        if !contact.is_up_to_date {
-            shown.problem = contact.problem.unwrap_or_default();
-        }
-        if is_shared {
-            SHARED.clone_into(&mut shown.problem);
-        }
+        let with_update = if contact.is_up_to_date { None } else { contact.problem };
+        shown.problem = with_update.or(failure).unwrap_or_default();
         shown.address = contact.address;
         shown.release = contact.release;
         shown
     }
 
-    /// One finding for each state, so that a thousand sites fit on a screen. Reads memory only.
+    /// One finding for each state and each severity, so that a thousand sites fit on a screen. Reads memory only.
     pub(crate) fn check_sites(&self) -> Vec<Finding> {
         let mut names_by_state = BTreeMap::<State, Vec<String>>::new();
-        for site in self.sites_with_contacts() {
-            names_by_state.entry(site.state()).or_default().push(site.name);
+        let sites = self.sites_with_contacts();
+        for site in &sites {
+            names_by_state.entry(site.state()).or_default().push(site.name.clone());
         }
         let look = "Run `portcullis site list`.";
         let finding = |(state, names): (State, Vec<String>)| {
@@ -177,7 +209,10 @@ impl Admin {
             };
             Finding::new(severity, "sites", &some_sites(&names).replace('`', ""), found, advice)
         };
-        names_by_state.into_iter().map(finding).collect()
+        let mut findings = Vec::from_iter(names_by_state.into_iter().map(finding));
+        findings.extend(summary_of_findings(&sites, Severity::Failure));
+        findings.extend(summary_of_findings(&sites, Severity::Warning));
+        findings
     }
 
     /// Warns that users can look unused, because sites that can have them have not reported their logins.
@@ -189,7 +224,14 @@ impl Admin {
         for site in self.store.sites() {
             let scope = &site.terms.scope;
             let shown = self.site_with_contact(&site);
-            if shown.state() <= State::Failing && scope.has_user(owner, &scope.groups) {
+            let is_reporting = match shown.state() {
+                State::Failing => self
+                    .machines_of(&site)
+                    .first()
+                    .is_some_and(|contact| contact.problem.is_none()),
+                state => state > State::Failing,
+            };
+            if !is_reporting && scope.has_user(owner, &scope.groups) {
                 since = since.min(shown.up_to_date_at.map_or(site.created_at, millis));
                 silent.push(site.name);
             }
@@ -212,6 +254,18 @@ impl Admin {
         let mut samples = SiteSamples::default();
         for site in self.sites_with_contacts() {
             *samples.by_state.entry(site.state().as_str_name()).or_default() += 1;
+            if !site.findings.is_empty() {
+                let failures = site
+                    .findings
+                    .iter()
+                    .filter(|one| one.severity() == Severity::Failure)
+                    .count();
+                samples.findings.push(FindingsSample {
+                    site: site.name.clone(),
+                    failures,
+                    warnings: site.findings.len() - failures,
+                });
+            }
             if let (Some(confirmed_at), Some(stops_at)) = (site.up_to_date_at.map(millis), site.stops_at.map(millis)) {
                 samples.ages.push(CopyAgeSample {
                     site: site.name,

@@ -1,25 +1,22 @@
 //! Finds out which sites have a change, and until when the others can still decide without it.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
-use portcullis_client::pb::timestamp;
-use portcullis_client::pb::v1::{Receipt, SilentSite};
+use portcullis_client::pb::v1::{Receipt, SilentSite, SiteClock};
+use portcullis_client::pb::{millis, timestamp};
 use portcullis_model::auth::{Feature, KeyScope, Timestamp};
 use portcullis_store::sites::{SiteContact, SiteRecord};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::contacts::SAVE_INTERVAL;
-use super::feed::MAX_WAIT;
-use super::overview::unseen_cluster_until;
+use super::machines::{UNKNOWN_CALLS, machine_id};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
-use crate::login::OUTAGE_WINDOW;
+use crate::admin::receipts::ChangeEnd;
 
 /// How long a receipt waits for the sites that are in contact.
 const PATIENCE: Duration = Duration::from_secs(6);
 const GATHER_INTERVAL: Duration = Duration::from_millis(250);
-/// A site can have been confirmed this long after its last known call: at the end of that call, and in those that a crash has lost.
-const UNKNOWN_CALLS: Duration = MAX_WAIT.saturating_add(SAVE_INTERVAL).saturating_mul(2);
 
 /// A site with the digests that its scope has since the change, for each cluster version. A deleted site has none.
 struct ExpectedCopy {
@@ -27,15 +24,24 @@ struct ExpectedCopy {
     digests: Vec<u64>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum SiteOutcome {
-    Confirmed,
-    Stopped,
-    /// It can decide without the change until this time.
-    Lacking {
-        until: Timestamp,
-        is_in_contact: bool,
-    },
+/// The change that a receipt is about.
+#[derive(Clone, Copy)]
+struct AwaitedChange {
+    revision: u64,
+    end: ChangeEnd,
+}
+
+/// How all machines of a site stand. If none has the change and none lacks it, the site has stopped.
+#[derive(Default)]
+struct SiteOutcome {
+    is_confirmed: bool,
+    /// A machine can decide without the change until this time.
+    lacking_until: Option<Timestamp>,
+    /// Such a machine is in contact. One that has reported a problem is awaited too, because this change can end that.
+    is_coming: bool,
+    named_machines: Vec<String>,
+    has_unfollowed: bool,
+    clock_ahead_ms: i64,
 }
 
 impl Admin {
@@ -50,47 +56,29 @@ impl Admin {
             return Ok(());
         }
         let expected = self.expected_copies(caller).await?;
+        let change = AwaitedChange {
+            revision,
+            end: self.end_of_change(receipt.revision),
+        };
         let deadline = Instant::now() + PATIENCE;
         let mut ticks = interval(GATHER_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let outcomes = loop {
             ticks.tick().await;
             let knows_all = self.gather_contacts().await;
-            let outcome = |copy| self.outcome_at_site(copy, revision, knows_all);
+            let outcome = |copy| self.outcome_at_site(copy, change, knows_all);
             let outcomes: Vec<_> = expected.iter().map(outcome).collect();
-            let is_coming = |one: &SiteOutcome| {
-                matches!(
-                    one,
-                    SiteOutcome::Lacking {
-                        is_in_contact: true,
-                        ..
-                    }
-                )
-            };
-            if !outcomes.iter().any(is_coming) || Instant::now() >= deadline {
+            if !outcomes.iter().any(|one| one.is_coming) || Instant::now() >= deadline {
                 break outcomes;
             }
         };
 
-        let mut lacking = Vec::new();
         for (ExpectedCopy { site, .. }, outcome) in expected.into_iter().zip(outcomes) {
-            match outcome {
-                SiteOutcome::Lacking { until, .. } => lacking.push((until, site)),
-                // A deleted site counts only while it can admit clients.
-                _ if site.is_deleted && site.revision != receipt.revision => {}
-                SiteOutcome::Confirmed => receipt.confirmed_sites += 1,
-                SiteOutcome::Stopped => receipt.stopped_sites += 1,
-            }
+            outcome.add_to(receipt, site, caller);
         }
-        lacking.sort_by_key(|(until, _)| std::cmp::Reverse(*until));
-        for (until, site) in lacking {
-            let is_named = caller.namespace.is_none() || caller.namespace == site.terms.scope.namespace;
-            receipt.silent_sites.push(SilentSite {
-                name: if is_named { site.name } else { String::new() },
-                may_accept_until: Some(timestamp(until)),
-                is_deleted: site.is_deleted,
-            });
-        }
+        receipt
+            .silent_sites
+            .sort_by_key(|site| Reverse(site.may_accept_until.map(millis)));
         Ok(())
     }
 
@@ -119,50 +107,86 @@ impl Admin {
     }
 
     /// Without `knows_all`, the site can have called a node that does not answer.
-    fn outcome_at_site(&self, expected: &ExpectedCopy, revision: u64, knows_all: bool) -> SiteOutcome {
+    fn outcome_at_site(&self, expected: &ExpectedCopy, change: AwaitedChange, knows_all: bool) -> SiteOutcome {
         let site = &expected.site;
         let now = self.clock.now();
-        let contact = self.site_contacts.of(site);
-        let is_in_contact = contact.as_ref().is_some_and(|contact| now <= contact.expected_until);
-        if let Some(contact) = &contact {
-            if let Some(until) = unseen_cluster_until(site, contact).filter(|until| now < *until) {
-                let is_in_contact = false;
-                return SiteOutcome::Lacking { until, is_in_contact };
-            }
-            let is_last_call = knows_all || is_in_contact && !contact.has_ended;
-            let has_same_scope =
-                is_last_call && contact.digest.is_some_and(|digest| expected.digests.contains(&digest));
-            let has_revision = !site.is_deleted && contact.revision >= revision;
-            if has_same_scope || has_revision || contact.has_erased_copy {
-                return SiteOutcome::Confirmed;
-            }
-        }
-
+        let machines = self.machines_of(site);
+        let mut outcome = SiteOutcome::default();
         let has_lost_contacts = site.cluster_id != self.own_cluster_id() || site.epoch != site.created_at.0;
-        let confirmed_at = match &contact {
-            _ if site.key.is_none() => return SiteOutcome::Stopped,
-            Some(contact) if knows_all => last_confirmation(contact).plus(UNKNOWN_CALLS).min(now),
-            None if knows_all && !has_lost_contacts => return SiteOutcome::Stopped,
-            _ if site.is_deleted => site.updated_at.plus(UNKNOWN_CALLS).min(now),
-            _ => now,
-        };
-        let own_limit = Duration::from_millis(contact.as_ref().map_or(0, |contact| contact.max_offline_ms));
-        let mut until = confirmed_at.plus(own_limit.max(site.terms.max_offline()));
-        if self.store.settings().admit_during_outage {
-            until = until.plus(OUTAGE_WINDOW);
+        if machines.is_empty() && site.key.is_some() && (has_lost_contacts || !knows_all) {
+            outcome.lacking_until = Some(self.end_after_unknown_call(site, 0)).filter(|end| now < *end);
         }
-        if until <= now {
-            return SiteOutcome::Stopped;
+        for contact in &machines {
+            let is_in_contact = now <= contact.expected_until;
+            let is_last_call = knows_all || is_in_contact && !contact.has_ended;
+            let has_change = has_change(contact, expected, change.revision, is_last_call);
+            let until = if contact.has_erased_copy {
+                None
+            } else if has_change {
+                let ahead = u64::try_from(contact.clock_ahead_ms).ok().filter(|ahead| *ahead > 0);
+                ahead.and_then(|ahead| change.end.missed_until(now, Duration::from_millis(ahead)))
+            } else if knows_all || contact.has_unfollowed {
+                Some(self.end_of_machine(site, contact))
+            } else {
+                Some(self.end_after_unknown_call(site, contact.max_offline_ms))
+            };
+            outcome.is_confirmed |= has_change || contact.has_erased_copy;
+            if has_change && contact.clock_ahead_ms != 0 {
+                outcome.clock_ahead_ms = contact.clock_ahead_ms;
+            }
+            if until <= Some(now) {
+                continue;
+            }
+            outcome.lacking_until = outcome.lacking_until.max(until);
+            outcome.is_coming |= is_in_contact && !has_change;
+            outcome.has_unfollowed |= contact.has_unfollowed;
+            if machines.len() > 1 || site.is_deleted || contact.has_unfollowed {
+                outcome.named_machines.push(machine_id(contact));
+            }
         }
-        // A site that has reported a problem is awaited too: the problem can be over, or this change can end it.
-        SiteOutcome::Lacking { until, is_in_contact }
+        outcome
+    }
+
+    /// Until when a site can admit devices if it has just called a node that does not answer.
+    fn end_after_unknown_call(&self, site: &SiteRecord, own_limit_ms: u64) -> Timestamp {
+        let mut confirmed_at = self.clock.now();
+        if site.is_deleted {
+            confirmed_at = confirmed_at.min(site.updated_at.plus(UNKNOWN_CALLS));
+        }
+        self.end_of_copy(site, confirmed_at, own_limit_ms)
     }
 }
 
-/// A site that has fetched a page can have switched to it.
-fn last_confirmation(contact: &SiteContact) -> Timestamp {
-    match (contact.digest, contact.confirmed_at) {
-        (Some(_), Some(confirmed_at)) => confirmed_at,
-        _ => contact.seen_at,
+fn has_change(contact: &SiteContact, expected: &ExpectedCopy, revision: u64, is_last_call: bool) -> bool {
+    let has_same_scope = is_last_call && contact.digest.is_some_and(|digest| expected.digests.contains(&digest));
+    has_same_scope || !expected.site.is_deleted && contact.revision >= revision
+}
+
+impl SiteOutcome {
+    fn add_to(mut self, receipt: &mut Receipt, site: SiteRecord, caller: &KeyScope) {
+        let mut name = site.name;
+        if caller.namespace.is_some() && caller.namespace != site.terms.scope.namespace {
+            name.clear();
+            self.named_machines.clear();
+        }
+        if self.clock_ahead_ms != 0 {
+            receipt.site_clocks.push(SiteClock {
+                name: name.clone(),
+                ahead_ms: self.clock_ahead_ms,
+            });
+        }
+        match self.lacking_until {
+            Some(until) => receipt.silent_sites.push(SilentSite {
+                name,
+                may_accept_until: Some(timestamp(until)),
+                is_deleted: site.is_deleted,
+                machines: self.named_machines,
+                has_unfollowed: self.has_unfollowed,
+            }),
+            // A deleted site counts only while it can admit clients.
+            None if site.is_deleted && site.revision != receipt.revision => {}
+            None if self.is_confirmed => receipt.confirmed_sites += 1,
+            None => receipt.stopped_sites += 1,
+        }
     }
 }

@@ -7,7 +7,8 @@ use portcullis_client::pb::v1::SiteStanding;
 use portcullis_model::tasks::run_blocking;
 use portcullis_store::sites::{ChangesRequest, MAX_CHUNK_BITS, PageRequest, RecordPage, SentRevocations};
 
-use super::feed::Admitted;
+use super::feed::{Admitted, stored_run};
+use super::machines::CallingMachine;
 use super::tokens::SiteCaller;
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
@@ -108,7 +109,11 @@ impl Admin {
         let admitted = self.admit_site(caller, position).await?;
         if admitted.standing == SiteStanding::Served {
             let now = self.clock.now();
-            self.site_contacts.begin(&admitted.site, now, |contact| {
+            let machine = CallingMachine {
+                run: position.run.map(stored_run),
+                cluster_id: None,
+            };
+            self.site_contacts.begin(&admitted.site, machine, now, |contact| {
                 contact.expected_until = now.plus(NEXT_CALL_AFTER_PAGE);
                 contact.digest = None;
                 contact.is_up_to_date = false;

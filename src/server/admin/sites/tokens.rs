@@ -19,13 +19,19 @@ const SECRET_BYTES: usize = 32;
 #[derive(Clone, Debug)]
 pub struct SiteCaller {
     name: String,
-    secret_hash: SecretHash,
+    pub(super) secret_hash: SecretHash,
     pub(super) address: IpAddr,
 }
 
 pub(super) struct NewToken {
     pub(super) token: SecretToken,
     pub(super) secret_hash: SecretHash,
+}
+
+/// Tells the tokens of one site apart.
+pub(super) const fn token_checksum(hash: &SecretHash) -> u32 {
+    let [first, second, third, fourth, ..] = *hash;
+    u32::from_be_bytes([first, second, third, fourth])
 }
 
 impl NewToken {

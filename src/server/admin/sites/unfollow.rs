@@ -1,15 +1,22 @@
 //! Makes the copy of a site its own.
 
+use std::time::Duration;
+
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_client::pb::v1::{self as pb, Finding};
-use portcullis_model::auth::GLOBAL_CHAIN;
+use portcullis_model::auth::{Feature, GLOBAL_CHAIN};
 use portcullis_store::command;
-use portcullis_store::sites::CopiedChain;
+use portcullis_store::sites::{CopiedChain, Following};
 
-use super::follow::CONFIGURED;
+use super::follow::{CONFIGURED, ask_centre};
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
+
+/// The command is for emergencies, in which the line is usually down.
+const LAST_CALL_TIMEOUT: Duration = Duration::from_secs(3);
+const NOT_TOLD: &str = "the centre has not learned of this, so its receipts will wrongly count this site as stopped after its \
+                        `max_offline`: tell its admin";
 
 /// What a cluster does only because of the scope of its copy. Each text follows the word "it".
 fn effects_of_scope(copy: &CopiedChain) -> Vec<String> {
@@ -41,8 +48,11 @@ impl Admin {
         self.ensure_linearizable().await?;
         let limits = self.store.site_limits();
         let mut response = pb::UnfollowResponse::default();
-        if self.store.following().is_some() {
+        if let Some(following) = self.store.following() {
             response.revision = self.write(&call.options, command::Unfollow).await?.revision;
+            if following.state.digest.is_some() && !self.tell_centre(&following, response.revision).await {
+                response.warnings.push(NOT_TOLD.to_owned());
+            }
         } else if !lifts_limits || limits.is_none() {
             return Err(AdminError::Precondition("this cluster follows no centre".to_owned()));
         }
@@ -56,6 +66,22 @@ impl Admin {
             }
         }
         Ok(response)
+    }
+
+    /// Returns whether the centre has understood that this machine keeps its copy.
+    async fn tell_centre(&self, following: &Following, revision: u64) -> bool {
+        let poll = pb::PollSiteRequest {
+            position: Some(pb::CopyPosition {
+                run: self.own_run(revision),
+                ..pb::CopyPosition::default()
+            }),
+            has_unfollowed: true,
+            ..self.poll_of_this_machine()
+        };
+        let credentials = self.store.centre_credentials(following);
+        let answer =
+            tokio::time::timeout(LAST_CALL_TIMEOUT, ask_centre(&following.endpoints, &credentials, poll)).await;
+        matches!(answer, Ok(Ok(scope)) if Feature::UnattendedSites.is_in(scope.cluster_version))
     }
 
     pub(crate) fn check_former_site(&self) -> Option<Finding> {
