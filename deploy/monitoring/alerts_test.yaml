@@ -196,6 +196,26 @@ tests:
       - { expr: 'count(ALERTS{alertname="PortcullisSiteRunsOut"})', eval_time: 88m, exp_samples: [] }
   - interval: 1m
     input_series:
+      - { series: 'portcullis_site_findings{job="portcullis",instance="n1",site="plant-7",severity="failure"}', values: 1x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisSiteFailing",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_site_findings{job="portcullis",instance="n1",site="plant-7",severity="failure"}', values: 0x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisSiteFailing"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_site_findings{job="portcullis",instance="n1",site="plant-7",severity="warning"}', values: 1x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisSiteWarns",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_site_findings{job="portcullis",instance="n1",site="plant-7",severity="warning"}', values: 0x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisSiteWarns"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
       - { series: 'process_resident_memory_bytes{job="portcullis",instance="n1"}', values: 800x90 }
       - { series: 'portcullis_memory_limit_bytes{job="portcullis",instance="n1"}', values: 1000x90 }
     promql_expr_test:

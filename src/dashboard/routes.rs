@@ -300,6 +300,10 @@ fn site_routes() -> Routes {
             get(sites::token::form).post(sites::token::rotate),
         )
         .route("/sites/named/{name}/delete", deletion)
+        .route(
+            "/sites/named/{name}/forget",
+            get(sites::machines::confirm).post(sites::machines::forget),
+        )
 }
 
 fn system_routes() -> Routes {

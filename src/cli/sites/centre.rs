@@ -8,7 +8,7 @@ use clap::Args;
 use pbjson_types::FieldMask;
 use portcullis_client::Client;
 use portcullis_client::pb::v1 as pb;
-use portcullis_server::words::site_scope;
+use portcullis_server::words::{FORGOTTEN_MACHINE, site_scope};
 
 use super::shown::{deleted_site, site_details, site_list, site_with_token};
 use crate::cli::confirmation::Confirmation;
@@ -194,6 +194,23 @@ pub(super) async fn delete(
         ..StoredChange::default()
     };
     wait.show(global, &deleted, text, change).await
+}
+
+pub(super) async fn forget(
+    name: String,
+    machine: String,
+    confirmation: Confirmation,
+    global: &GlobalOptions,
+) -> anyhow::Result<()> {
+    if confirmation.will_ask() {
+        confirmation.accept(&[FORGOTTEN_MACHINE.to_owned()])?;
+    }
+    let text = format!("Forgot the machine {machine} of `{name}`");
+    let request = pb::ForgetMachineRequest { name, machine };
+    let forgotten = global.connect().await?.sites().forget_machine(request).await?;
+    global.show(forgotten.get_ref(), |forgotten| {
+        format!("{text} (revision {})", forgotten.revision)
+    })
 }
 
 pub(super) async fn accept_restore(

@@ -73,6 +73,15 @@ Examples:
         #[command(flatten)]
         wait: Wait,
     },
+    /// Say that a machine of a site is gone, so that receipts no longer count it
+    Forget {
+        /// Name of the site
+        name: String,
+        /// ID of the machine, from `site get` or from a receipt
+        machine: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
     /// Let sites take the state of this centre after it was restored
     AcceptRestore {
         /// Name of the site
@@ -118,6 +127,11 @@ pub(in crate::cli) async fn run(command: SiteCommand, global: &GlobalOptions) ->
             confirmation,
             wait,
         } => return centre::delete(name, condition, confirmation, wait, global).await,
+        SiteCommand::Forget {
+            name,
+            machine,
+            confirmation,
+        } => centre::forget(name, machine, confirmation, global).await?,
         SiteCommand::AcceptRestore { name, confirmation, .. } => {
             centre::accept_restore(name, confirmation, global).await?;
         }

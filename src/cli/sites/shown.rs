@@ -6,13 +6,16 @@ use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::site::State;
 use portcullis_model::fields::exact_duration;
 use portcullis_server::admin::copy_finding;
-use portcullis_server::words::{capitalized, site_scope, site_state, site_state_meaning, sites_by_state};
+use portcullis_server::words::{
+    capitalized, machine_state, site_findings, site_scope, site_state, site_state_meaning, sites_by_state,
+};
 
 use crate::cli::output::{Column, brief, count, fields, join, list, span, table, time};
 
 const COLUMNS: &[Column<pb::Site>] = &[
     ("NAME", |site| site.name.clone()),
     ("STATE", |site| site_state(site.state()).to_owned()),
+    ("FINDINGS", site_findings),
     ("CHAIN", |site| site.chain.clone()),
     ("SCOPE", site_scope),
     ("LAST CONTACT", |site| time(site.last_contact.as_ref())),
@@ -54,10 +57,18 @@ pub(super) fn site_details(site: &pb::Site) -> String {
         ("last contact", time(site.last_contact.as_ref())),
         ("behind since", unless_current(site, site.up_to_date_at)),
         ("stops", unless_current(site, site.stops_at)),
+        (
+            "machine",
+            site.machines
+                .first()
+                .map(|machine| machine.id.clone())
+                .unwrap_or_default(),
+        ),
         ("address", site.address.clone()),
         ("release", site.release.clone()),
         ("revision", site.revision.to_string()),
     ]);
+    let details = join("\n\n", &[details, machines(site), findings(site)]);
     match site.state() {
         State::Held => format!(
             "{details}\n\n{} Run `portcullis site accept-restore {}` for that.",
@@ -67,6 +78,34 @@ pub(super) fn site_details(site: &pb::Site) -> String {
         state if state <= State::Failing => format!("{details}\n\n{}", site_state_meaning(state)),
         _ => details,
     }
+}
+
+/// The text is empty for a site with one machine.
+fn machines(site: &pb::Site) -> String {
+    if site.machines.len() < 2 {
+        return String::new();
+    }
+    let row = |machine: &pb::SiteMachine| {
+        [
+            machine.id.clone(),
+            machine_state(machine).to_owned(),
+            machine.address.clone(),
+            time(machine.last_contact.as_ref()),
+        ]
+    };
+    table(
+        ["MACHINE", "STATE", "ADDRESS", "LAST CONTACT"],
+        site.machines.iter().map(row),
+    )
+}
+
+fn findings(site: &pb::Site) -> String {
+    let line = |finding: &pb::Finding| {
+        let severity = capitalized(&finding.severity().as_str_name().to_lowercase());
+        let line = format!("{severity}: {}: {}. {}", finding.about, finding.found, finding.advice);
+        line.trim_end().to_owned()
+    };
+    Vec::from_iter(site.findings.iter().map(line)).join("\n")
 }
 
 pub(super) fn site_with_token(response: &pb::SiteWithToken) -> String {

@@ -6,12 +6,14 @@ use axum::extract::Path;
 use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_client::pb::millis;
-use portcullis_client::pb::v1::Site;
+use portcullis_client::pb::v1::finding::Severity;
 use portcullis_client::pb::v1::site::State;
+use portcullis_client::pb::v1::{Finding, Site};
 use portcullis_model::fields::exact_duration;
 use portcullis_server::admin::{WholeCluster, op};
 use portcullis_server::words;
 
+use super::machines::machine_table;
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
 use crate::ui::{Tone, banner, format, link_unless, pill, with_code};
@@ -66,9 +68,30 @@ pub(crate) async fn page(session: Session, Path(name): Path<String>) -> Result<R
         (link_unless(&site_url(&name, "/delete"), "Delete…", session.why_disabled(op::DeleteSite)))
     };
     let lead = html! { (state_pill(site.state())) " " span { (words::site_state_meaning(site.state())) } };
-    let body = html! { div.stack { (warning_banners(&site.warnings)) (facts(&session, &site)) } };
+    let body = html! {
+        div.stack {
+            @for finding in &site.findings { (finding_banner(finding)) }
+            (warning_banners(&site.warnings))
+            (facts(&session, &site))
+            (machine_table(&session, &site))
+        }
+    };
     let page = DashboardPage::new(Section::Sites, &name, body).breadcrumbs([("/sites", "Sites")]);
     Ok(session.page(page.lead(lead).actions(actions)))
+}
+
+fn finding_banner(finding: &Finding) -> Markup {
+    let tone = if finding.severity() == Severity::Failure {
+        Tone::Error
+    } else {
+        Tone::Warn
+    };
+    let text = format!("{}. {}", finding.found, finding.advice);
+    banner(
+        tone,
+        &html! { strong { (finding.about) ": " } (with_code(&text)) },
+        None,
+    )
 }
 
 fn facts(session: &Session, site: &Site) -> Markup {

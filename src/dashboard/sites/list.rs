@@ -83,7 +83,7 @@ fn row(session: &Session, site: &Site) -> Markup {
     html! {
         tr {
             th scope="row" { a href=(site_url(&site.name, "")) { (site.name) } }
-            td { (state_pill(site.state())) }
+            td { (state_pill(site.state())) " " span.muted { (words::site_findings(site)) } }
             td { (words::capitalized(&words::site_scope(site))) }
             td.muted data-label="Last contact" { @if let Some(at) = site.last_contact { (format::ago(now, millis(at))) } @else { "Never" } }
             td data-label=[stops_at.map(|_| "Stops deciding")] { @if let Some(at) = stops_at { (format::moment(now, millis(at))) } }

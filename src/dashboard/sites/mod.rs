@@ -4,6 +4,7 @@ pub(crate) mod deletion;
 pub(crate) mod details;
 pub(crate) mod editor;
 pub(crate) mod list;
+pub(crate) mod machines;
 pub(crate) mod own_copy;
 pub(crate) mod restore;
 pub(crate) mod token;

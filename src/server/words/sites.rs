@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use portcullis_client::pb::v1::Site;
+use portcullis_client::pb::v1::finding::Severity;
 use portcullis_client::pb::v1::site::State;
+use portcullis_client::pb::v1::{Site, SiteMachine};
 
-use super::count;
+use super::{count, count_of};
 
 const STATES: [State; 7] = [
     State::Expired,
@@ -33,12 +34,12 @@ pub const fn site_state(state: State) -> &'static str {
 pub const fn site_state_meaning(state: State) -> &'static str {
     match state {
         State::Expired => "The site has been silent for longer than its limit, so it decides no login.",
-        State::Silent => "The site does not call. It decides with its last copy until its limit.",
+        State::Silent => "No valid call of the site arrives. It decides with its last copy until its limit.",
         State::Held => {
             "This cluster was restored from a backup, so the site keeps its copy. Repeat the changes since the backup, and then \
              accept the restore."
         }
-        State::Failing => "The site calls, but has a problem. It decides with its last copy until its limit.",
+        State::Failing => "The site calls, but has a problem, so it can decide otherwise than this cluster.",
         State::New | State::Unspecified => "The site has not called yet.",
         State::Copying => "The site is fetching changes.",
         State::UpToDate => "The site has all changes.",
@@ -73,3 +74,33 @@ pub fn site_scope(site: &Site) -> String {
     }
     parts.join(", ")
 }
+
+/// Such as `1 failure, 2 warnings`. It is empty for a site without findings.
+pub fn site_findings(site: &Site) -> String {
+    let mut parts = Vec::new();
+    for (severity, noun) in [(Severity::Failure, "failure"), (Severity::Warning, "warning")] {
+        let found = site
+            .findings
+            .iter()
+            .filter(|finding| finding.severity() == severity)
+            .count();
+        if found > 0 {
+            parts.push(count_of(found as u64, noun));
+        }
+    }
+    parts.join(", ")
+}
+
+pub const fn machine_state(machine: &SiteMachine) -> &'static str {
+    if machine.has_unfollowed {
+        "not following"
+    } else if machine.is_calling {
+        "calling"
+    } else {
+        "silent"
+    }
+}
+
+/// The question before a machine is forgotten.
+pub const FORGOTTEN_MACHINE: &str =
+    "Receipts will no longer count this machine. If it still runs, it can admit revoked devices unnoticed.";
