@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use portcullis_hash::{Algorithm, Hasher};
 use portcullis_model::auth::{
@@ -38,6 +39,11 @@ pub(super) trait BackendSettings {
     /// Whether logins depend on a server beyond the cluster.
     fn is_remote(&self) -> bool {
         true
+    }
+
+    /// How long it still decides for every client while its server cannot be reached.
+    fn lasts_without_server(&self) -> Option<Duration> {
+        None
     }
 
     /// How the authenticator finds the user of a client, if it has users of its own.

@@ -15,6 +15,7 @@ mod settings;
 mod token;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use portcullis_model::auth::{
     AuthenticatorKey, BoxFuture, Clock, Credentials, Feature, Health, NameProof, Phase, Provider, ProviderError,
@@ -71,6 +72,10 @@ impl BackendSettings for JwtSettings {
 
     fn is_remote(&self) -> bool {
         self.use_jwks
+    }
+
+    fn lasts_without_server(&self) -> Option<Duration> {
+        Some(self.key_set.max_stale())
     }
 }
 

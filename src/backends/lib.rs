@@ -89,6 +89,7 @@ pub use self::scram::rewrite_scram_message;
 pub use self::secret_folder::{SecretFolder, names_missing_secret};
 pub use self::secrets::{SecretReference, named_secrets, names_a_secret};
 pub use self::settings::Settings;
+pub use self::site::limits::{LimitCause, LinkAtSite, SiteLimit, site_limits};
 pub use self::sources::{MAX_RULE_BLOCKS, listed_rules};
 pub use self::sql::query_around_scalar;
 pub use self::timing::with_dummy_hash;

@@ -1,5 +1,7 @@
 //! Keeps the authenticators of a site from allowing more than those of its centre, which has users and secrets that the site lacks.
 
+pub(crate) mod limits;
+
 use std::sync::Arc;
 
 use portcullis_model::auth::{

@@ -86,6 +86,8 @@ pub use self::rules::ChainRulesPatch;
 pub use self::safeguards::Consequence;
 pub use self::sealing::Seal;
 pub use self::settings::Settings;
+#[cfg(test)]
+pub(crate) use self::sites::limits_of_copy;
 pub use self::sites::{
     ContactBook, DEFAULT_MAX_OFFLINE, SiteCaller, SiteFilter, SitePatch, SiteSettings, clock_difference, copy_finding,
 };

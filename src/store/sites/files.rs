@@ -79,6 +79,12 @@ impl Store {
         files
     }
 
+    pub fn has_copied_files(&self, owner: &AuthenticatorKey) -> bool {
+        self.view()
+            .keys_with(&key::files_of(owner))
+            .is_ok_and(|pieces| !pieces.is_empty())
+    }
+
     /// The name of a copied file that the next switch would delete.
     pub fn file_lost_by_switch(&self) -> Option<String> {
         let is_lost = |piece: &FilePiece| {

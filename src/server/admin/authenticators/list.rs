@@ -96,7 +96,6 @@ impl Admin {
             warnings.extend(self.open_warning(&record.key.chain));
         }
         warnings.extend(self.unused_source_warning(&record));
-        warnings.extend(self.withheld_at_sites_warning(&record));
         warnings.extend(self.secrets_at_sites_warning(&record));
         let schema = schema_of(&record.mechanism, &record.backend);
         let settings = hide(&record.settings, schema, role);

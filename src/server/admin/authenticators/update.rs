@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use portcullis_backends::ParsedSettings;
 use portcullis_client::pb::v1::DeleteAuthenticatorResponse;
-use portcullis_model::auth::{AuthenticatorRecord, OnFailure};
+use portcullis_model::auth::{AuthenticatorFeed as _, AuthenticatorRecord, OnFailure};
 use portcullis_model::fields::Violation;
 use portcullis_store::{AuthenticatorChange, Position, Role, TypedCommand, command};
 use serde_json::{Map, Value};
@@ -17,6 +17,7 @@ use crate::admin::authenticators::list::{AuthenticatorView, authenticator_key};
 use crate::admin::authenticators::secrets::check_settings;
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, WriteOptions, already_applied};
+use crate::admin::safeguards::Consequence;
 
 /// The fields of an authenticator to change. No `Debug`, because the settings may hold secrets.
 #[derive(Clone, Default)]
@@ -155,14 +156,20 @@ impl Admin {
         options: &WriteOptions,
         command: impl TypedCommand<Reply = Vec<AuthenticatorRecord>>,
     ) -> Result<Vec<AuthenticatorView>, AdminError> {
+        let before = self.store.authenticators();
         let outcome = self.write(options, command).await?;
         let Some(records) = outcome.reply else {
             return Err(already_applied(options, outcome.revision));
         };
+        let consequences = self.consequences_at_sites(&before, &records);
         let views = records
             .into_iter()
             .map(|record| self.authenticator_view(record, Role::Editor));
-        Ok(views.collect())
+        let mut views = Vec::from_iter(views);
+        if let Some(first) = views.first_mut() {
+            first.warnings.extend(Consequence::sentences(&consequences));
+        }
+        Ok(views)
     }
 
     /// Deletes an authenticator and its users. It is no error if it does not exist.

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use portcullis_backends::user_source;
 use portcullis_model::auth::{
-    AuthenticatorFeed as _, AuthenticatorRecord, GLOBAL_CHAIN, NoAuthenticator, RuleSetKey, RuleSetKind,
+    AuthenticatorFeed as _, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, NoAuthenticator, RuleSetKey,
+    RuleSetKind,
 };
 use portcullis_store::command::SetRuleSets;
 use portcullis_store::{Command, Role};
@@ -27,10 +28,22 @@ impl Chains {
             Command::UpdateAuthenticator(update) => {
                 for record in self.records.iter_mut().filter(|record| record.key == update.key) {
                     record.enabled = update.change.enabled.unwrap_or(record.enabled);
+                    if let Some(precondition) = &update.change.precondition {
+                        record.precondition.clone_from(precondition);
+                    }
                     if let Some(settings) = &update.change.settings {
                         record.settings.clone_from(settings);
                     }
                 }
+            }
+            Command::ReorderAuthenticators(order) => {
+                let position = |key: &AuthenticatorKey| {
+                    order
+                        .ids
+                        .iter()
+                        .position(|id| key.chain == order.chain && key.id == *id)
+                };
+                self.records.sort_by_key(|record| position(&record.key));
             }
             Command::UpdateSettings(update) => {
                 self.when_empty = update.change.no_authenticator.unwrap_or(self.when_empty)
@@ -90,6 +103,7 @@ impl Admin {
             }
         }
         found.extend(before.changes_to(&after));
+        found.extend(self.consequences_at_sites(&before.records, &after.records));
         found
     }
 

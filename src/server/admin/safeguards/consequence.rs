@@ -46,6 +46,10 @@ pub enum Consequence {
     BrokerLosesKey {
         last_use: Option<Timestamp>,
     },
+    LimitsSites {
+        sites: String,
+        limit: String,
+    },
     DoubtfulBan(ClientSelector, BanDoubt),
     /// The network has 2 to the power of `bits` addresses.
     WideBan {
@@ -160,6 +164,7 @@ impl fmt::Display for Consequence {
                     None => f.write_str("No use of it is recorded yet."),
                 }
             }
+            Self::LimitsSites { sites, limit } => write!(f, "This concerns {sites}: {limit}."),
             Self::DoubtfulBan(subject, doubt) => f.write_str(&doubt.warning(subject)),
             Self::WideBan { network, bits } => {
                 let size = 1_u64

@@ -1,12 +1,39 @@
 //! Warns an admin of what works differently at a site, and of what a thief would find there.
 
-use portcullis_backends::{ParsedSettings, named_secrets, user_source};
-use portcullis_model::auth::{ANONYMOUS, AuthenticatorFeed as _, AuthenticatorRecord, UserKind, UserOwner};
+use std::collections::BTreeMap;
+
+use portcullis_backends::{LimitCause, LinkAtSite, ParsedSettings, SiteLimit, site_limits};
+use portcullis_model::auth::{AuthenticatorRecord, Feature, UserOwner};
 use portcullis_store::UserSet;
 use portcullis_store::sites::{SiteRecord, SiteTerms};
 
 use crate::admin::authenticators::secrets::has_secrets;
 use crate::admin::handle::Admin;
+use crate::admin::safeguards::Consequence;
+
+/// The limits that a site with these terms has, or can get with further users.
+fn limits_with(terms: &SiteTerms, authenticators: &[AuthenticatorRecord], has_public_files: bool) -> Vec<SiteLimit> {
+    let in_chain = authenticators
+        .iter()
+        .filter(|record| record.key.chain == terms.scope.chain);
+    let links = in_chain.map(|record| LinkAtSite {
+        record,
+        is_withheld: has_secrets(record) && !terms.secrets_of.contains(&record.key.id),
+        lacks_users: terms.scope.can_lack_users_of(record),
+        has_public_files,
+    });
+    site_limits(&Vec::from_iter(links))
+}
+
+/// All that the limits of a site depend on. Thousands of sites are of a few such kinds.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SiteKind {
+    chain: String,
+    secrets_of: Vec<String>,
+    has_groups: bool,
+    has_namespace: bool,
+    has_public_files: bool,
+}
 
 impl Admin {
     pub(crate) fn site_warnings(
@@ -25,19 +52,16 @@ impl Admin {
                 "the chain `{chain}` has no enabled authenticator, so the site admits no client"
             ));
         }
-        for (position, record) in enabled.iter().enumerate() {
-            let later = enabled.iter().skip(position + 1).copied();
-            let later: Vec<_> = later.filter(|other| !other.is_rule_source()).collect();
-            if has_secrets(record) && !terms.secrets_of.contains(&record.key.id) {
-                warnings.push(withheld_warning(name, record, &later));
-                continue;
-            }
-            warnings.extend(theft_warning(record));
-            warnings.extend(backend_warnings(record));
-            if !scope.groups.is_empty() {
-                warnings.extend(outsider_warning(record, &later));
-            }
-        }
+        let has_public_files = self.store.site(name).is_none_or(|site| self.gets_public_files(&site));
+        warnings.extend(
+            limits_with(terms, authenticators, has_public_files)
+                .iter()
+                .map(SiteLimit::to_string),
+        );
+        let sent = enabled
+            .iter()
+            .filter(|record| !has_secrets(record) || terms.secrets_of.contains(&record.key.id));
+        warnings.extend(sent.filter_map(|record| theft_warning(record)));
         warnings.extend(self.empty_scope_warnings(terms, &enabled));
 
         let mut others: Vec<_> = authenticators.iter().map(|record| record.key.chain.as_str()).collect();
@@ -82,34 +106,63 @@ impl Admin {
         (!names.is_empty()).then(|| format!("its secrets go to {}", some_sites(&names)))
     }
 
-    /// Warns of an authenticator that keeps clients out at sites which do not get its secrets.
-    pub(crate) fn withheld_at_sites_warning(&self, record: &AuthenticatorRecord) -> Option<String> {
-        if !self.store.is_centre() || !record.enabled || !has_secrets(record) {
-            return None;
-        }
-        let mut from_own = self
-            .store
-            .authenticators()
-            .into_iter()
-            .skip_while(|other| other.key != record.key);
-        let is_later = |other: AuthenticatorRecord| {
-            other.key.chain == record.key.chain && other.key != record.key && other.enabled && !other.is_rule_source()
-        };
-        if !record.is_rule_source() && (!record.precondition.is_empty() || !from_own.any(is_later)) {
-            return None;
-        }
-        let lacks_it = |site: &SiteRecord| {
-            site.terms.scope.chain == record.key.chain && !site.terms.secrets_of.contains(&record.key.id)
-        };
-        let sites = self.store.sites().into_iter().filter(lacks_it);
-        let names: Vec<_> = sites.map(|site| site.name).collect();
-        (!names.is_empty()).then(|| {
-            format!(
-                "its secrets do not go to {}, so it fails there, and nothing after it allows: see `portcullis site get`",
-                some_sites(&names)
-            )
-        })
+    fn gets_public_files(&self, site: &SiteRecord) -> bool {
+        let of_site = self
+            .machines_of(site)
+            .first()
+            .map_or(u32::MAX, |contact| contact.cluster_version);
+        Feature::UnattendedSites.is_in(self.version_with_site(of_site))
     }
+
+    /// The limits that a change of the authenticators adds at sites.
+    pub(in crate::admin) fn consequences_at_sites(
+        &self,
+        before: &[AuthenticatorRecord],
+        after: &[AuthenticatorRecord],
+    ) -> Vec<Consequence> {
+        if before == after {
+            return Vec::new();
+        }
+        let mut limits_by_kind = BTreeMap::new();
+        let mut sites_by_limit = BTreeMap::<String, Vec<String>>::new();
+        for site in self.store.sites() {
+            let terms = &site.terms;
+            let kind = SiteKind {
+                chain: terms.scope.chain.clone(),
+                secrets_of: terms.secrets_of.clone(),
+                has_groups: !terms.scope.groups.is_empty(),
+                has_namespace: terms.scope.namespace.is_some(),
+                has_public_files: self.gets_public_files(&site),
+            };
+            let added = limits_by_kind.entry(kind).or_insert_with_key(|kind| {
+                let known = limits_with(terms, before, kind.has_public_files);
+                let mut added = limits_with(terms, after, kind.has_public_files);
+                added.retain(|limit| is_new_danger(limit, &known, before));
+                added
+            });
+            for limit in added {
+                sites_by_limit
+                    .entry(limit.to_string())
+                    .or_default()
+                    .push(site.name.clone());
+            }
+        }
+        let consequence = |(limit, names): (String, Vec<String>)| Consequence::LimitsSites {
+            sites: some_sites(&names),
+            limit,
+        };
+        sites_by_limit.into_iter().map(consequence).collect()
+    }
+}
+
+/// Whether a limit can keep out clients that get in so far.
+fn is_new_danger(limit: &SiteLimit, known: &[SiteLimit], before: &[AuthenticatorRecord]) -> bool {
+    let Some(old) = known.iter().find(|old| old.id == limit.id && old.cause == limit.cause) else {
+        let has_worked = before.iter().any(|record| record.enabled && record.key.id == limit.id);
+        return limit.can_break_site() || has_worked && limit.cause == LimitCause::Withheld;
+    };
+    let blocks_more = limit.blocked.iter().any(|id| !old.blocked.contains(id));
+    limit.can_break_site() && (blocks_more || !old.can_break_site())
 }
 
 /// Names a few sites, and counts the others.
@@ -128,25 +181,6 @@ fn quoted<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     names.join(", ")
 }
 
-fn ids(records: &[&AuthenticatorRecord]) -> String {
-    quoted(records.iter().map(|record| record.key.id.as_str()))
-}
-
-fn withheld_warning(site: &str, record: &AuthenticatorRecord, later: &[&AuthenticatorRecord]) -> String {
-    let id = &record.key.id;
-    let effect = if record.is_rule_source() {
-        ", and no topic that reaches it is allowed".to_owned()
-    } else if later.is_empty() {
-        String::new()
-    } else {
-        format!(", and no client that reaches it gets to {}", ids(later))
-    };
-    format!(
-        "the site does not get the secrets of `{id}`, so that fails there{effect}. To send them, name it in \
-         `portcullis site update {site} --secrets-of`"
-    )
-}
-
 fn theft_warning(record: &AuthenticatorRecord) -> Option<String> {
     let id = &record.key.id;
     let settings = ParsedSettings::stored(record);
@@ -161,48 +195,4 @@ fn theft_warning(record: &AuthenticatorRecord) -> Option<String> {
         ));
     }
     has_secrets(record).then(|| format!("the site gets the secrets of `{id}`"))
-}
-
-fn backend_warnings(record: &AuthenticatorRecord) -> Vec<String> {
-    let id = &record.key.id;
-    let mut warnings = Vec::new();
-    let named = named_secrets(&record.settings);
-    if !named.is_empty() {
-        let names = quoted(named.iter().map(|secret| secret.name.as_str()));
-        warnings.push(format!("`{id}` reads {names} on each node: give the site its own copy"));
-    }
-    if !ParsedSettings::stored(record).is_remote() {
-        return warnings;
-    }
-    warnings.push(if record.mechanism == "jwt" {
-        format!("the site fetches the keys of `{id}` itself, and keeps them for the `max_stale` of that authenticator")
-    } else {
-        format!("`{id}` asks a server. While the site cannot reach that, nothing after `{id}` allows")
-    });
-    warnings
-}
-
-/// A name that the site does not know can be that of a user in another group.
-fn outsider_warning(record: &AuthenticatorRecord, later: &[&AuthenticatorRecord]) -> Option<String> {
-    let id = &record.key.id;
-    let users = user_source(record)?;
-    if users.is_optional {
-        return Some(format!(
-            "while `{id}` has a user outside the scope, the site admits no certificate without a user"
-        ));
-    }
-    let gets_same_clients = |other: &&&AuthenticatorRecord| match users.kind {
-        UserKind::Password => !["scram", "certificate", ANONYMOUS].contains(&other.mechanism.as_str()),
-        UserKind::Scram => other.mechanism == "scram",
-        UserKind::Certificate => other.mechanism == "certificate",
-    };
-    let blocked: Vec<_> = later.iter().filter(gets_same_clients).copied().collect();
-    if blocked.is_empty() || !record.precondition.is_empty() {
-        return None;
-    }
-    Some(format!(
-        "while `{id}` has a user outside the scope, the site denies each name that is unknown there, so such clients do not \
-         get to {}. Change the order of the chain, or give `{id}` a precondition",
-        ids(&blocked)
-    ))
 }

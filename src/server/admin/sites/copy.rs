@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use portcullis_backends::{LimitCause, LinkAtSite, SiteLimit, site_limits};
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_client::pb::v1::{self as pb, Finding};
 use portcullis_model::auth::{
     AuthenticatorFeed as _, AuthenticatorKey, AuthenticatorRecord, UserDirectory as _, parse_address,
 };
 use portcullis_model::fields::rough_duration;
+use portcullis_store::Store;
 use portcullis_store::sites::SiteTerms;
 
 use super::definitions::declared_site;
@@ -22,8 +24,15 @@ pub(super) const CHECK: &str = "centre";
 
 impl Admin {
     pub fn get_copy(&self, _: &Call<op::GetCopy>) -> Result<pb::SiteCopy, AdminError> {
-        self.own_copy()
-            .ok_or_else(|| AdminError::not_found("centre", "of this cluster"))
+        let mut copy = self
+            .own_copy()
+            .ok_or_else(|| AdminError::not_found("centre", "of this cluster"))?;
+        // `doctor` has only the warnings that hold with a working line.
+        let others = limits_of_copy(&self.store)
+            .into_iter()
+            .filter(|limit| limit.cause != LimitCause::Withheld);
+        copy.warnings.extend(others.map(|limit| limit.to_string()));
+        Ok(copy)
     }
 
     /// Fails unless this node answers logins. A site also needs its copy for that. Reads memory only.
@@ -82,14 +91,10 @@ impl Admin {
         if endpoints.iter().any(|endpoint| is_plain_and_remote(endpoint)) {
             warnings.push("the token and the password hashes cross the line without TLS: use `https://`".to_owned());
         }
-        for record in self.store.authenticators() {
-            if record.enabled && record.settings == AuthenticatorRecord::WITHHELD {
-                let id = record.key.id;
-                warnings.push(format!(
-                    "`{id}` fails here, because the centre does not send its secrets"
-                ));
-            }
-        }
+        let withheld = limits_of_copy(&self.store)
+            .into_iter()
+            .filter(|limit| limit.cause == LimitCause::Withheld);
+        warnings.extend(withheld.map(|limit| limit.to_string()));
         warnings
     }
 
@@ -126,6 +131,21 @@ impl Admin {
             max_offline: Duration::from_millis(limit),
         })
     }
+}
+
+/// Where this site allows less than its centre now.
+pub(crate) fn limits_of_copy(store: &Store) -> Vec<SiteLimit> {
+    let records = store.authenticators();
+    let in_chain = records
+        .iter()
+        .filter(|record| store.is_chain_of_site(&record.key.chain));
+    let links = in_chain.map(|record| LinkAtSite {
+        record,
+        is_withheld: record.settings == AuthenticatorRecord::WITHHELD,
+        lacks_users: store.lacks_users(&record.key.chain, &record.key.id),
+        has_public_files: store.has_copied_files(&record.key),
+    });
+    site_limits(&Vec::from_iter(links))
 }
 
 fn site_name(copy: &pb::SiteCopy) -> String {

@@ -52,6 +52,8 @@ mod waiting;
 
 pub use self::contacts::ContactBook;
 pub use self::copy::copy_finding;
+#[cfg(test)]
+pub(crate) use self::copy::limits_of_copy;
 pub use self::definitions::{DEFAULT_MAX_OFFLINE, SitePatch};
 pub(super) use self::definitions::{check_terms, declared_site, terms_of};
 pub use self::health::clock_difference;

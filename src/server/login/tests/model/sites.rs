@@ -16,6 +16,7 @@ use super::comparison::allowed_topics;
 use super::site_copy::SiteCopier;
 use super::steps::{Change, Credential, Dice, GROUP, Step};
 use super::{STEPS_IN_RUN, number_from};
+use crate::admin::limits_of_copy;
 use crate::login::LoginCaches;
 use crate::login::tests::node::{Names, TestNode};
 use crate::permissions::{Asker, PastLogin};
@@ -115,12 +116,14 @@ impl<'a> SiteAndCentre<'a> {
         !self.site.store.site_limits().unwrap().lacking_users.is_empty()
     }
 
-    /// Whether this authenticator, or one before it, has users outside the scope.
-    fn lacks_users_up_to(&self, authenticator: &str) -> bool {
-        let copy = self.site.store.site_limits().unwrap();
-        let position = |wanted: &str| copy.order.iter().position(|id| id == wanted);
-        let first = copy.lacking_users.first().and_then(|id| position(id));
-        first.is_some() && first <= position(authenticator)
+    /// Whether this authenticator has users outside the scope, or `site get` warns that its clients do not get to it.
+    fn is_announced(&self, authenticator: &str) -> bool {
+        let mut ids = self.site.store.site_limits().unwrap().lacking_users.clone();
+        for limit in limits_of_copy(&self.site.store) {
+            ids.push(limit.id);
+            ids.extend(limit.blocked);
+        }
+        ids.iter().any(|id| id == authenticator)
     }
 
     fn lacks_secret(&self) -> bool {
@@ -278,7 +281,8 @@ impl<'a> SiteAndCentre<'a> {
         };
         let names_tenant = !names.namespace.is_empty() || names.username.contains(':');
         let lacks_tenants = self.scope().is_partial() && self.scope().namespace.is_none();
-        let can_be_outside = self.lacks_users_up_to(&central.authenticator) || names_tenant && lacks_tenants;
+        let is_announced = self.is_announced(&central.authenticator);
+        let can_be_outside = self.lacks_users() && is_announced || names_tenant && lacks_tenants;
         match reason {
             _ if self.lacks_chain() => {}
             // SCRAM gives an unknown name a challenge too.
@@ -287,7 +291,9 @@ impl<'a> SiteAndCentre<'a> {
             }
             // The site must assume that the name is that of a tenant's user, so a ban of its second part applies.
             Reason::Banned if names_tenant && lacks_tenants => self.counts.outside_scope += 1,
-            Reason::BackendUnavailable if self.lacks_secret() => self.counts.without_secret += 1,
+            Reason::BackendUnavailable if self.lacks_secret() && (is_announced || can_be_outside) => {
+                self.counts.without_secret += 1
+            }
             _ => return Err(format!("the centre allows, and the site says {reason:?}")),
         }
         Ok(())
