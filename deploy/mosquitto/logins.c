@@ -115,12 +115,15 @@ static int send_to_background(struct plugin *plugin, struct attempt attempt) {
 static bool add_history(struct plugin *plugin, cJSON *request, struct mosquitto *connection, const cJSON *late_answer) {
     bool resumes_session = !mosquitto_client_clean_session(connection);
     bool has_queue = resumes_session && add_queued_topics(plugin, names_of(connection).id, request);
+    if (!resumes_session) {
+        cJSON_AddTrueToObject(request, "clean_session");
+    }
     if (late_answer) {
         add_text(request, "earlier_session", text_of(late_answer, "session"));
         add_text(request, "earlier_username", text_of(late_answer, "username"));
         add_text(request, "readmission", text_of(cJSON_GetObjectItemCaseSensitive(late_answer, "readmission"), "note"));
     }
-    return has_queue || late_answer;
+    return has_queue || !resumes_session || late_answer;
 }
 
 /* Deletes the request. Returns NULL if memory is short. */

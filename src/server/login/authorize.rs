@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use portcullis_cluster::{Freshness, ReadRequirement};
-use portcullis_model::auth::{Action, Chain, Permission, Reason};
+use portcullis_model::auth::{Access, Action, Chain, Permission, Reason};
 
 use super::request::LoginRequest;
 use super::service::{LoginError, LoginService};
@@ -82,9 +82,25 @@ impl LoginService {
                 self.log.topics.add(denied, self.clock.now());
             } else {
                 self.authorizations.allowed.fetch_add(1, Ordering::Relaxed);
+                self.note_source_subscriber(&request, &authorization.client, access);
             }
         }
         Ok(authorization.shown_to(&request))
+    }
+
+    /// Only the plugin of Mosquitto keeps tickets.
+    fn note_source_subscriber(&self, request: &LoginRequest, client: &ClientPermissions, access: &Access) {
+        let sent = &request.credentials;
+        if access.action == Action::Subscribe
+            && request.login.keeps_tickets
+            && client.has_sources()
+            && self.store.site_limits().is_some()
+            && client.needs_server_for(access, sent.names())
+        {
+            self.caches
+                .memory
+                .set_source_subscriber(&sent.client_id, true, self.clock.now());
+        }
     }
 
     /// Like [`Self::authorize`], but counts and logs nothing.

@@ -105,6 +105,15 @@ impl LoginService {
         join_all(answers).await.into_iter().flatten().next()
     }
 
+    /// An admitted client has dropped its earlier subscriptions.
+    pub(crate) fn begin_clean_session(&self, client_id: &str) {
+        if self.store.site_limits().is_some() {
+            self.caches
+                .memory
+                .set_source_subscriber(client_id, false, self.clock.now());
+        }
+    }
+
     /// Call this before a series of leases for clients without tickets, which can just have logged in at another node.
     pub(crate) async fn fetch_new_logins(&self, operator: &str) {
         self.caches.fetch_logins(self.links(), operator).await;
@@ -162,13 +171,23 @@ impl LoginService {
             is_certain && (is_denied || client.has_expired_user_at(view.now.plus(SHARES_END_EARLIER), view))
         };
         let lost = request.accesses.iter().filter(is_lost);
+        let mut lease = client.lease(&chain, view);
+        if client.has_sources()
+            && self.store.is_chain_of_site(&chain.name)
+            && !self
+                .caches
+                .memory
+                .is_source_subscriber(&request.credentials.client_id, view.now)
+        {
+            lease.do_without_failed_source();
+        }
         Ok(Some(IssuedLease {
             is_guess,
             lost_topics: lost.map(|access| access.topic.clone()).collect(),
             can_be_locked_out: client.must_log_in() && !client.has_unknown_login(),
             has_lost_authenticator: client.has_lost_authenticator(),
             readmission,
-            lease: client.lease(&chain, view),
+            lease,
             revision: freshness.revision,
             epoch,
         }))

@@ -50,6 +50,13 @@ pub(crate) struct MissingSource {
     pub(crate) is_late: bool,
 }
 
+impl Lease {
+    /// Makes the list one that a broker keeps, if its source has failed. It leaves the topics of that source to the node.
+    pub(crate) fn do_without_failed_source(&mut self) {
+        self.missing_source.take_if(|source| !source.is_late);
+    }
+}
+
 impl MissingSource {
     fn of(rules: &ClientRules) -> Option<Self> {
         let error = rules.source_failure()?;
@@ -76,9 +83,15 @@ impl ClientPermissions {
         if has_failure {
             renewable_for = renewable_for.min(RENEWABLE_AFTER_FAILURE);
         }
+        // A site must see each subscription that needs a source.
+        let subscriptions = if self.has_sources() && view.store.is_chain_of_site(&chain.name) {
+            subscription_list(&self.rules_without_servers(), view.sent.names())
+        } else {
+            subscription_list(&self.rules, view.sent.names())
+        };
         Lease {
             list: topic_list(&self.rules, view.sent.names()),
-            subscriptions: subscription_list(&self.rules, view.sent.names()),
+            subscriptions,
             rules_digest: self.rules_digest(view),
             buckets: self.buckets(chain, view),
             renewable_for,

@@ -61,6 +61,7 @@ mod removals;
 mod rule_sets;
 mod rules;
 mod sessions;
+mod source_subscribers;
 mod table;
 mod ticket;
 

@@ -210,6 +210,9 @@ impl PluginLogin<'_> {
 
     async fn admit(mut self, mut admission: Admission) -> CallResult<Response> {
         let login = self.call.login;
+        if self.fields.parsed("clean_session")? == Some(true) {
+            login.begin_clean_session(&client(&self.fields)?.client_id);
+        }
         let mut lease = None;
         if leases::is_wanted(&self.fields)? {
             let note = if admission.is_confirmation {
