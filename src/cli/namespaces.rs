@@ -15,7 +15,7 @@ pub(super) enum NamespaceCommand {
     /// List the namespaces that have users, rules, bans or operators
     #[command(after_help = "A namespace begins with its first user:\n  portcullis user create ada --namespace acme")]
     List,
-    /// Delete the users, rules, bans, API keys and accounts of a namespace
+    /// Delete the users, rules, bans, API keys, accounts and sites of a namespace
     Delete {
         /// Name of the namespace
         name: String,
@@ -45,7 +45,7 @@ async fn delete(client: &Client, name: &str, confirmation: Confirmation, global:
     if confirmation.will_ask() {
         let users = count(count_users(client, name).await?.unwrap_or_default(), "user");
         let warning = format!(
-            "This deletes {users}, and all rules, bans, API keys and accounts of `{name}`. This cannot be undone."
+            "This deletes {users}, and all rules, bans, API keys, accounts and sites of `{name}`. This cannot be undone."
         );
         confirmation.accept(&[warning])?;
     }
@@ -58,7 +58,9 @@ async fn delete(client: &Client, name: &str, confirmation: Confirmation, global:
     global.show(deleted.get_ref(), |deleted| {
         let users = count(deleted.users_deleted, "user");
         format!("Deleted `{name}` with {users} (revision {})", deleted.revision)
-    })
+    })?;
+    warn(&deleted.get_ref().warnings);
+    Ok(())
 }
 
 async fn list_all(client: &Client) -> anyhow::Result<ListNamespacesResponse> {

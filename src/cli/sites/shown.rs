@@ -115,13 +115,19 @@ pub(super) fn site_with_token(response: &pb::SiteWithToken) -> String {
 
 pub(super) fn deleted_site(deleted: &pb::DeleteSiteResponse) -> String {
     let site = deleted.site.clone().unwrap_or_default();
-    let rows = deleted.users.iter().cloned();
-    let rows = rows.map(|user| [user.authenticator, user.namespace, user.user_id]);
     let mut text = String::new();
-    if !deleted.users.is_empty() {
-        text = table(["AUTHENTICATOR", "NAMESPACE", "USER"], rows) + "\n\n";
+    for (title, users) in [
+        ("POSSIBLY HELD USER", &deleted.possible_users),
+        ("USER", &deleted.users),
+    ] {
+        if !users.is_empty() {
+            let rows = users
+                .iter()
+                .cloned()
+                .map(|user| [user.authenticator, user.namespace, user.user_id]);
+            text += &(table(["AUTHENTICATOR", "NAMESPACE", title], rows) + "\n\n");
+        }
     }
-
     text += &format!("Deleted `{}` (revision {}).", site.name, deleted.revision);
     text += " It erases its copy at its next contact.";
     if site.stops_at.is_some() {
@@ -133,6 +139,9 @@ pub(super) fn deleted_site(deleted: &pb::DeleteSiteResponse) -> String {
     }
     if !deleted.secrets_of.is_empty() {
         text += &format!(", and the secrets of {}", deleted.secrets_of.join(", "));
+    }
+    for gap in &deleted.warnings {
+        text += &format!(". {}", capitalized(gap));
     }
     text + ". If the site was stolen, replace these passwords and secrets."
 }

@@ -133,7 +133,7 @@ fn is_log_long(entries: u64, log_bytes: u64, snapshot_bytes: u64, settings: &Set
 }
 
 /// Purges the log that the snapshot replaces. Up to `keep_entries` within the newest `snapshot_bytes` stay, for followers that lag a little
-/// or are loading a snapshot. Takes a snapshot when the log is long, when most of the state was deleted, when the file of the last one is
+/// or are loading a snapshot. Takes a snapshot when the log is long, when most of the state or the copy of a site was deleted, when the file of the last one is
 /// gone, and when the retry of a failed one is due. Runs until consensus ends.
 pub(super) async fn run(raft: Raft, journal: Journal, store: Store, snapshots: Snapshots, settings: Settings) {
     let max_bytes = settings.snapshot_bytes;
@@ -161,7 +161,9 @@ pub(super) async fn run(raft: Raft, journal: Journal, store: Store, snapshots: S
         let kept_bytes = max_bytes.min(state_bytes.max(SMALL_SNAPSHOT_BYTES));
         let surplus_by_size = sizes.surplus_end(kept_bytes).min(snapshot);
         let surplus_by_count = snapshot.saturating_sub(settings.keep_entries);
-        let purge_end = sizes.purge_step_end(surplus_by_size.max(surplus_by_count));
+        let erased_before = store.erased_before().unwrap_or(0);
+        let surplus_end = surplus_by_size.max(surplus_by_count).max(erased_before.min(snapshot));
+        let purge_end = sizes.purge_step_end(surplus_end);
         // Steps that queue up behind a slow commit would become one large commit.
         let may_purge = !is_missing && journal.stalled_for() < INTERVAL;
         if may_purge && purge_end > purged && raft.trigger().purge_log(purge_end - 1).await.is_err() {
@@ -179,7 +181,9 @@ pub(super) async fn run(raft: Raft, journal: Journal, store: Store, snapshots: S
                 let file_bytes = file.map_or(0, |file| file.len());
                 let largest = peak.since(snapshot, state_bytes).max(file_bytes);
                 let has_shrunk = entries > 0 && is_mostly_waste(largest, state_bytes);
-                has_shrunk || is_log_long(entries, sizes.bytes_after(snapshot), file_bytes, &settings)
+                has_shrunk
+                    || snapshot < erased_before
+                    || is_log_long(entries, sizes.bytes_after(snapshot), file_bytes, &settings)
             }
         };
         if is_due && applied > 0 && raft.trigger().snapshot().await.is_err() {

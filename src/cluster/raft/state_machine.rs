@@ -139,8 +139,15 @@ impl StateMachine {
         let current = snapshots::snapshot(&applied, path)?;
         self.set_current(current.clone());
         self.snapshots.failure.clear();
-        self.snapshots.prune();
+        self.prune_snapshots();
         Ok(current)
+    }
+
+    fn prune_snapshots(&self) {
+        self.snapshots.prune();
+        if self.store.erased_before().is_some() {
+            self.snapshots.keep_newest(1);
+        }
     }
 
     /// Offers a snapshot without a file. Followers cannot get it until the next attempt to write one has succeeded.
@@ -166,7 +173,7 @@ impl StateMachine {
         }
         self.set_current(installed);
         self.snapshots.failure.clear();
-        self.snapshots.prune();
+        self.prune_snapshots();
         Ok(())
     }
 }

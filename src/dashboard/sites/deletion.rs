@@ -2,13 +2,13 @@
 
 use axum::extract::Path;
 use axum::response::Response;
-use maud::html;
+use maud::{Markup, html};
 use portcullis_client::pb::millis;
-use portcullis_client::pb::v1::{DeleteSiteResponse, Site};
+use portcullis_client::pb::v1::{DeleteSiteResponse, Site, SiteUser};
 use portcullis_server::admin::{WholeCluster, op};
 use portcullis_server::words;
 
-use super::details::{find, page_below, site_url};
+use super::details::{find, page_below, site_url, warning_banners};
 use crate::form::FormData;
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
@@ -52,25 +52,6 @@ pub(crate) async fn delete(session: Session, Path(name): Path<String>, input: Fo
 
 fn result(session: &Session, deleted: DeleteSiteResponse) -> Response {
     let site = deleted.site.unwrap_or_default();
-    let mut held = Vec::new();
-    for users in deleted
-        .users
-        .chunk_by(|one, other| (&one.authenticator, &one.namespace) == (&other.authenticator, &other.namespace))
-    {
-        let Some(first) = users.first() else { continue };
-        let mut title = words::authenticator(&first.authenticator).to_owned();
-        if !first.namespace.is_empty() {
-            title += &format!(", namespace {}", first.namespace);
-        }
-        let names: Vec<_> = users.iter().map(|user| user.user_id.as_str()).collect();
-        let list = copyable(&format!("users-{}", held.len()), &title, &names.join("\n"));
-        held.push(folded(
-            &title,
-            &format::count_of(names.len() as u64, "user"),
-            false,
-            &list,
-        ));
-    }
     let effect = html! {
         "The site erases its copy at its next contact."
         @if let Some(at) = site.stops_at { " Without one, it stops at " (format::date_time(millis(at))) "." }
@@ -84,10 +65,35 @@ fn result(session: &Session, deleted: DeleteSiteResponse) -> Response {
                 @if !deleted.secrets_of.is_empty() { ", and the secrets of " (deleted.secrets_of.join(", ")) }
                 ". If the site was stolen, replace these passwords and secrets."
             }
-            @for list in held { (list) }
+            (user_lists("users", &deleted.users))
+            (warning_banners(&deleted.warnings))
+            (user_lists("possible-users", &deleted.possible_users))
         }
         p { (link("/sites", "Done")) }
     };
     let title = format!("{} is deleted", site.name);
     session.page(DashboardPage::new(Section::Sites, &title, body).breadcrumbs([("/sites", "Sites")]))
+}
+
+/// One folded list for each authenticator and namespace. `id` tells the lists of a page apart.
+fn user_lists(id: &str, all: &[SiteUser]) -> Markup {
+    let mut held = Vec::new();
+    for users in
+        all.chunk_by(|one, other| (&one.authenticator, &one.namespace) == (&other.authenticator, &other.namespace))
+    {
+        let Some(first) = users.first() else { continue };
+        let mut title = words::authenticator(&first.authenticator).to_owned();
+        if !first.namespace.is_empty() {
+            title += &format!(", namespace {}", first.namespace);
+        }
+        let names: Vec<_> = users.iter().map(|user| user.user_id.as_str()).collect();
+        let list = copyable(&format!("{id}-{}", held.len()), &title, &names.join("\n"));
+        held.push(folded(
+            &title,
+            &format::count_of(names.len() as u64, "user"),
+            false,
+            &list,
+        ));
+    }
+    html! { @for list in held { (list) } }
 }

@@ -150,7 +150,7 @@ fn page(session: &Session, name: &str, errors: &FormErrors) -> Result<Response, 
         .into_iter()
         .find(|(known, _)| known == name)
         .ok_or_else(PageError::no_such_page)?;
-    let effects = html! { strong { "This cannot be undone. " } "It deletes " (format::count_of(users, "user")) ", and the rules, bans, API keys and accounts of " (name) "." };
+    let effects = html! { strong { "This cannot be undone. " } "It deletes " (format::count_of(users, "user")) ", and the rules, bans, API keys, accounts and sites of " (name) "." };
     let body = html! {
         (errors.summary())
         (banner(Tone::Error, &effects, None))
@@ -172,9 +172,12 @@ pub(crate) async fn delete(session: Session, Path(name): Path<String>, input: Fo
     if let Err(errors) = session.confirm(input.text("password")).await {
         return page(&session, &name, &errors);
     }
-    let revision = session.admin().delete_namespace(&call, &name).await?.revision;
+    let deleted = session.admin().delete_namespace(&call, &name).await?;
+    let text = [vec![format!("{name} is deleted.")], deleted.warnings]
+        .concat()
+        .join(" ");
     Ok(session
-        .flash_with_receipt(format!("{name} is deleted."), revision, None)
+        .flash_with_receipt(text, deleted.revision, None)
         .await
         .redirect("/namespaces"))
 }

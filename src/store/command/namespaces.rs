@@ -3,13 +3,17 @@
 use portcullis_model::auth::{AuthenticatorRecord, Feature, UserOwner};
 use serde::{Deserialize, Serialize};
 
-use super::{ApplyResult, Definition, Secrets, check_name, check_namespace, deleted_users, rule_sets, sessions, users};
+use super::{
+    ApplyResult, Definition, DeleteSite, Secrets, check_name, check_namespace, deleted_users, rule_sets, sessions,
+    users,
+};
 use crate::action::ChangeAction;
 use crate::error::StoreError;
 use crate::history::ChangeSummary;
 use crate::operators::{AccountRecord, OperatorRecord, Role};
 use crate::reply::{Refusal, Reply};
 use crate::revocations::{RevocationCause, Revoked};
+use crate::sites::SiteRecord;
 use crate::transaction::{ApplyError, Transaction};
 use crate::{key, revocations, validity};
 
@@ -67,7 +71,10 @@ fn remove_all(tx: &mut Transaction<'_>, name: &str) -> Result<RemovedCounts, App
     check_namespace(name)?;
     Ok(RemovedCounts {
         users: remove_users(tx, name)?,
-        others: remove_rule_sets(tx, name)? + remove_bans(tx, name)? + remove_operators(tx, name)?,
+        others: remove_rule_sets(tx, name)?
+            + remove_bans(tx, name)?
+            + remove_operators(tx, name)?
+            + remove_sites(tx, name)?,
     })
 }
 
@@ -129,6 +136,21 @@ fn remove_operators(tx: &mut Transaction<'_>, name: &str) -> Result<usize, Apply
         if account.namespace.as_deref() == Some(name) {
             sessions::end_all_except(tx, &account.name, None)?;
             tx.remove(key);
+            removed += 1;
+        }
+    }
+    Ok(removed)
+}
+
+/// Returns the number of removed sites.
+fn remove_sites(tx: &mut Transaction<'_>, name: &str) -> Result<usize, ApplyError> {
+    if !tx.has(Feature::UnattendedSites) {
+        return Ok(0);
+    }
+    let mut removed = 0;
+    for (_, site) in tx.list::<SiteRecord>(key::SITES)? {
+        if site.terms.scope.namespace.as_deref() == Some(name) {
+            DeleteSite { name: site.name }.apply(tx)?;
             removed += 1;
         }
     }

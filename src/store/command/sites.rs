@@ -14,7 +14,6 @@ use crate::transaction::Transaction;
 
 /// A site whose deletion is forgotten gets no answer any more, and stops after its `max_offline`.
 const MAX_DELETED_SITES: usize = 10_000;
-const MAX_EARLIER_TERMS: usize = 10;
 /// The nodes drop the contact of such a machine, so the list only serves those that were down meanwhile.
 const MAX_GONE_MACHINES: usize = 32;
 
@@ -91,7 +90,7 @@ impl Definition for UpdateSite {
         site.earlier_terms.insert(0, old);
         site.earlier_terms.dedup_by(|one, other| sends_same(one, other));
         site.earlier_terms.retain(|earlier| !sends_same(earlier, &self.terms));
-        site.earlier_terms.truncate(MAX_EARLIER_TERMS);
+        site.earlier_terms.truncate(SiteRecord::MAX_EARLIER_TERMS);
         put(tx, key, site)
     }
 }

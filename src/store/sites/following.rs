@@ -124,6 +124,12 @@ impl Store {
         self.site_limits()?.scope.namespace.clone()
     }
 
+    /// If this site has erased its copy, no snapshot and no entry of the log from before this revision may remain.
+    pub fn erased_before(&self) -> Option<u64> {
+        let following = self.following()?;
+        following.state.is_deleted.then_some(following.revision)
+    }
+
     pub fn centre_credentials(&self, following: &Following) -> SecretText {
         let mut credentials = following.credentials.clone();
         let decoded = self.view().decoded.load();

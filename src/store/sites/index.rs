@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 
-use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, UserKey};
+use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, UserKey, UserRecord};
 
 use super::audience::Audience;
 use super::changed_keys::ChangedKeys;
@@ -259,17 +259,45 @@ impl ScopeIndex {
 
     /// The users of a site's scope and of its earlier ones, sorted by their keys: their number, and the first of them.
     pub fn users(&self, site: &SiteRecord, limit: usize) -> (u64, Vec<UserKey>) {
-        let is_held = |shelf: &&Shelf| {
-            let mut all_terms = site.earlier_terms.iter().chain([&site.terms]);
-            matches!(shelf.audience, Audience::Users { .. }) && all_terms.any(|terms| shelf.audience.has(&terms.scope))
-        };
-        let shelves = self.shelves.iter().filter(is_held);
-        let positions = shelves.flat_map(|shelf| shelf.fingerprints.keys());
-        let mut keys: Vec<&[u8]> = positions.map(|position| &*position.key).collect();
-        keys.sort_unstable();
-        let first = keys.iter().copied().filter_map(key::to_user).take(limit);
-        (keys.len() as u64, first.collect())
+        first_users(
+            self.keys_on(|audience| is_in_any_scope(site, audience)).collect(),
+            limit,
+        )
     }
+
+    /// Like [`Self::users`], for the others that can have left the groups of the site since it was created.
+    pub fn possible_users(&self, site: &SiteRecord, limit: usize) -> (u64, Vec<UserKey>) {
+        let has_other_groups = |audience: &Audience| {
+            let Audience::Users { owner, .. } = audience else {
+                return false;
+            };
+            let mut scopes = site.all_terms().map(|terms| &terms.scope);
+            !is_in_any_scope(site, audience) && scopes.any(|scope| scope.has_user(owner, &scope.groups))
+        };
+        let is_changed = |key: &&[u8]| {
+            self.store
+                .get(key)
+                .is_some_and(|user: UserRecord| user.updated_at >= site.created_at)
+        };
+        first_users(self.keys_on(has_other_groups).filter(is_changed).collect(), limit)
+    }
+
+    fn keys_on(&self, is_wanted: impl Fn(&Audience) -> bool) -> impl Iterator<Item = &[u8]> {
+        let shelves = self.shelves.iter().filter(move |shelf| is_wanted(&shelf.audience));
+        shelves
+            .flat_map(|shelf| shelf.fingerprints.keys())
+            .map(|position| &*position.key)
+    }
+}
+
+fn is_in_any_scope(site: &SiteRecord, audience: &Audience) -> bool {
+    matches!(audience, Audience::Users { .. }) && site.all_terms().any(|terms| audience.has(&terms.scope))
+}
+
+fn first_users(mut keys: Vec<&[u8]>, limit: usize) -> (u64, Vec<UserKey>) {
+    keys.sort_unstable();
+    let first = keys.iter().copied().filter_map(key::to_user).take(limit);
+    (keys.len() as u64, first.collect())
 }
 
 fn stored_value(view: &View, key: Vec<u8>) -> StoredValue {

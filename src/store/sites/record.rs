@@ -90,6 +90,14 @@ impl SiteScope {
     }
 }
 
+impl SiteRecord {
+    pub const MAX_EARLIER_TERMS: usize = 10;
+
+    pub fn all_terms(&self) -> impl Iterator<Item = &SiteTerms> {
+        self.earlier_terms.iter().chain([&self.terms])
+    }
+}
+
 impl SiteTerms {
     pub const fn max_offline(&self) -> Duration {
         Duration::from_millis(self.max_offline_ms)

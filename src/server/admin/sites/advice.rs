@@ -106,6 +106,27 @@ impl Admin {
         (!names.is_empty()).then(|| format!("its secrets go to {}", some_sites(&names)))
     }
 
+    /// What has become of the sites of a tenant that was deleted at this revision.
+    pub(in crate::admin) fn sites_of_deleted_tenant(&self, tenant: &str, revision: u64) -> Vec<String> {
+        let names_of = |mut sites: Vec<SiteRecord>| {
+            sites.retain(|site| site.terms.scope.namespace.as_deref() == Some(tenant));
+            sites.retain(|site| !site.is_deleted || site.revision == revision);
+            let names = Vec::from_iter(sites.into_iter().map(|site| site.name));
+            (!names.is_empty()).then(|| some_sites(&names))
+        };
+        let mut sentences = Vec::new();
+        if let Some(sites) = names_of(self.store.deleted_sites()) {
+            sentences.push(format!("This has also deleted {sites}."));
+        }
+        // A cluster that is not finalised keeps them.
+        if let Some(sites) = names_of(self.store.sites()) {
+            sentences.push(format!(
+                "The users of a later tenant with this name would go to {sites}: run `portcullis site delete`."
+            ));
+        }
+        sentences
+    }
+
     fn gets_public_files(&self, site: &SiteRecord) -> bool {
         let of_site = self
             .machines_of(site)

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use portcullis_client::pb::v1 as pb;
 use portcullis_model::auth::{
-    AuthenticatorFeed as _, AuthenticatorRecord, Feature, GLOBAL_CHAIN, group_error, namespace_error,
+    AuthenticatorFeed as _, AuthenticatorRecord, Feature, GLOBAL_CHAIN, UserKey, group_error, namespace_error,
 };
 use portcullis_model::fields::{Violation, exact_duration, unknown};
 use portcullis_store::command;
@@ -15,6 +15,7 @@ use super::tokens::NewToken;
 use crate::admin::access::{Call, op};
 use crate::admin::authenticators::chains::chain_or_global;
 use crate::admin::authenticators::secrets::has_secrets;
+use crate::admin::count_of;
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::Admin;
 
@@ -147,6 +148,32 @@ pub(crate) fn check_terms(
     violations
 }
 
+fn site_user(user: UserKey) -> pb::SiteUser {
+    pb::SiteUser {
+        authenticator: user.owner().authenticator_id().to_owned(),
+        namespace: user.owner().namespace().to_owned(),
+        user_id: user.user_id,
+    }
+}
+
+/// What a deleted site can have held beyond the users of its scopes.
+fn gaps_in_list(site: &SiteRecord, possible_users: u64) -> Vec<String> {
+    let mut gaps = Vec::new();
+    if possible_users > 0 {
+        gaps.push(format!(
+            "the centre cannot say who has left the groups of the site. It can also have held {} written since it was created",
+            count_of(possible_users, "other user")
+        ));
+    }
+    if site.earlier_terms.len() >= SiteRecord::MAX_EARLIER_TERMS {
+        gaps.push(format!(
+            "the centre knows only the last {} earlier scopes of the site",
+            SiteRecord::MAX_EARLIER_TERMS
+        ));
+    }
+    gaps
+}
+
 impl Admin {
     pub async fn create_site(
         &self,
@@ -228,11 +255,16 @@ impl Admin {
         let (count, users) = self
             .with_index(move |index| Ok(index.users(&held, MAX_LISTED_USERS)))
             .await?;
+        let held = site.clone();
+        let (possible_count, possible) = self
+            .with_index(move |index| Ok(index.possible_users(&held, MAX_LISTED_USERS)))
+            .await?;
+        let warnings = gaps_in_list(&site, possible_count);
         let mut shown = self.site_with_contact(&site);
         shown.users = Some(count);
-        let all_terms = || site.earlier_terms.iter().chain([&site.terms]);
         let is_named = |record: &AuthenticatorRecord| {
-            all_terms().any(|terms| terms.scope.chain == record.key.chain && terms.secrets_of.contains(&record.key.id))
+            site.all_terms()
+                .any(|terms| terms.scope.chain == record.key.chain && terms.secrets_of.contains(&record.key.id))
         };
         let mut with_secrets = self.store.authenticators();
         with_secrets.retain(|record| has_secrets(record) && is_named(record));
@@ -241,15 +273,12 @@ impl Admin {
             .await?
             .revision;
 
-        let users = users.into_iter().map(|user| pb::SiteUser {
-            authenticator: user.owner().authenticator_id().to_owned(),
-            namespace: user.owner().namespace().to_owned(),
-            user_id: user.user_id,
-        });
         Ok(pb::DeleteSiteResponse {
             revision,
             site: Some(shown),
-            users: users.collect(),
+            users: users.into_iter().map(site_user).collect(),
+            possible_users: possible.into_iter().map(site_user).collect(),
+            warnings,
             secrets_of: with_secrets.into_iter().map(|record| record.key.id).collect(),
         })
     }
