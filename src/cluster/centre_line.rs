@@ -15,6 +15,8 @@ use tonic::{Code, Request, Response, Status};
 const PATIENCE: Duration = Duration::from_secs(30);
 /// The largest record takes about half of this time on 32 kbit/s. The probes of TCP notice a dead line much earlier.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(300);
+const PROXY_ERROR: &str =
+    "a proxy has answered in its place: it must reach the centre, and let a request wait for 50 seconds";
 const MAX_MESSAGE_CHARS: usize = 200;
 
 /// Why a call of the centre has failed.
@@ -79,6 +81,8 @@ impl CentreLine {
         };
         let why = match std::error::Error::source(&status) {
             Some(source) => deepest_cause(source),
+            // tonic reads the error page of a proxy as a message of gRPC.
+            None if status.message().contains("invalid compression flag") => PROXY_ERROR.to_owned(),
             None => status.message().to_owned(),
         };
         Err(match status.code() {

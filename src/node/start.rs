@@ -179,7 +179,10 @@ impl PartsBuilder<'_> {
         let caches = Arc::new(caches.with_table_bytes(table_bytes));
 
         if !settings.site.centre.is_empty() {
-            settings.site.read().map_err(NodeError::Start)?;
+            // A site has stored its token, and `doctor` reports a file that it cannot read.
+            if self.store.following().is_none() && !self.store.was_rebuilt() {
+                settings.site.read().map_err(NodeError::Start)?;
+            }
             caches.copy_age.expect_centre();
         }
 

@@ -62,6 +62,7 @@ struct Inner {
     applied: watch::Sender<u64>,
     authenticators: watch::Sender<u64>,
     disk: OnceLock<Disk>,
+    was_rebuilt: bool,
     /// The folder is dropped last, because its lock protects the database.
     dir: DataDir,
 }
@@ -130,9 +131,15 @@ impl Store {
             view: ArcSwap::new(Arc::clone(&writer.view)),
             writer: Mutex::new(writer),
             disk: OnceLock::new(),
+            was_rebuilt: damage.is_some(),
             dir,
         };
         Ok((Self { inner: Arc::new(inner) }, damage))
+    }
+
+    /// Whether the database was replaced at the start, so that the store can be far behind the log at first.
+    pub fn was_rebuilt(&self) -> bool {
+        self.inner.was_rebuilt
     }
 
     /// From now on snapshots are only written and loaded while this disk has space for them.

@@ -164,7 +164,8 @@ impl Store {
 
     /// The iterator of [`Self::changes`] is compiled in the crate of its caller. This function keeps the decoder here.
     #[inline(never)]
-    fn change(&self, number: u64) -> Option<ChangeRecord> {
+    /// `None` if the change with this number is no longer kept, or has not happened.
+    pub fn change(&self, number: u64) -> Option<ChangeRecord> {
         self.get(&key::numbered(key::CHANGES, &[number]))
     }
 

@@ -121,6 +121,8 @@ pub struct Admin {
     /// The authenticators that run on this node.
     pub(crate) reconciler: Weak<Reconciler>,
     pub(crate) login_caches: Weak<LoginCaches>,
+    /// Why this node, as the leader, cannot use the section `site` of its configuration.
+    pub(crate) site_settings_error: Arc<Mutex<Option<String>>>,
     pub(crate) site_feed: Arc<SiteFeed>,
     pub(crate) site_contacts: Arc<ContactBook>,
 }
@@ -179,6 +181,7 @@ impl Admin {
             adapter_timeout: None,
             reconciler: Weak::new(),
             login_caches: Weak::new(),
+            site_settings_error: Arc::default(),
             site_feed: Arc::default(),
             site_contacts,
         }

@@ -4,12 +4,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use portcullis_cluster::{Freshness, ReadRequirement};
 use portcullis_model::auth::{Clock, Instant, Reason};
 use portcullis_model::fields::exact_duration;
 use portcullis_store::Store;
 use portcullis_store::sites::Following;
 
 use super::service::LoginError;
+
+/// A site with a working line confirms its copy well within this time.
+const MAX_AGE_IN_CONTACT: Duration = Duration::from_secs(60);
 
 /// Measures the age with both clocks. The wall clock knows how long the site was off, but it can be set back or lost in a power cut.
 #[derive(Default)]
@@ -48,6 +52,27 @@ impl CopyAge {
         let while_running = Duration::from_millis(state.age_ms).saturating_add(now.since(seen_at));
         let by_wall_clock = Duration::from_millis(clock.now().0.saturating_sub(state.confirmed_at.0));
         Some(while_running.max(by_wall_clock))
+    }
+
+    /// Adds the age of the copy to the staleness of a decision with it. Without its centre, a site has no linearizable answer.
+    pub(super) fn add_to(
+        &self,
+        freshness: &mut Freshness,
+        requirement: ReadRequirement,
+        following: &Following,
+        clock: &dyn Clock,
+    ) -> Result<(), LoginError> {
+        let age = self.of(following, clock).unwrap_or_default();
+        if requirement.linearizable && (age > MAX_AGE_IN_CONTACT || following.state.problem.is_some()) {
+            return Err(LoginError::Undecided {
+                reason: Reason::Stale,
+                message:
+                    "this site can lack changes of its centre: ask the centre, or do not demand a linearizable answer"
+                        .to_owned(),
+            });
+        }
+        freshness.staleness = freshness.staleness.map(|own| own.saturating_add(age));
+        Ok(())
     }
 
     /// Fails at a site that has no copy yet, or one that is older than its `max_offline`.

@@ -9,7 +9,7 @@ use portcullis_hash::Hasher;
 use portcullis_model::auth;
 use portcullis_model::auth::{
     Chain, ClientIdentity, ClientRules, Clock, Credentials, Decision, Feature, LoginMetrics, LoginOutcome, LoginResult,
-    LoginStep, LoginTrace, Permission, Reason,
+    LoginStep, LoginTrace, Permission, Reason, UserDirectory as _,
 };
 use portcullis_store::Store;
 use tokio::time::Instant;
@@ -148,8 +148,16 @@ impl LoginService {
             return Err(LoginError::Invalid(violations));
         }
         request.choose_namespace()?;
-        let freshness = self.wait_until_fresh(request.requirement, request.timeout).await?;
-        Ok((self.decider().choose_chain(request)?, freshness))
+        let mut freshness = self.wait_until_fresh(request.requirement, request.timeout).await?;
+        let chain = self.decider().choose_chain(request)?;
+        if let Some(following) = self.store.following()
+            && self.store.is_copied(&chain.name)
+        {
+            self.caches
+                .copy_age
+                .add_to(&mut freshness, request.requirement, &following, &*self.clock)?;
+        }
+        Ok((chain, freshness))
     }
 
     pub(super) async fn wait_until_fresh(

@@ -50,6 +50,7 @@ impl Definition for Follow {
             if old.site == self.site && !self.replaces_chain {
                 state.epoch = old.state.epoch;
                 state.centre_revision = old.state.centre_revision;
+                state.last_change = old.state.last_change;
                 state.is_held = old.state.is_held;
             }
         } else {

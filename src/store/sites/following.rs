@@ -54,6 +54,15 @@ pub struct CopyState {
     /// How far the clock of the site was ahead of that of the centre then.
     #[serde(default, skip_serializing_if = "is_unset", with = "Since::<5>")]
     pub clock_ahead_ms: i64,
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<5>")]
+    pub last_change: Option<CentreChange>,
+}
+
+/// Names a change of the centre. Its time tells it from one that got the same number after a return to an older disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CentreChange {
+    pub number: u64,
+    pub at: Timestamp,
 }
 
 /// A change that waits for the switch.
@@ -83,6 +92,13 @@ pub(crate) struct CopyMark {
     pub(crate) centre_ban: Option<Box<Ban>>,
     /// The site's own ban of the same name. It remains when the centre lifts its ban.
     pub(crate) own_ban: Option<Box<Ban>>,
+}
+
+pub struct UserLogin {
+    pub user: UserKey,
+    pub login: LastLogin,
+    /// The revision of the last rotation of its password.
+    pub rotated_at: u64,
 }
 
 impl StagedChange {
@@ -148,7 +164,7 @@ impl Store {
     }
 
     /// The last login of each user of a chain that has one. Blocking.
-    pub fn last_logins_in(&self, chain: &str) -> Vec<(UserKey, LastLogin)> {
+    pub fn last_logins_in(&self, chain: &str) -> Vec<UserLogin> {
         let view = self.view_for_long();
         let mut logins = Vec::new();
         for (owner, _) in view.blocks.prefixes(&key::within_chain(key::USERS, chain), usize::MAX) {
@@ -156,7 +172,11 @@ impl Store {
                 if let Ok(user) = value::decode::<UserRecord>(&bytes)
                     && user.last_login.time().is_some()
                 {
-                    logins.extend(key::to_user(&key).map(|key| (key, user.last_login)));
+                    logins.extend(key::to_user(&key).map(|key| UserLogin {
+                        user: key,
+                        login: user.last_login,
+                        rotated_at: user.old_password.since_revision,
+                    }));
                 }
             }
         }

@@ -114,6 +114,11 @@ impl Admin {
         let about = site_name(&copy);
         let warning = |found: &String| Finding::new(Severity::Warning, CHECK, &about, found, "");
         findings.extend(copy.warnings.iter().map(warning));
+        if let Some(error) = &*self.site_settings_error.lock() {
+            let advice =
+                "Mend the file. Until then the site calls with the token and the certificates that it has stored.";
+            findings.push(Finding::new(Severity::Warning, "settings", &about, error, advice));
+        }
         // Without the line, nothing shows whether the clock was set since.
         if let Some(following) = self.store.following()
             && following.state.problem.is_none()

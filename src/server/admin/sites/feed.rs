@@ -233,11 +233,23 @@ impl Admin {
             state.revision = scope.revision;
             state.digest = scope.digest;
             state.lacks_files = scope.lacks_files;
+            state.last_change = self.change_numbered(self.store.change_count());
             state.records = scope.records;
             state.staleness_ms = millis(admitted.staleness);
             state.chain.clone_from(&admitted.site.terms.scope.chain);
         }
         state
+    }
+
+    fn change_numbered(&self, number: u64) -> Option<pb::LastChange> {
+        let time_ms = self.store.change(number)?.at.0;
+        Some(pb::LastChange { number, time_ms })
+    }
+
+    /// A change that is too old to be kept counts as present.
+    fn lacks_change(&self, change: pb::LastChange) -> bool {
+        change.number > self.store.change_count()
+            || self.change_numbered(change.number).is_some_and(|own| own != change)
     }
 
     pub(super) async fn admit_site(
@@ -246,8 +258,9 @@ impl Admin {
         position: pb::CopyPosition,
     ) -> Result<Admitted, AdminError> {
         let is_ahead = |site: &SiteRecord| {
-            let has_later_revision = position.revision > self.revision();
-            position.epoch > site.epoch || position.epoch == site.epoch && has_later_revision
+            let has_lost_change = position.last_change.is_some_and(|change| self.lacks_change(change));
+            let has_later_state = position.revision > self.revision() || has_lost_change;
+            position.epoch > site.epoch || position.epoch == site.epoch && has_later_state
         };
         let fresh = self.cluster.before_read(ReadRequirement::default(), Duration::ZERO);
         let staleness = fresh.await?.staleness.unwrap_or(Duration::MAX);

@@ -193,14 +193,13 @@ impl Admin {
     pub async fn keep_following(self, settings: SiteSettings, report_interval: Duration) {
         let mut ticks = interval(CHECK_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut warning = None;
         loop {
-            let Some(following) = self.next_check(&mut ticks, &settings, &mut warning).await else {
+            let Some(following) = self.next_check(&mut ticks, &settings).await else {
                 continue;
             };
             let since = following.since_revision;
             let is_replaced = async {
-                while let Some(now) = self.next_check(&mut ticks, &settings, &mut warning).await
+                while let Some(now) = self.next_check(&mut ticks, &settings).await
                     && now.since_revision == since
                 {}
             };
@@ -211,22 +210,19 @@ impl Admin {
         }
     }
 
-    /// Returns the centre if this node must follow it now. `warning` is the last one that was logged.
-    async fn next_check(
-        &self,
-        ticks: &mut Interval,
-        settings: &SiteSettings,
-        warning: &mut Option<String>,
-    ) -> Option<Following> {
+    /// Returns the centre if this node must follow it now.
+    async fn next_check(&self, ticks: &mut Interval, settings: &SiteSettings) -> Option<Following> {
         ticks.tick().await;
         // Each node counts the age from the moment at which it sees a state.
         let _age = self.age_of_copy();
         let is_site = self.store.following().is_some() || !settings.centre.is_empty();
         if !is_site || !self.cluster.is_leader() || self.cluster.ready().is_err() {
+            self.site_settings_error.lock().take();
             return None;
         }
         if !settings.centre.is_empty() {
             let error = self.follow_configured_centre(settings.clone()).await.err();
+            let mut warning = self.site_settings_error.lock();
             if let Some(error) = error.as_ref().filter(|error| Some(*error) != warning.as_ref()) {
                 tracing::warn!(error, "configured centre not followed");
             }

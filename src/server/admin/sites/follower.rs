@@ -10,7 +10,7 @@ use portcullis_model::auth::{Feature, Instant, Timestamp};
 use portcullis_model::tasks::run_blocking;
 use portcullis_store::WriteOptions;
 use portcullis_store::command::{BeginSiteRun, CopyStep, UpdateCopy};
-use portcullis_store::sites::{CopyDraft, CopyState, Following, StagedChange};
+use portcullis_store::sites::{CentreChange, CopyDraft, CopyState, Following, StagedChange};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::feed::{MAX_WAIT, millis};
@@ -195,6 +195,10 @@ impl<'a> Follower<'a> {
             revision: state.centre_revision,
             is_held: state.is_held,
             cluster_version: self.admin.store.cluster_version(),
+            last_change: state.last_change.map(|change| pb::LastChange {
+                number: change.number,
+                time_ms: change.at.0,
+            }),
             run: self.admin.own_run(self.following.revision),
         }
     }
@@ -324,6 +328,10 @@ impl<'a> Follower<'a> {
         };
         if self.admin.store.has(Feature::UnattendedSites) {
             state.clock_ahead_ms = ahead_ms;
+            state.last_change = scope.state.last_change.map(|change| CentreChange {
+                number: change.number,
+                at: Timestamp(change.time_ms),
+            });
         }
         state
     }

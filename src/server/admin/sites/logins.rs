@@ -7,8 +7,9 @@ use std::time::Duration;
 use portcullis_client::pb::v1::report_logins_request::{Login, Owner};
 use portcullis_client::pb::v1::{CopyPosition, ReportLoginsRequest};
 use portcullis_cluster::{CentreLine, LineError};
-use portcullis_model::auth::{LastLogin, UserKey};
+use portcullis_model::auth::LastLogin;
 use portcullis_model::tasks::run_blocking;
+use portcullis_store::sites::UserLogin;
 use tokio::time::Instant;
 
 use super::feed::MAX_REPORTED_LOGINS;
@@ -21,9 +22,9 @@ pub(super) struct LoginReports {
     interval: Duration,
     next_search: Instant,
     hasher: RandomState,
-    /// The reported login of each user, by a hash of its key.
+    /// The reported login of each user, by its [`tag`].
     reported: HashMap<u64, LastLogin>,
-    waiting: Vec<(UserKey, LastLogin)>,
+    waiting: Vec<UserLogin>,
 }
 
 impl LoginReports {
@@ -57,7 +58,7 @@ impl LoginReports {
         }
         let mut bytes = 0;
         let last_ones = self.waiting.iter().rev().take(MAX_REPORTED_LOGINS);
-        let fitting = last_ones.take_while(|(user, _)| {
+        let fitting = last_ones.take_while(|UserLogin { user, .. }| {
             bytes += user.user_id.len();
             bytes <= MAX_NAME_BYTES
         });
@@ -66,14 +67,14 @@ impl LoginReports {
             return Ok(());
         };
 
-        let by_owner = batch.chunk_by(|(one, _), (other, _)| one.authenticator == other.authenticator);
+        let by_owner = batch.chunk_by(|one, other| one.user.authenticator == other.user.authenticator);
         let request = ReportLoginsRequest {
             position: Some(position),
             owners: by_owner.filter_map(of_one_owner).collect(),
         };
         line.report_logins(request).await?;
-        for (user, login) in self.waiting.drain(first..) {
-            self.reported.insert(self.hasher.hash_one(user), login);
+        for sent in self.waiting.drain(first..) {
+            self.reported.insert(tag(&self.hasher, &sent), sent.login);
         }
         Ok(())
     }
@@ -88,11 +89,11 @@ impl LoginReports {
             // Users that have left the copy are forgotten.
             let mut reported = HashMap::new();
             let mut logins = store.last_logins_in(&copy.scope.chain);
-            logins.retain(|(user, login)| {
-                let tag = hasher.hash_one(user);
-                let is_reported = before.get(&tag) == Some(login);
+            logins.retain(|found| {
+                let tag = tag(&hasher, found);
+                let is_reported = before.get(&tag) == Some(&found.login);
                 if is_reported {
-                    reported.insert(tag, *login);
+                    reported.insert(tag, found.login);
                 }
                 !is_reported
             });
@@ -102,10 +103,14 @@ impl LoginReports {
     }
 }
 
-fn of_one_owner(logins: &[(UserKey, LastLogin)]) -> Option<Owner> {
-    let (first, _) = logins.first()?;
-    let owner = first.owner();
-    let logins = logins.iter().map(|(user, login)| Login {
+/// After a rotation the centre assumes the old password, so it must hear of the next login even if that looks like the last.
+fn tag(hasher: &RandomState, login: &UserLogin) -> u64 {
+    hasher.hash_one((&login.user, login.rotated_at))
+}
+
+fn of_one_owner(logins: &[UserLogin]) -> Option<Owner> {
+    let owner = logins.first()?.user.owner();
+    let logins = logins.iter().map(|UserLogin { user, login, .. }| Login {
         user_id: user.user_id.clone(),
         day: login.day,
         is_old_password: login.is_old_password,
