@@ -107,7 +107,9 @@ mod tests {
     fn a_stalled_reader_costs_lines_and_blocks_nothing() {
         let queue: &'static LogQueue = Box::leak(Box::new(LogQueue::new()));
         let (reader, output) = pipe().unwrap();
-        thread::spawn(move || queue.write_to(output));
+        // A thread without a subscriber can switch the warning off for the other test, because `tracing` caches that per call site.
+        let log = tracing_subscriber::fmt().with_writer(io::sink).finish();
+        thread::spawn(move || tracing::subscriber::with_default(log, || queue.write_to(output)));
         let line = [b"x".repeat(1023), b"\n".to_vec()].concat();
         // More than the pipe, the writing thread and the queue can hold.
         let sent = 3 * MAX_BYTES / line.len();
