@@ -26,7 +26,6 @@ use portcullis_model::auth::{
 };
 use portcullis_model::fields::Violation;
 
-pub(super) use self::encoding::sections;
 use self::names::NameSource;
 pub use self::names::{certificate_names_user, claimed_name, fill_certificate_names};
 pub(super) use self::settings::CertificateSettings;

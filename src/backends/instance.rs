@@ -3,6 +3,8 @@
 //! Opening it reads certificates, secrets and other files, so a blocking thread does that. Logins that reach the authenticator meanwhile
 //! wait, and end undecided if it takes too long. If the authenticator cannot be opened, its logins fail, and `on_failure` applies.
 
+mod public_files;
+
 use std::hash::{BuildHasher as _, RandomState};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -25,7 +27,7 @@ use super::backend::{Context, Opened, unavailable};
 use super::egress::check_secret_hosts;
 use super::expression::Precondition;
 use super::failures::FailedClients;
-use super::public_files::{public_names, used_files};
+use super::public_files::used_files;
 use super::secret_folder::SecretFolder;
 use super::site::{ScopeGuard, Withheld};
 use super::ssl::CertificateEnd;
@@ -281,21 +283,6 @@ impl Instance {
     pub(super) fn open_now(record: &AuthenticatorRecord, context: &Context) -> Arc<Self> {
         let opened = catch_panic(|| OpenAuthenticator::open(record, context));
         Self::with(Some(opened), context.secrets_dir.clone(), context.clock.now())
-    }
-
-    /// `None` if the settings name no public file. Otherwise this waits until the authenticator is open.
-    pub(super) async fn public_files(&self, settings: &str) -> Option<Arc<UsedFiles>> {
-        if self.provider().is_none() && public_names(settings).is_empty() {
-            return None;
-        }
-        match self.wait_until_open().await {
-            Ok(opened) if *opened.public_files == UsedFiles::default() => None,
-            Ok(opened) => Some(Arc::clone(&opened.public_files)),
-            Err(_) => Some(Arc::new(UsedFiles {
-                is_incomplete: true,
-                ..UsedFiles::default()
-            })),
-        }
     }
 
     pub(super) fn is_opening(&self) -> bool {

@@ -5,9 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use portcullis_model::auth::UsedFiles;
-use portcullis_model::text::{MAX_PEM_BYTES, PemKind, repair_pem};
+use portcullis_model::text::{MAX_PEM_BYTES, PemError, PemKind, repair_pem};
 
-use crate::certificate;
 use crate::secret_folder::SecretFolder;
 use crate::secrets::{SecretSource, named_secrets};
 
@@ -44,22 +43,24 @@ pub(super) fn public_names(settings: &str) -> BTreeMap<String, PemKind> {
 pub(super) fn used_files(settings: &str, folder: &SecretFolder) -> UsedFiles {
     let mut used = UsedFiles::default();
     for (name, kind) in public_names(settings) {
-        let Some(text) = public_text(&name, kind, folder) else {
+        let Some(content) = public_content(&name, kind, folder) else {
             used.is_incomplete = true;
             continue;
         };
-        used.files.insert(name, text.into_bytes());
+        used.files.insert(name, content);
     }
     used
 }
 
-fn public_text(name: &str, kind: PemKind, folder: &SecretFolder) -> Option<String> {
+fn public_content(name: &str, kind: PemKind, folder: &SecretFolder) -> Option<Vec<u8>> {
     let source = SecretSource::try_from(name.to_owned()).ok()?;
     let saved = source.read(folder, MAX_PEM_BYTES).ok()?;
-    if matches!(kind, PemKind::Authorities | PemKind::RevocationLists) {
-        return Some(pem::encode_many(&certificate::sections(saved.expose(), kind).ok()?));
+    match repair_pem(saved.expose(), kind) {
+        Ok(text) => Some(text.as_bytes().to_vec()),
+        // The authenticator of certificates opens only if this is one certificate or one list.
+        Err(PemError::Der(PemKind::Authorities | PemKind::RevocationLists)) => Some(saved.expose().to_vec()),
+        Err(_) => None,
     }
-    Some(repair_pem(saved.expose(), kind).ok()?.to_string())
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use portcullis_client::pb::v1::{DeleteNamespaceRequest, ListNamespacesRequest, L
 
 use super::confirmation::Confirmation;
 use super::options::{GlobalOptions, MAX_PAGE_SIZE};
-use super::output::{count, table};
+use super::output::{count, table, warn};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum NamespaceCommand {

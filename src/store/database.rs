@@ -63,6 +63,26 @@ impl Database {
         self.read(|sled| Ok(sled.apply_batch(batch)?))
     }
 
+    /// Writes one value after the other. It waits for sled now and then, whose threads would otherwise pile up buffers.
+    pub(super) fn write_each(
+        &self,
+        changes: impl IntoIterator<Item = (Vec<u8>, Option<IVec>)>,
+    ) -> Result<(), StoreError> {
+        const VALUES_BETWEEN_FLUSHES: usize = 1000;
+        self.read(|sled| {
+            for (number, (key, new)) in changes.into_iter().enumerate() {
+                if number.is_multiple_of(VALUES_BETWEEN_FLUSHES) {
+                    sled.flush()?;
+                }
+                match new {
+                    Some(value) => sled.insert(key, value)?,
+                    None => sled.remove(key)?,
+                };
+            }
+            Ok(())
+        })
+    }
+
     /// Copies all values to a new, temporary database, durably.
     pub(super) fn copy_to(&self, folder: PathBuf, cache_bytes: u64) -> Result<Self, StoreError> {
         let copy = Self::open(folder, cache_bytes)?;

@@ -168,7 +168,6 @@ impl Store {
     }
 
     fn apply_with(&self, writer: &mut Writer, entries: &[CommittedEntry]) -> Result<Vec<Outcome>, StoreError> {
-        // This thread frees a replaced view, so that no login has to.
         let before = Arc::clone(&writer.view);
         let AppliedRun {
             outcomes,
@@ -185,6 +184,8 @@ impl Store {
             });
         }
         self.inner.applied.send_replace(writer.view.applied.load().index);
+        // The memory of a replaced view is freed before sled needs more.
+        drop(before);
         writer.save(writes)?;
         Ok(outcomes)
     }

@@ -162,9 +162,7 @@ impl Backlog {
         }
         let applied_index = values.remove_entry([key::META].as_slice());
         self.database.write([(vec![key::META], Some(UNFINISHED.into()))])?;
-        for value in values {
-            self.database.write([value])?;
-        }
+        self.database.write_each(values)?;
         self.database.write(applied_index)
     }
 }

@@ -14,7 +14,7 @@ pub(super) const LIST_LABEL: &str = "X509 CRL";
 pub(super) const TRUSTED_LABEL: &str = "TRUSTED CERTIFICATE";
 
 /// The sections of a PEM text. A file in DER is its only section, and has no label.
-pub(crate) fn sections(bytes: &[u8], kind: PemKind) -> Result<Vec<pem::Pem>, String> {
+pub(super) fn sections(bytes: &[u8], kind: PemKind) -> Result<Vec<pem::Pem>, String> {
     match repair_pem(bytes, kind) {
         Ok(text) => pem::parse_many(text.as_bytes()).map_err(|_| "is not valid PEM".to_owned()),
         Err(PemError::Der(_)) => Ok(vec![pem::Pem::new("", bytes)]),

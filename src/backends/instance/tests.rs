@@ -40,6 +40,7 @@ fn instance(silent: Option<Reason>, precondition: &str) -> (Arc<Instance>, Arc<T
     let time_left = Mutex::default();
     let provider = Arc::new(TestProvider { silent, time_left });
     let authenticator = OpenAuthenticator {
+        public_files: Arc::default(),
         is_conditional_list: false,
         max_login_age: None,
         certificates: Vec::new(),

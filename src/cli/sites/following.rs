@@ -100,8 +100,13 @@ pub(super) async fn unfollow(
     let request = pb::UnfollowRequest { lift_limits };
     let ended = global.connect().await?.sites().unfollow(request).await?.into_inner();
     global.show(&ended, |ended| {
+        let lifted = if lift_limits {
+            " has none of the limits of a site,"
+        } else {
+            ""
+        };
         format!(
-            "This cluster follows no centre any more, and can change all its chains (revision {})",
+            "This cluster follows no centre any more,{lifted} and can change all its chains (revision {})",
             ended.revision
         )
     })?;

@@ -7,7 +7,8 @@ use portcullis_client::pb::v1::site::State;
 use portcullis_model::fields::exact_duration;
 use portcullis_server::admin::copy_finding;
 use portcullis_server::words::{
-    capitalized, machine_state, site_findings, site_scope, site_state, site_state_meaning, sites_by_state,
+    SITE_KEEPS_COPY, capitalized, has_left_centre, machine_state, site_findings, site_scope, site_state,
+    site_state_meaning, sites_by_state,
 };
 
 use crate::cli::output::{Column, brief, count, fields, join, list, span, table, time};
@@ -101,11 +102,16 @@ fn machines(site: &pb::Site) -> String {
 
 fn findings(site: &pb::Site) -> String {
     let line = |finding: &pb::Finding| {
-        let severity = capitalized(&finding.severity().as_str_name().to_lowercase());
-        let line = format!("{severity}: {}: {}. {}", finding.about, finding.found, finding.advice);
-        line.trim_end().to_owned()
+        let text = format!("{}: {}. {}", finding.about, finding.found, finding.advice);
+        (
+            finding.severity().as_str_name().to_lowercase(),
+            text.trim_end().to_owned(),
+        )
     };
-    Vec::from_iter(site.findings.iter().map(line)).join("\n")
+    if site.findings.is_empty() {
+        return String::new();
+    }
+    fields(site.findings.iter().map(line))
 }
 
 pub(super) fn site_with_token(response: &pb::SiteWithToken) -> String {
@@ -129,9 +135,13 @@ pub(super) fn deleted_site(deleted: &pb::DeleteSiteResponse) -> String {
         }
     }
     text += &format!("Deleted `{}` (revision {}).", site.name, deleted.revision);
-    text += " It erases its copy at its next contact.";
-    if site.stops_at.is_some() {
-        text += &format!(" Without one, it stops at {}.", time(site.stops_at.as_ref()));
+    if has_left_centre(&site) {
+        text += &format!(" {SITE_KEEPS_COPY}");
+    } else {
+        text += " It erases its copy at its next contact.";
+        if site.stops_at.is_some() {
+            text += &format!(" Without one, it stops at {}.", time(site.stops_at.as_ref()));
+        }
     }
     text += &format!("\nIts present and earlier scopes have {}", count(site.users(), "user"));
     if site.users() > deleted.users.len() as u64 {

@@ -57,9 +57,11 @@ const PRINTED_FIELDS: &[&str] = &[
     "ConnectedClient.ticket",
     // These are public.
     "Backend.settings_schema",
+    "FetchChangesResponse.bans",
     "ImportTemplate.data",
     "Member.keys",
     // These hold positions, votes, counters and denials.
+    "FetchChangesRequest.from",
     "FetchRecordsRequest.from",
     "Node.state_hash",
     "NodeReport.activity",

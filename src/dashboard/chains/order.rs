@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
-use portcullis_server::admin::{AdminError, ChainName, op};
+use portcullis_server::admin::{AdminError, ChainName, Consequence, op};
 use portcullis_server::words;
 
 use super::steps::list_page;
@@ -75,18 +75,19 @@ pub(crate) async fn reorder(session: Session, input: FormData) -> Result<Respons
         order.ok_or_else(|| PageError::invalid_request("This is not an order of the chain's authenticators."))?;
 
     let stored = StoredOrder::read(&session, input.text("chain"), &shown);
+    let consequences = session.admin().preview_order(&call, stored.with_part(&order));
     let reordered =
         session
             .admin()
             .reorder_authenticators(&call, Some(stored.with_part(&shown)), stored.with_part(&order));
     match reordered.await {
-        Ok(_) => Ok(redirect_with_undo(&session, &input, &order)),
+        Ok(_) => Ok(redirect_with_undo(&session, &input, &order, &consequences)),
         Err(AdminError::Invalid(_)) => Ok(conflict_page(&session, &input, &order)),
         Err(error) => Err(error.into()),
     }
 }
 
-fn redirect_with_undo(session: &Session, input: &FormData, order: &[String]) -> Response {
+fn redirect_with_undo(session: &Session, input: &FormData, order: &[String], consequences: &[Consequence]) -> Response {
     let id = input
         .text("move")
         .split_once(SEPARATOR)
@@ -99,6 +100,7 @@ fn redirect_with_undo(session: &Session, input: &FormData, order: &[String]) -> 
     let order = order.join(SEPARATOR);
     let undo = [("chain", chain), ("was", &order), ("order", input.text("was"))];
     Flash::new(text)
+        .with_warnings(&Consequence::sentences(consequences))
         .with_undo("/authenticators/order", &undo)
         .redirect(&page_of_sources(session, chain))
 }

@@ -25,8 +25,12 @@ pub(crate) async fn confirm(session: Session, Path(name): Path<String>) -> Resul
 
 fn question(session: &Session, site: &Site, errors: &FormErrors) -> Response {
     let effect = html! {
-        "At its next contact, the site erases its copy with " (format::count_of(site.users(), "user")) ". "
-        strong { "Its brokers then admit no client." }
+        @if words::has_left_centre(site) {
+            (words::SITE_KEEPS_COPY)
+        } @else {
+            "At its next contact, the site erases its copy with " (format::count_of(site.users(), "user")) ". "
+            strong { "Its brokers then admit no client." }
+        }
     };
     let body = html! {
         (errors.summary())
@@ -53,8 +57,12 @@ pub(crate) async fn delete(session: Session, Path(name): Path<String>, input: Fo
 fn result(session: &Session, deleted: DeleteSiteResponse) -> Response {
     let site = deleted.site.unwrap_or_default();
     let effect = html! {
-        "The site erases its copy at its next contact."
-        @if let Some(at) = site.stops_at { " Without one, it stops at " (format::date_time(millis(at))) "." }
+        @if words::has_left_centre(&site) {
+            (words::SITE_KEEPS_COPY)
+        } @else {
+            "The site erases its copy at its next contact."
+            @if let Some(at) = site.stops_at { " Without one, it stops at " (format::date_time(millis(at))) "." }
+        }
     };
     let body = html! {
         section.stack {

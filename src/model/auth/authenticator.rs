@@ -106,7 +106,7 @@ pub trait AuthenticatorFeed: Send + Sync {
     }
 }
 
-/// CAs, CRLs and public keys as PEM, by their names in the settings, such as `file:ca.crl`.
+/// CAs, CRLs and public keys, by their names in the settings, such as `file:ca.crl`.
 pub type PublicFiles = BTreeMap<String, Vec<u8>>;
 
 /// The public files that an authenticator uses on this node.

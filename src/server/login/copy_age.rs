@@ -50,7 +50,7 @@ impl CopyAge {
         let seen_at = seen.get_or_insert(SeenState { revision, at: now }).at;
 
         let while_running = Duration::from_millis(state.age_ms).saturating_add(now.since(seen_at));
-        let by_wall_clock = Duration::from_millis(clock.now().0.saturating_sub(state.confirmed_at.0));
+        let by_wall_clock = Duration::from_millis(state.age_ms_by_clock(clock.now()));
         Some(while_running.max(by_wall_clock))
     }
 

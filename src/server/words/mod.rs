@@ -16,6 +16,7 @@ pub use self::receipts::{confirmed_nodes, receipt_remarks, silent_sites, sites_o
 pub use self::rules::{NO_RULE_MATCHES, RuleList, action, decided_by, denied_by, rule_name, without_rules};
 pub use self::settings::{field, with_labels};
 pub use self::sites::{
-    FORGOTTEN_MACHINE, machine_state, site_findings, site_scope, site_state, site_state_meaning, sites_by_state,
+    FORGOTTEN_MACHINE, SITE_KEEPS_COPY, has_left_centre, machine_state, site_findings, site_scope, site_state,
+    site_state_meaning, sites_by_state,
 };
 pub use crate::admin::{capitalized, count, count_of};

@@ -34,7 +34,7 @@ pub const fn site_state(state: State) -> &'static str {
 pub const fn site_state_meaning(state: State) -> &'static str {
     match state {
         State::Expired => "The site has been silent for longer than its limit, so it decides no login.",
-        State::Silent => "No valid call of the site arrives. It decides with its last copy until its limit.",
+        State::Silent => "No valid call of the site arrives. It decides with its last copy.",
         State::Held => {
             "This cluster was restored from a backup, so the site keeps its copy. Repeat the changes since the backup, and then \
              accept the restore."
@@ -104,3 +104,10 @@ pub const fn machine_state(machine: &SiteMachine) -> &'static str {
 /// The question before a machine is forgotten.
 pub const FORGOTTEN_MACHINE: &str =
     "Receipts will no longer count this machine. If it still runs, it can admit revoked devices unnoticed.";
+
+/// Whether a deletion at the centre cannot reach the site.
+pub fn has_left_centre(site: &Site) -> bool {
+    site.machines.first().is_some_and(|machine| machine.has_unfollowed)
+}
+
+pub const SITE_KEEPS_COPY: &str = "The site has stopped following, so it keeps its copy and goes on admitting devices.";

@@ -46,6 +46,7 @@ impl Definition for Follow {
             state.digest = old.state.digest;
             state.confirmed_at = old.state.confirmed_at;
             state.age_ms = old.state.age_ms;
+            state.clock_ahead_ms = old.state.clock_ahead_ms;
             // A new key or address is no consent to an older state.
             if old.site == self.site && !self.replaces_chain {
                 state.epoch = old.state.epoch;
@@ -160,6 +161,8 @@ pub enum CopyStep {
     Switch,
     /// The copy is deleted.
     Erase,
+    /// Like `Switch`, but the deletions of whole files stay staged. Only a copy of version 5 has files.
+    SwitchButKeepFiles,
 }
 
 /// The options must expect the revision of [`Following`], because the changes were computed from that state.
@@ -197,7 +200,7 @@ impl Definition for UpdateCopy {
                 let detail = "only revocations".to_owned();
                 Some(ChangeSummary::of_cluster(ChangeAction::CopiedFromCentre, "").with_detail([Some(detail)]))
             }
-            CopyStep::Switch => {
+            CopyStep::Switch | CopyStep::SwitchButKeepFiles => {
                 let revision = format!("revision {} of the centre", self.state.centre_revision);
                 Some(ChangeSummary::of_cluster(ChangeAction::CopiedFromCentre, "").with_detail([Some(revision)]))
             }
@@ -218,8 +221,8 @@ impl Definition for UpdateCopy {
         }
         match self.step {
             CopyStep::Keep => {}
-            CopyStep::Switch => {
-                switch::to_staged(tx, following.replaces_chain)?;
+            CopyStep::Switch | CopyStep::SwitchButKeepFiles => {
+                switch::to_staged(tx, self.step, following.replaces_chain)?;
                 remove_table(tx, key::FORMER_COPY)?;
                 following.replaces_chain = false;
             }

@@ -8,12 +8,12 @@ use portcullis_model::auth::{
 };
 use serde::Serialize;
 
-use super::{Definition as _, DeleteAuthenticator, EndLogins, users};
+use super::{CopyStep, Definition as _, DeleteAuthenticator, EndLogins, users};
 use crate::reply::Refusal;
 use crate::revocations::{RevocationCause, Revoked};
 use crate::sites::{
     CENTRE_AUTHOR, CopiedChain, CopiedRecord, CopyMark, Position, StagedChange, StagedRecord, decision_settings,
-    own_ban, with_own_settings, write_both_bans,
+    own_ban, staged_file_losses, with_own_settings, write_both_bans,
 };
 use crate::transaction::{ApplyError, Transaction};
 use crate::validity::NamespaceDeletion;
@@ -22,7 +22,7 @@ use crate::{key, revocations, validity, value};
 type Written = Result<(), ApplyError>;
 
 /// A refusal leaves the copy and the staged changes as they are.
-pub(super) fn to_staged(tx: &mut Transaction<'_>, replaces_chain: bool) -> Written {
+pub(super) fn to_staged(tx: &mut Transaction<'_>, step: CopyStep, replaces_chain: bool) -> Written {
     let old: Option<CopiedChain> = tx.get(&[key::COPIED_CHAIN])?;
     let copy = staged_chain(tx, old.as_ref())?;
     let chain = &copy.scope.chain;
@@ -30,8 +30,15 @@ pub(super) fn to_staged(tx: &mut Transaction<'_>, replaces_chain: bool) -> Writt
         clear_own_chain(tx, chain, replaces_chain)?;
     }
 
+    let mut postponed = HashSet::new();
+    if step == CopyStep::SwitchButKeepFiles {
+        postponed = staged_file_losses(tx, &copy)?;
+    }
     let mut owners = HashSet::new();
     for staged_key in tx.keys_with(&[key::STAGED])? {
+        if postponed.contains(&staged_key) {
+            continue;
+        }
         let change: StagedChange = tx.require("staged change", "", &staged_key)?;
         tx.remove(staged_key);
         owners.extend(key::to_user(&change.key).map(|user| user.owner()));

@@ -105,11 +105,48 @@ pub struct SiteContacts {
 }
 
 impl SiteContacts {
+    /// A message between nodes has at most 8 MiB. Release 0.4.0 cannot read a compressed list, so only a longer one is compressed.
+    const MAX_PLAIN_BYTES: usize = 7 << 20;
+    const MAX_BYTES: usize = 128 << 20;
+
     pub fn encode(&self) -> Result<Vec<u8>, StoreError> {
-        value::encode_for(NEWEST_VERSION, self)
+        let plain = value::encode_for(NEWEST_VERSION, self)?;
+        if plain.len() <= Self::MAX_PLAIN_BYTES {
+            return Ok(plain);
+        }
+        zstd::bulk::compress(&plain, 1).map_err(StoreError::io("compress the contacts of sites"))
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, StoreError> {
-        value::decode(bytes)
+        if !bytes.starts_with(&zstd::zstd_safe::MAGICNUMBER.to_le_bytes()) {
+            return value::decode(bytes);
+        }
+        let plain = zstd::bulk::decompress(bytes, Self::MAX_BYTES);
+        value::decode(&plain.map_err(StoreError::io("read the contacts of sites"))?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sites::MAX_SITES;
+
+    #[test]
+    fn the_contacts_of_all_sites_fit_into_a_message_when_each_has_findings() {
+        let contact = |number| SiteContact {
+            name: format!("plant-{number}"),
+            findings: vec![SiteFinding {
+                found: "the key has expired".repeat(50),
+                ..SiteFinding::default()
+            }],
+            ..SiteContact::default()
+        };
+        let all = SiteContacts {
+            cluster_id: "centre".to_owned(),
+            contacts: (0..MAX_SITES).map(contact).collect(),
+        };
+        let encoded = all.encode().unwrap();
+        assert!(encoded.len() < 8 << 20);
+        assert!(SiteContacts::decode(&encoded).unwrap().contacts == all.contacts);
     }
 }

@@ -1,16 +1,17 @@
 //! The public files of a centre's authenticators. They are no part of its store, and travel as records of the copy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use portcullis_model::auth::{AuthenticatorKey, PublicFiles, UsedFiles};
 use serde::{Deserialize, Serialize};
 
-use super::copied::{CopiedRecord, Position, fingerprint};
+use super::copied::{CopiedChain, CopiedRecord, Position, fingerprint};
 use super::following::StagedChange;
 use crate::error::StoreError;
 use crate::handle::Store;
 use crate::key;
+use crate::transaction::{ApplyError, Transaction};
 
 /// A CRL can be larger than a record, and a revocation must not wait long behind one piece.
 const PIECE_BYTES: usize = 16 << 10;
@@ -24,6 +25,26 @@ pub struct FilePiece {
     pub(super) number: u16,
     #[serde(with = "serde_bytes")]
     bytes: Vec<u8>,
+}
+
+impl FilePiece {
+    /// Where the change of a piece of the same file is staged.
+    fn staged_key(&self, number: u16) -> Vec<u8> {
+        key::staged(&Position::of(&key::file_piece(&self.owner, &self.name, number)))
+    }
+}
+
+/// The keys of the staged changes that would take a whole file from an authenticator which stays.
+pub(crate) fn staged_file_losses(tx: &Transaction<'_>, copy: &CopiedChain) -> Result<HashSet<Vec<u8>>, ApplyError> {
+    let mut losses = HashSet::new();
+    for (_, piece) in tx.list::<FilePiece>(key::COPIED_FILES)? {
+        let has_owner = piece.owner.chain == copy.scope.chain && copy.order.contains(&piece.owner.id);
+        let first: Option<StagedChange> = tx.get(&piece.staged_key(0))?;
+        if has_owner && first.is_some_and(|change| change.new.is_none()) {
+            losses.insert(piece.staged_key(piece.number));
+        }
+    }
+    Ok(losses)
 }
 
 /// The pieces of all public files of one chain.
@@ -88,8 +109,7 @@ impl Store {
     /// The name of a copied file that the next switch would delete.
     pub fn file_lost_by_switch(&self) -> Option<String> {
         let is_lost = |piece: &FilePiece| {
-            let first = Position::of(&key::file_piece(&piece.owner, &piece.name, 0));
-            let staged: Option<StagedChange> = self.get(&key::staged(&first));
+            let staged: Option<StagedChange> = self.get(&piece.staged_key(0));
             staged.is_some_and(|change| change.new.is_none())
         };
         let mut pieces = self.list::<FilePiece>(key::COPIED_FILES).into_iter();

@@ -15,6 +15,9 @@ use crate::secrets::SecretText;
 use crate::transaction::{ApplyError, Transaction};
 use crate::{key, value};
 
+/// Within this difference, the clocks of a site and its centre count as equal. A call can take a good part of it on a bad line.
+pub const CLOCK_TOLERANCE_MS: u64 = 60_000;
+
 /// The centre that this cluster follows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Following {
@@ -36,7 +39,7 @@ pub struct Following {
 pub struct CopyState {
     /// The digest of the copy that is in force. `None` before the first one.
     pub digest: Option<u64>,
-    /// When the copy was last known to be equal to the scope, by the later of the site's clock and the centre's.
+    /// When the copy was last known to be equal to the scope, by the clock of the site.
     pub confirmed_at: Timestamp,
     /// The age of the copy when this state was written. A clock that is set back does not lower it.
     pub age_ms: u64,
@@ -56,6 +59,18 @@ pub struct CopyState {
     pub clock_ahead_ms: i64,
     #[serde(default, skip_serializing_if = "is_unset", with = "Since::<5>")]
     pub last_change: Option<CentreChange>,
+}
+
+impl CopyState {
+    /// A slow clock that has reached the centre's time of then can have been set right, and that step is no time without the line.
+    pub fn age_ms_by_clock(&self, now: Timestamp) -> u64 {
+        let shown = now.0.saturating_sub(self.confirmed_at.0);
+        let behind = self.clock_ahead_ms.min(0).unsigned_abs();
+        if shown.saturating_add(CLOCK_TOLERANCE_MS) < behind {
+            return shown;
+        }
+        shown.saturating_sub(behind)
+    }
 }
 
 /// Names a change of the centre. Its time tells it from one that got the same number after a return to an older disk.

@@ -40,8 +40,9 @@ pub use self::copied::{CENTRE_AUTHOR, CopiedChain, CopiedRecord, CopyError, MAX_
 pub(crate) use self::copied::{Position, decision_settings, with_own_settings};
 pub use self::draft::CopyDraft;
 pub use self::early::{CHANGED_EARLY, EarlyRevocation, SentRevocations};
+pub(crate) use self::files::staged_file_losses;
 pub use self::files::{FilePiece, FilesByAuthenticator};
-pub use self::following::{CentreChange, CopyState, Following, StagedChange, UserLogin};
+pub use self::following::{CLOCK_TOLERANCE_MS, CentreChange, CopyState, Following, StagedChange, UserLogin};
 pub(crate) use self::following::{CopyMark, StagedRecord, check_own_write};
 pub use self::index::{ScopeIndex, ScopeSummary};
 pub use self::page::{MAX_CHUNK_BITS, PageRequest, RecordPage, RecordRange};

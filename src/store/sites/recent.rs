@@ -31,6 +31,8 @@ pub(super) struct RecentChanges {
 pub struct ChangesRequest {
     /// The site has the changes up to this revision.
     pub after: u64,
+    /// It will ask for the changes after this revision later.
+    pub until: u64,
     /// The position at which the page begins.
     pub from: Vec<u8>,
     pub max_bytes: usize,
@@ -86,7 +88,8 @@ impl ScopeIndex {
         let mut positions = BTreeSet::new();
         for change in self.recent.after(request.after) {
             let shelf = self.shelves.get(change.shelf);
-            if change.position >= from && shelf.is_some_and(|shelf| shelf.audience.has(&site.terms.scope)) {
+            let is_due = change.revision <= request.until && change.position >= from;
+            if is_due && shelf.is_some_and(|shelf| shelf.audience.has(&site.terms.scope)) {
                 positions.insert(&change.position);
             }
         }

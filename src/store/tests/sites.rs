@@ -5,7 +5,7 @@ use portcullis_model::auth::{Ban, ClusterKey};
 use super::bans::{add_ban, username};
 use super::*;
 use crate::command::CopyStep;
-use crate::sites::{CopiedRecord, CopyDraft, CopyError, CopyState, RecordPage, ScopeIndex, SiteRecord};
+use crate::sites::{ChangesRequest, CopiedRecord, CopyDraft, CopyError, CopyState, RecordPage, ScopeIndex, SiteRecord};
 
 struct CentreAndSite {
     centre: Store,
@@ -13,7 +13,7 @@ struct CentreAndSite {
     index: ScopeIndex,
     record: SiteRecord,
     draft: CopyDraft,
-    _folders: [TempDir; 2],
+    folders: [TempDir; 2],
 }
 
 impl CentreAndSite {
@@ -34,7 +34,7 @@ impl CentreAndSite {
             record,
             centre,
             site,
-            _folders: [centre_folder, site_folder],
+            folders: [centre_folder, site_folder],
         }
     }
 
@@ -251,4 +251,128 @@ fn a_copy_that_no_centre_can_have_had_does_not_replace_the_last_good_one() {
         .retain(|change| matches!(change.record(), Some(CopiedRecord::Chain(_))));
     assert!(refusal_of(&pair.site, update).to_string().contains("inconsistent"));
     assert!(read(&pair.site, "meter-0").is_some());
+}
+
+#[test]
+fn a_refusal_after_several_pieces_leaves_no_trace() {
+    let mut pair = CentreAndSite::new();
+    pair.copy();
+    pair.add_users(50);
+    accept(&pair.centre, create_authenticator("second"));
+    let page = pair.page(Vec::new(), usize::MAX);
+    let mut update = pair.update(&page, CopyStep::Switch);
+    update
+        .changes
+        .retain(|change| !matches!(change.record(), Some(CopiedRecord::Authenticator(..))));
+    let before = pair.site.applied().state_hash;
+    assert!(refusal_of(&pair.site, update).to_string().contains("inconsistent"));
+    assert_eq!((pair.site.user_count(), pair.site.applied().state_hash), (0, before));
+}
+
+#[test]
+fn a_reader_keeps_its_whole_copy_during_a_switch_and_the_new_one_reaches_the_disk() {
+    let mut pair = CentreAndSite::new();
+    pair.add_users(10);
+    pair.copy();
+    let of_reader = pair.site.view_for_long();
+    pair.add_users(300);
+    pair.copy();
+    assert_eq!(
+        (of_reader.blocks.count(&[crate::key::USERS]), pair.site.user_count()),
+        (10, 300)
+    );
+
+    pair.site.close().unwrap();
+    let (opened, damage) = open(pair.folders[1].path(), None);
+    assert_eq!((opened.user_count(), damage), (300, None));
+}
+
+#[test]
+fn a_crash_during_a_large_write_rebuilds_the_store_and_keeps_no_damaged_one() {
+    let (folder, store) = finalised_store();
+    let snapshots = TempDir::new().unwrap();
+    let snapshot = write_snapshot(&store, snapshots.path());
+    let applied = store.applied();
+    store.checkpoint().unwrap();
+    let marker = (vec![crate::key::META], Some(crate::write_behind::UNFINISHED.into()));
+    store.view().database.write([marker]).unwrap();
+    drop(store);
+
+    let (store, reason) = open(folder.path(), Some(&snapshot));
+    assert!(reason.unwrap().contains("large change"));
+    assert_eq!(store.applied(), applied);
+    let beside = std::fs::read_dir(store.view().database.folder().parent().unwrap()).unwrap();
+    assert_eq!(beside.filter(|item| item.as_ref().unwrap().path().is_dir()).count(), 1);
+}
+
+#[test]
+fn a_recent_change_costs_one_record_and_none_outside_the_scope() {
+    let mut pair = CentreAndSite::new();
+    pair.add_users(500);
+    pair.copy();
+    let request = ChangesRequest {
+        after: pair.centre.applied().index,
+        until: u64::MAX,
+        from: Vec::new(),
+        max_bytes: usize::MAX,
+    };
+    accept(&pair.centre, delete_user("meter-7"));
+    accept(&pair.centre, create_user("ada"));
+    pair.index.refresh().unwrap();
+    let page = pair.index.changes(&pair.record, NEWEST_VERSION, &request).unwrap();
+    assert_eq!((page.ranges.len(), records_in(&page)), (2, 1));
+    pair.update(&page, CopyStep::Keep);
+    assert_eq!(pair.draft.digest(), page.scope.digest);
+
+    pair.record.terms.scope.groups = vec!["other".into()];
+    assert!(
+        pair.index
+            .changes(&pair.record, NEWEST_VERSION, &request)
+            .unwrap()
+            .ranges
+            .is_empty()
+    );
+}
+
+#[test]
+fn an_early_revocation_shortens_no_ban_and_ends_when_the_centre_takes_it_back() {
+    let mut pair = CentreAndSite::new();
+    pair.add_users(3);
+    accept(&pair.centre, add_ban("", username("long"), None));
+    pair.copy();
+    let after = pair.centre.applied().index;
+    let set_disabled = |disabled| {
+        update_user(
+            "meter-1",
+            UserChange {
+                disabled: Some(disabled),
+                ..UserChange::default()
+            },
+        )
+    };
+    accept(&pair.centre, delete_user("meter-0"));
+    accept(&pair.centre, set_disabled(true));
+    accept(&pair.centre, add_ban("", username("new"), None));
+    accept(&pair.centre, lift_ban("long"));
+    accept(&pair.centre, add_ban("", username("long"), Some(500)));
+    let sent = pair
+        .centre
+        .revocations_for_site(&pair.record.terms.scope, after, usize::MAX)
+        .unwrap();
+    let update = command::UpdateCopy {
+        revocations: pair.site.early_revocations(&sent),
+        ..pair.update(&RecordPage::default(), CopyStep::Keep)
+    };
+    accept(&pair.site, update);
+    let disabled =
+        |site: &Store| ["meter-0", "meter-1", "meter-2"].map(|name| read(site, name).map(|user| user.disabled));
+    assert_eq!(disabled(&pair.site), [Some(true), Some(true), Some(false)]);
+    assert!(pair.has_ban("new") && pair.has_ban("long"));
+
+    accept(&pair.centre, set_disabled(false));
+    accept(&pair.centre, lift_ban("new"));
+    pair.draft = CopyDraft::load(&pair.site);
+    pair.copy();
+    assert_eq!(disabled(&pair.site), [None, Some(false), Some(false)]);
+    assert!(!pair.has_ban("new") && !pair.has_ban("long"));
 }

@@ -131,6 +131,18 @@ spec:
           labels: { severity: warning }
           annotations:
             summary: "The site {{ $labels.site }} has used half of its time without the line. Run `portcullis site get`."
+        - alert: PortcullisSiteFailing
+          expr: max by (job, site) (portcullis_site_findings{severity="failure"}) > 0
+          for: 5m
+          labels: { severity: critical }
+          annotations:
+            summary: "Something fails at the site {{ $labels.site }}. Run `portcullis site get`."
+        - alert: PortcullisSiteWarns
+          expr: max by (job, site) (portcullis_site_findings{severity="warning"}) > 0
+          for: 1h
+          labels: { severity: warning }
+          annotations:
+            summary: "The site {{ $labels.site }} has a warning, such as a key that expires. Run `portcullis site get`."
         - alert: PortcullisBackupMissing
           expr: time() - max by (job) (portcullis_last_backup_timestamp_seconds) > 26 * 3600
           for: 1h

@@ -6,6 +6,7 @@ use portcullis_store::command::NewRuleSet;
 use portcullis_store::{Command, SettingsChange, VersionedObject, command};
 
 use super::{Consequence, UserCheck};
+use crate::admin::authenticators::chains::chain_or_global;
 use crate::admin::authenticators::create::check_draft;
 use crate::admin::reads::chain_part;
 use crate::admin::rule_sets::check_sets;
@@ -37,6 +38,14 @@ impl Admin {
     pub fn preview_deletion(&self, call: &Call<op::DeleteAuthenticator>) -> Vec<Consequence> {
         self.preview_of(command::DeleteAuthenticator {
             key: call.target.clone(),
+        })
+    }
+
+    pub fn preview_order(&self, call: &Call<op::ReorderChain>, ids: Vec<String>) -> Vec<Consequence> {
+        self.preview_of(command::ReorderAuthenticators {
+            chain: chain_or_global(call.target.name()),
+            ids,
+            expected: None,
         })
     }
 

@@ -117,7 +117,15 @@ impl Admin {
         if let Some(error) = &*self.site_settings_error.lock() {
             let advice =
                 "Mend the file. Until then the site calls with the token and the certificates that it has stored.";
-            findings.push(Finding::new(Severity::Warning, "settings", &about, error, advice));
+            findings.push(Finding::new(Severity::Warning, "token", &about, error, advice));
+        }
+        // While an update is on its way, the centre can have dropped the file on purpose.
+        if copy.expected_records == 0
+            && let Some(name) = self.store.file_lost_by_switch()
+        {
+            let found = format!("the centre lacks a CA, CRL or public key, so the site keeps its last `{name}`");
+            let advice = "Run `portcullis doctor` at the centre.";
+            findings.push(Finding::new(Severity::Failure, "files", &about, found, advice));
         }
         // Without the line, nothing shows whether the clock was set since.
         if let Some(following) = self.store.following()

@@ -98,6 +98,8 @@ pub(super) struct Follower<'a> {
     logins: LoginReports,
     report: OwnReport,
     has_own_run: bool,
+    /// How many answers in a row have come from a node of the centre that lacks a file.
+    answers_without_files: usize,
 }
 
 impl<'a> Follower<'a> {
@@ -123,6 +125,7 @@ impl<'a> Follower<'a> {
             logins: LoginReports::new(report_interval),
             report: OwnReport::new(),
             has_own_run: false,
+            answers_without_files: 0,
             following,
         };
 
@@ -159,6 +162,9 @@ impl<'a> Follower<'a> {
             if self.begin_run(&scope).await? {
                 continue;
             }
+            if self.should_seek_files(&scope) {
+                return Ok(());
+            }
             let staleness = Duration::from_millis(scope.state.staleness_ms);
             match self.take_news(&line, scope).await {
                 Err(RoundError::Refused { digest, why }) => {
@@ -172,6 +178,16 @@ impl<'a> Follower<'a> {
                 return Ok(());
             }
         }
+    }
+
+    /// If a node of the centre lacks a file, each other one is tried once before the site takes that state.
+    fn should_seek_files(&mut self, scope: &SeenScope) -> bool {
+        if !scope.state.lacks_files {
+            self.answers_without_files = 0;
+            return false;
+        }
+        self.answers_without_files += 1;
+        self.answers_without_files < self.following.endpoints.len()
     }
 
     /// Returns whether a run has begun now. It waits for an answer, so that restarts without the line displace no known run.
@@ -316,11 +332,9 @@ impl<'a> Follower<'a> {
         let age_ms = millis(since_answer).saturating_add(scope.state.staleness_ms);
         let answered_at = clock.now().0.saturating_sub(millis(since_answer));
         let ahead_ms = clock_ahead_ms(answered_at, scope.state.time_ms);
-        // If a slow clock is set right later, that must not make the copy old.
-        let latest = if ahead_ms < 0 { scope.state.time_ms } else { answered_at };
         let mut state = CopyState {
             digest: Some(scope.state.digest),
-            confirmed_at: Timestamp(latest.saturating_sub(scope.state.staleness_ms)),
+            confirmed_at: Timestamp(answered_at.saturating_sub(scope.state.staleness_ms)),
             age_ms,
             epoch: scope.state.epoch,
             centre_revision: scope.state.revision,

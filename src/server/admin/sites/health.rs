@@ -8,7 +8,7 @@ use portcullis_client::pb::v1::finding::Severity;
 use portcullis_model::auth::Timestamp;
 use portcullis_model::fields::rough_duration;
 use portcullis_model::text::{first_chars, printable};
-use portcullis_store::sites::{SiteContact, SiteFinding, SiteRecord};
+use portcullis_store::sites::{CLOCK_TOLERANCE_MS, SiteContact, SiteFinding, SiteRecord};
 
 use super::copy::CHECK as COPY_CHECK;
 use super::machines::machine_id;
@@ -20,8 +20,6 @@ const MAX_FINDINGS_BYTES: usize = 1000;
 const MAX_FINDINGS: usize = 10;
 const MAX_FOUND_CHARS: usize = 160;
 const MAX_NAME_CHARS: usize = 64;
-/// A call can take a good part of this on a bad line.
-const CLOCK_TOLERANCE_MS: u64 = 60_000;
 
 /// How far the clock of a site is ahead. It is 0 within the tolerance, and if one side has sent no time.
 pub(super) const fn clock_ahead_ms(of_site: u64, of_centre: u64) -> i64 {
@@ -79,6 +77,11 @@ fn as_finding(kept: &SiteFinding) -> Finding {
     Finding::new(severity, &kept.check, &kept.about, &kept.found, "")
 }
 
+/// Most sites have one node, and their settings come from the centre or from whoever has set them up. Such warnings would never end.
+fn is_by_choice(finding: &Finding) -> bool {
+    finding.severity() == Severity::Warning && ["quorum", "settings"].contains(&finding.check.as_str())
+}
+
 fn time_between(start: Timestamp, end: Timestamp) -> String {
     rough_duration(Duration::from_millis(end.0.saturating_sub(start.0)))
 }
@@ -87,7 +90,7 @@ impl Admin {
     /// What a site tells its centre. That knows about the copy and the clock by itself. Blocking.
     pub(super) fn findings_for_centre(&self) -> Vec<Finding> {
         let mut all = self.diagnose();
-        all.retain(|finding| finding.check != COPY_CHECK);
+        all.retain(|finding| finding.check != COPY_CHECK && !is_by_choice(finding));
         kept_findings(&all).iter().map(as_finding).collect()
     }
 

@@ -243,19 +243,16 @@ impl Follower<'_> {
         if scope.state.lacks_files || changes.iter().map(StagedChange::bytes).sum::<usize>() > WRITE_BYTES {
             self.stage(std::mem::take(&mut changes), &progress).await?;
         }
-        // Another node of the centre can have the file, and a fault there must not close this site.
-        if scope.state.lacks_files
-            && let Some(name) = self.admin.store.file_lost_by_switch()
-        {
-            return Err(RoundError::Stuck(format!(
-                "a node of the centre lacks a CA, CRL or public key, so this site keeps its copy with `{}`: run `portcullis doctor` there",
-                printable(&name)
-            )));
-        }
+        // A fault at the centre must not close this site.
+        let step = if scope.state.lacks_files && self.admin.store.file_lost_by_switch().is_some() {
+            CopyStep::SwitchButKeepFiles
+        } else {
+            CopyStep::Switch
+        };
         // The line can be thinner when the next large update comes.
         self.page_bytes = self.page_bytes.min(FIRST_PAGE_BYTES);
         let is_first = self.following.state.digest.is_none();
-        match self.write(changes, CopyStep::Switch, self.confirmed(scope)).await {
+        match self.write(changes, step, self.confirmed(scope)).await {
             Err(RoundError::Write(error @ (AdminError::Invalid(_) | AdminError::AlreadyExists { .. }))) => {
                 // The store has not taken the changes that came with the switch.
                 self.load_draft().await;

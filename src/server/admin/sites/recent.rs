@@ -35,14 +35,12 @@ impl Follower<'_> {
         }
         self.advance_cursor(scope.state.epoch);
         let mut from = Vec::new();
-        let mut start_of_pass = 0;
+        let mut until = None;
         loop {
-            let PageOutcome::Staged { next, .. } = self.copy_page_of_changes(line, scope, &from).await? else {
+            let PageOutcome::Staged { next, .. } = self.copy_page_of_changes(line, scope, &from, until).await? else {
                 return Ok(ControlFlow::Break(()));
             };
-            if from.is_empty() {
-                start_of_pass = scope.state.revision;
-            }
+            let start_of_pass = *until.get_or_insert(scope.state.revision);
             match next {
                 Some(next) if next > from => from = next,
                 Some(_) => return Err(misleading_pages()),
@@ -52,6 +50,7 @@ impl Follower<'_> {
                         return Ok(ControlFlow::Continue(()));
                     }
                     from.clear();
+                    until = None;
                 }
             }
         }
@@ -77,12 +76,14 @@ impl Follower<'_> {
         line: &CentreLine,
         scope: &mut SeenScope,
         from: &[u8],
+        until: Option<u64>,
     ) -> Result<PageOutcome, RoundError> {
         let can_revoke = self.following.state.digest.is_some() && self.admin.store.has(Feature::UnattendedSites);
         let call = self.begin_page();
         let request = pb::FetchChangesRequest {
             position: Some(self.position()),
             changed_after: self.cursor.changes,
+            changed_until: until,
             from: from.to_vec().into(),
             max_bytes: call.max_bytes(),
             revoked_after: can_revoke.then_some(self.cursor.revocations),

@@ -76,6 +76,7 @@ impl Admin {
         }
         let wanted = ChangesRequest {
             after: request.changed_after,
+            until: request.changed_until.unwrap_or(u64::MAX),
             from: request.from.to_vec(),
             // A revocation must not wait for a long page.
             max_bytes: if revoked.bytes() > 0 {
@@ -118,7 +119,6 @@ impl Admin {
                 contact.digest = None;
                 contact.is_up_to_date = false;
                 contact.is_held = false;
-                contact.problem = None;
             });
         }
         Ok(admitted)

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use portcullis_backends::{SecretReference, named_secrets};
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_client::pb::v1::{self as pb, Finding};
-use portcullis_model::auth::{Feature, GLOBAL_CHAIN};
+use portcullis_model::auth::{AuthenticatorFeed as _, Feature, GLOBAL_CHAIN};
 use portcullis_store::command;
 use portcullis_store::sites::{CopiedChain, Following};
 
@@ -65,7 +66,25 @@ impl Admin {
                 response.warnings.push(format!("this cluster no longer {effect}"));
             }
         }
+        response.warnings.extend(self.frozen_files());
         Ok(response)
+    }
+
+    /// A file with the same name on the disk can be older than the copied one, so it does not take its place.
+    fn frozen_files(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for record in self.store.authenticators() {
+            let copied = self.store.copied_files(&record.key);
+            for SecretReference { name, .. } in named_secrets(&record.settings) {
+                if copied.contains_key(&name) {
+                    warnings.push(format!(
+                        "`{}` keeps `{name}` as the centre has sent it: to renew that, give the new file another name",
+                        record.key.id
+                    ));
+                }
+            }
+        }
+        warnings
     }
 
     /// Returns whether the centre has understood that this machine keeps its copy.
@@ -84,14 +103,24 @@ impl Admin {
         matches!(answer, Ok(Ok(scope)) if Feature::UnattendedSites.is_in(scope.cluster_version))
     }
 
-    pub(crate) fn check_former_site(&self) -> Option<Finding> {
+    pub(crate) fn check_former_site(&self) -> Vec<Finding> {
         if self.store.following().is_some() {
-            return None;
+            return Vec::new();
         }
-        let copy = self.store.site_limits()?;
-        let effects = effects_of_scope(&copy);
-        let found = format!("it still {}", effects.join(", and "));
-        let advice = "`portcullis site unfollow --lift-limits` ends that.";
-        (!effects.is_empty()).then(|| Finding::new(Severity::Ok, "security", "former site", found, advice))
+        let finding =
+            |severity, found: String, advice| Finding::new(severity, "security", "former site", found, advice);
+        let frozen = self.frozen_files().into_iter();
+        let mut findings = Vec::from_iter(frozen.map(|found| finding(Severity::Warning, found, "")));
+        for effect in self
+            .store
+            .site_limits()
+            .as_deref()
+            .map(effects_of_scope)
+            .unwrap_or_default()
+        {
+            let advice = "`portcullis site unfollow --lift-limits` ends that.";
+            findings.push(finding(Severity::Ok, format!("it still {effect}"), advice));
+        }
+        findings
     }
 }

@@ -9,7 +9,7 @@ use std::{fs, io};
 
 use portcullis_backends::{Bootstrap, bootstrap_of};
 use portcullis_client::pb::v1::ImportUsersProgress;
-use portcullis_model::auth::{AuthenticatorFeed as _, AuthenticatorKey, UserDirectory as _};
+use portcullis_model::auth::{AuthenticatorFeed as _, AuthenticatorKey};
 use rustix::fs::{Mode, OFlags};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
