@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use cluster_tests::auth_server::{AuthServer, Reply};
 use cluster_tests::calls::{
     SCRAM, create_authenticator, create_built_in, create_operator, create_scram_with_user, set_rules,
 };
@@ -22,7 +23,7 @@ use portcullis::wire::pb::v1::{FetchRecordsRequest, Role};
 use prost::Message as _;
 use serde_json::json;
 
-use super::fleets::default_plugin_lines;
+use super::fleets::{default_plugin_lines, plugin_lines};
 use super::setup::AdapterTest;
 use super::transports::TlsListener;
 use crate::shell::Shell;
@@ -72,6 +73,73 @@ async fn devices_at_a_site_log_in_without_the_line_and_a_ban_follows_when_it_ret
     broker.stop().await?;
     centre.passed()?;
     site.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn without_its_rule_source_a_site_admits_devices_and_loses_no_message() -> Result<()> {
+    let mut source = AuthServer::start(|_| Reply::json(json!({"result": "allow"}))).await?;
+    let centre = Options::new(node_binary!(), 1).start().await?;
+    let at_centre = Shell::new(&centre, 1)?;
+    let settings = json!({"method": "post", "url": source.url(), "body": {"username": "${username}"}});
+    let rules = json!({"id": "acl", "mechanism": "rules", "backend": "http", "settings": settings});
+    create_authenticator(&centre.client(1).await?, rules).await?;
+    let users = "user create meter --rule 'allow publish #' --password-stdin <<< pw
+                 user create panel --rule 'allow subscribe data/#' --password-stdin <<< pw
+                 user create office --password-stdin <<< pw";
+    at_centre.script(users).await?;
+    let mut site = start_site().await?;
+    let at_site = Shell::new(&site.cluster, 1)?;
+    let line = SiteLine::open(&centre).await?;
+    follow(
+        &at_site,
+        &line.endpoints(),
+        &token_of(&at_centre, "site create plant-7").await?,
+    )
+    .await?;
+    wait_for_output(&at_site, "authorize --username office subscribe data/#", "ALLOW").await?;
+    let mut broker = Mosquitto::start(&(plugin_lines(&site)? + "persistence true\n")).await?;
+    let address = broker.address();
+    let device = |name| DeviceSettings::new(address, name, "pw");
+    let panel = device("panel").subscribing_to("data/#").connect().await?;
+    let office = device("office").subscribing_to("data/#").connect().await?;
+    panel.leave().await?;
+    office.leave().await?;
+    let meter = device("meter").connect().await?;
+    meter.publish_all("data/before", 0..5).await?;
+
+    source.stop().await;
+    line.set(Fault::Cut);
+    restart_both(&mut site, &mut broker).await?;
+    panel.come_back();
+    office.come_back();
+    // Only the source allows the subscription of this session, so it waits with its queue.
+    wait_for_output(&at_site, "denials --client office", "acl").await?;
+    meter.publish_all("data/meanwhile", 5..10).await?;
+    panel.receive_all(0..10).await?;
+    assert_eq!(office.record().logins.len(), 1);
+
+    source.start_again()?;
+    office.receive_all(0..10).await?;
+    office.leave().await?;
+    source.stop().await;
+    restart_both(&mut site, &mut broker).await?;
+    let without_session = DeviceSettings {
+        keeps_session: false,
+        ..device("office")
+    };
+    drop(without_session.connect().await?);
+    broker.stop().await?;
+    centre.passed()?;
+    site.passed()
+}
+
+/// The node loses the answers of its sources, and the plugin its lists.
+async fn restart_both(site: &mut AdapterTest, broker: &mut Mosquitto) -> Result<()> {
+    site.cluster.node(1)?.terminate()?;
+    site.cluster.node_mut(1)?.exited(Duration::from_secs(60)).await?;
+    site.cluster.start_all()?;
+    site.cluster.ready().await?;
+    broker.restart(|lines| lines).await
 }
 
 async fn start_site() -> Result<AdapterTest> {

@@ -1,14 +1,22 @@
 //! Sites with real nodes. `adapters/mosquitto_sites.rs` adds a broker and a thin line.
 
 mod broken_answers;
+mod certificates;
+mod deletion;
 mod failover;
 mod files;
+mod health;
 mod life;
+mod limits;
+mod machines;
 mod offline;
 mod pages;
+mod released;
 mod restore;
+mod thin_line;
 
 use std::fs;
+use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use cluster_tests::site_line::SiteLine;
@@ -37,9 +45,13 @@ struct CentreAndSite {
 impl CentreAndSite {
     /// Creates the site `plant-7` with these options. It does not follow yet.
     async fn prepare(options: &str) -> Result<Self> {
-        let one_node = || Options::new(node_binary!(), 1).set("admin", "last_login_interval_s", 1);
-        let centre = one_node().start().await?;
-        let (site, _) = one_node().start_without_authenticators().await?;
+        Self::prepare_programs(node_binary!(), node_binary!(), options).await
+    }
+
+    async fn prepare_programs(of_centre: &str, of_site: &str, options: &str) -> Result<Self> {
+        let one_node = |program| Options::new(program, 1).set("admin", "last_login_interval_s", 1);
+        let centre = one_node(of_centre).start().await?;
+        let (site, _) = one_node(of_site).start_without_authenticators().await?;
         let at_centre = Shell::new(&centre, 1)?;
         at_centre.script(USERS).await?;
         Ok(Self {
@@ -112,7 +124,8 @@ pub(super) async fn wait_for_output(shell: &Shell, command: &str, text: &str) ->
     wait_for(text, async || {
         let output = shell.run(command).await?;
         let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
-        anyhow::ensure!(printed.contains(text), "{printed}");
+        let unwrapped = Vec::from_iter(printed.split_whitespace()).join(" ");
+        anyhow::ensure!(printed.contains(text) || unwrapped.contains(text), "{printed}");
         Ok(Some(output.status.code()))
     })
     .await
@@ -121,4 +134,31 @@ pub(super) async fn wait_for_output(shell: &Shell, command: &str, text: &str) ->
 async fn metrics(cluster: &Cluster) -> Result<String> {
     let url = format!("http://{}/metrics", cluster.node(1)?.http);
     Ok(reqwest::get(url).await?.text().await?)
+}
+
+/// Runs a command once, and returns both outputs in one line.
+async fn printed(shell: &Shell, command: &str) -> Result<String> {
+    let output = shell.run(command).await?;
+    let text = String::from_utf8([output.stdout, output.stderr].concat())?;
+    Ok(Vec::from_iter(text.split_whitespace()).join(" "))
+}
+
+/// Replaces `to` by a copy of the data folder of a stopped node.
+fn copy_folder(from: &Path, to: &Path) -> Result<()> {
+    if to.exists() {
+        fs::remove_dir_all(to)?;
+    }
+    anyhow::ensure!(
+        std::process::Command::new("cp")
+            .arg("-a")
+            .args([from, to])
+            .status()?
+            .success()
+    );
+    Ok(())
+}
+
+async fn restart(cluster: &mut Cluster) -> Result<()> {
+    cluster.node_mut(1)?.kill().await?;
+    cluster.node_mut(1)?.start()
 }

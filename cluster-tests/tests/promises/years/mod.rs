@@ -10,6 +10,7 @@ mod peer_certificates;
 mod restore;
 mod routine;
 mod secret_files;
+mod site;
 mod tables;
 mod timer_list;
 mod timers;

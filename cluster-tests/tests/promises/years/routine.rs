@@ -1,4 +1,4 @@
-//! Three nodes repeat an operator's routine with small tables, while their clocks move on. The routine must change nothing.
+//! Three nodes and a site repeat an operator's routine with small tables, while their clocks move on. The routine must change nothing.
 
 use std::fs;
 use std::path::Path;
@@ -14,6 +14,7 @@ use tempfile::TempDir;
 use super::announcements::Renewables;
 use super::fixture::{AgeingCluster, DAY, GUESSES_OF_ADDRESS, OLDEST_NODE, PASSWORD, meters};
 use super::login_table::{connect_limited_clients, connect_newcomers};
+use super::site::AgeingSite;
 use super::{tables, timers};
 
 /// A step is shorter than the 30 days after which an idle login ends.
@@ -23,6 +24,7 @@ const USERS: u64 = 300;
 
 struct Routine {
     test: AgeingCluster,
+    site: AgeingSite,
     renewables: Renewables,
     renewals: u32,
     full_tables: TempDir,
@@ -75,11 +77,13 @@ impl Routine {
         shell.text("ban add --username meter-2").await?;
         shell.text("settings set --session-lifetime 1h").await?;
         set_limits(&client, [90, 10, GUESSES_OF_ADDRESS]).await?;
+        let site = AgeingSite::start(&test).await?;
         shell.text(&format!("dump {}", files.path().display())).await?;
         name_user_file(&files.path().join("global.yaml"))?;
         renewables.create(&test).await?;
         Ok(Self {
             test,
+            site,
             renewables,
             renewals: 0,
             full_tables,
@@ -106,6 +110,7 @@ impl Routine {
         self.repeat_changes(id).await?;
         self.check_clients(id, number).await?;
         self.test.advance(SignedDuration::ZERO).await?;
+        self.site.step(&self.test, id, number).await?;
         self.test.shell(id)?.text("audit verify").await?;
         if number > 1 {
             self.expect_full_login_table(true).await?;
@@ -168,6 +173,8 @@ impl Routine {
         assert_eq!(tables::never_filled(self.full_tables.path()), []);
         assert_eq!(self.test.count_in_logs("background task failed"), 0);
         self.test.cluster.agree().await?;
+        assert!(!self.site.cluster.node(1)?.log().contains("background task failed"));
+        self.site.cluster.passed()?;
         self.test.cluster.passed()
     }
 
