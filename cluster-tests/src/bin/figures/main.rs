@@ -33,6 +33,7 @@ mod rule_sources;
 mod scale;
 mod scram;
 mod site_line;
+mod site_updates;
 mod sites;
 mod slow_backend;
 mod sql;
@@ -153,8 +154,13 @@ enum Section {
     /// A centre of three nodes has a site for each 1,000 of `--users`. This process simulates them: each has its own connection
     /// and polls, but keeps no copy. The reference is the same centre while no site calls. Then a real site with a fifth of
     /// `--users` is 150 ms away on 1 Mbit/s, which breaks for two seconds in each thirty. The bytes are those of both directions,
-    /// without TLS and the headers of TCP and IP.
+    /// without TLS and the headers of TCP and IP. Then come the figures of `site-updates`.
     Sites,
+    /// Large updates of a site, and revocations on a thin line
+    ///
+    /// A site with a fifth of `--users` gets its first copy, and then a rotation of all passwords in one switch, while one
+    /// device logs in again and again. Another has a fiftieth, and is 150 ms away on 128 kbit/s, with ten new users a second.
+    SiteUpdates,
     /// Callgrind counts the instructions of one node, with 2,000 users that have SHA-256 hashes. The reference is
     /// `cluster-tests/data/instructions.txt`, and the profiles go to `target/callgrind`. Valgrind hides the processor's
     /// instructions for SHA-256, so that hash counts about ten times too much.
@@ -187,9 +193,11 @@ impl Section {
             Self::Tickets => tickets::measure(table, span, users).await,
             Self::Idle => idle::measure(table, span, users).await,
             Self::Regions => regions::measure(table, span, users).await,
+            Self::SiteUpdates => site_updates::measure(table, span, users).await,
             Self::Sites => {
                 sites::measure(table, span, users).await?;
-                site_line::measure(table, span, users).await
+                site_line::measure(table, span, users).await?;
+                site_updates::measure(table, span, users).await
             }
             Self::Instructions => instructions::measure(table, users, arguments.check).await,
             Self::Messages => messages::measure(table, span, users).await,
@@ -208,7 +216,10 @@ enum ChildRole {
 
 fn main() -> ExitCode {
     // This program also runs as the nodes and the command line, so that one `cargo run` builds everything.
-    if matches!(std::env::args().nth(1).as_deref(), Some("serve" | "user")) {
+    if matches!(
+        std::env::args().nth(1).as_deref(),
+        Some("serve" | "user" | "--endpoint")
+    ) {
         return portcullis::cli::main();
     }
     match run(Arguments::parse()) {
@@ -232,7 +243,8 @@ async fn run(arguments: Arguments) -> Result<()> {
     let span = Duration::try_from_secs_f64(arguments.seconds)?;
     let mut table = Table::new(arguments.rounds);
     for section in Section::value_variants() {
-        if arguments.sections.is_empty() || arguments.sections.contains(section) {
+        let is_part_of_all = arguments.sections.is_empty() && *section != Section::SiteUpdates;
+        if is_part_of_all || arguments.sections.contains(section) {
             let measured = section.measure(&mut table, span, &arguments).await;
             measured.with_context(|| format!("section {section:?}"))?;
         }

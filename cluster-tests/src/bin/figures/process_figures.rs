@@ -25,15 +25,24 @@ pub(crate) fn processor_time(pid: i32) -> Result<Duration> {
 
 /// Memory in use, in MiB.
 pub(crate) fn resident_mib(pid: i32) -> Result<f64> {
+    memory_mib(pid, "VmRSS:")
+}
+
+/// The most memory that was in use since the start, in MiB.
+pub(crate) fn peak_mib(pid: i32) -> Result<f64> {
+    memory_mib(pid, "VmHWM:")
+}
+
+fn memory_mib(pid: i32, field: &str) -> Result<f64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = status
         .lines()
-        .find(|line| line.starts_with("VmRSS:"))
-        .context("no `VmRSS`")?;
+        .find(|line| line.starts_with(field))
+        .context("no such field")?;
     let kib: u32 = line
         .split_whitespace()
         .nth(1)
-        .context("no figure in `VmRSS`")?
+        .context("no figure in the field")?
         .parse()?;
     Ok(f64::from(kib) / 1024.0)
 }

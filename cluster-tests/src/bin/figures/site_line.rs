@@ -13,26 +13,25 @@ use portcullis::wire::pb::v1;
 
 use crate::fleet::{name, start_nodes};
 use crate::node_program;
-use crate::process_figures::resident_mib;
 use crate::rate::per_second;
 use crate::sites::{DEADLINE, create_site, idle_time, import_groups};
 use crate::table::Table;
 
-const ROUND_TRIP: Duration = Duration::from_millis(150);
+pub(crate) const ROUND_TRIP: Duration = Duration::from_millis(150);
 const TIME_BETWEEN_BREAKS: Duration = Duration::from_secs(28);
 const BREAK: Duration = Duration::from_secs(2);
-/// The time for the poll that follows a switch, so that its bytes count for the same change.
-const SETTLING: Duration = Duration::from_secs(1);
+/// The time for the polls that follow a switch, so that their bytes count for the same change.
+const SETTLING: Duration = Duration::from_secs(7);
 const SECONDS_OF_DAY: f64 = 86_400.0;
 
-struct RealSite {
-    cluster: Cluster,
-    client: Client,
-    line: SiteLine,
+pub(crate) struct RealSite {
+    pub(crate) cluster: Cluster,
+    pub(crate) client: Client,
+    pub(crate) line: SiteLine,
 }
 
 impl RealSite {
-    async fn follow(token: String, line: SiteLine) -> Result<Self> {
+    pub(crate) async fn follow(token: String, line: SiteLine) -> Result<Self> {
         let options = Options::as_shipped(node_program::path()?, 1);
         let (cluster, _) = options.start_without_authenticators().await?;
         let client = cluster.client(1).await?;
@@ -45,7 +44,7 @@ impl RealSite {
         Ok(Self { cluster, client, line })
     }
 
-    async fn wait_until(&self, what: &str, condition: impl Fn(v1::SiteCopy) -> bool) -> Result<()> {
+    pub(crate) async fn wait_until(&self, what: &str, condition: impl Fn(v1::SiteCopy) -> bool) -> Result<()> {
         wait_at_most(what, DEADLINE, async || {
             let copy = self.client.sites().get_copy(v1::GetCopyRequest {}).await?;
             Ok(condition(copy.into_inner()).then_some(()))
@@ -96,10 +95,9 @@ pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Re
         kilobytes(bytes_without_breaks),
         "",
     );
-    table.state("  memory of the site", "MiB", resident_mib(site.cluster.pid(1)?)?, "");
 
     for (user, _) in (0..).zip(table.rounds()) {
-        change_user(table, &client, [&site, &other], &name(user)).await?;
+        change_user(table, &client, [&site, &other], &name(user), span).await?;
     }
     let before = site.line.bytes();
     let time = 2 * idle_time(span, users);
@@ -132,8 +130,14 @@ async fn copy_and_drop_group(centre: &Client, site: &RealSite, users: u64) -> Re
     Ok(bytes)
 }
 
-async fn change_user(table: &mut Table, centre: &Client, [site, other]: [&RealSite; 2], user: &str) -> Result<()> {
-    let_pass(SETTLING).await;
+async fn change_user(
+    table: &mut Table,
+    centre: &Client,
+    [site, other]: [&RealSite; 2],
+    user: &str,
+    span: Duration,
+) -> Result<()> {
+    let_pass(SETTLING.min(span * 2)).await;
     let own_before = site.line.bytes();
     let other_before = other.line.bytes();
     delete_user(centre, user).await?;
@@ -149,7 +153,7 @@ async fn change_user(table: &mut Table, centre: &Client, [site, other]: [&RealSi
         started.elapsed().as_secs_f64(),
         "≤ 2.15",
     );
-    let_pass(SETTLING).await;
+    let_pass(SETTLING.min(span * 2)).await;
     table.state(
         "  traffic of that site",
         "kB",
