@@ -32,8 +32,13 @@ async fn a_site_passes_over_a_frozen_or_isolated_node_of_its_centre() -> Result<
         }
         let (site, _) = Options::new(node_binary!(), 1).start_without_authenticators().await?;
         let at_site = Shell::new(&site, 1)?;
+        let mut is_following = false;
         let copied = async || {
-            follow(&at_site, &endpoints, &token).await?;
+            // Each call starts the copy again.
+            if !is_following {
+                follow(&at_site, &endpoints, &token).await?;
+                is_following = true;
+            }
             Ok((login(&at_site, "ada").await? == "ALLOW").then_some(()))
         };
         wait_at_most("a user that the bad node lacks", LIMIT, copied).await?;
