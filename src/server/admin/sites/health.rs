@@ -15,7 +15,7 @@ use super::machines::machine_id;
 use super::tokens::token_checksum;
 use crate::admin::handle::Admin;
 
-/// With 1,920 polls, the findings of a day take at most 2 MB.
+/// An idle site polls 1,920 times a day, so its findings take at most 2 MB a day.
 const MAX_FINDINGS_BYTES: usize = 1000;
 const MAX_FINDINGS: usize = 10;
 const MAX_FOUND_CHARS: usize = 160;
@@ -87,7 +87,7 @@ fn time_between(start: Timestamp, end: Timestamp) -> String {
 }
 
 impl Admin {
-    /// What a site tells its centre. That knows about the copy and the clock by itself. Blocking.
+    /// The findings that a site sends. The centre checks the copy and the clock by itself. Blocking.
     pub(super) fn findings_for_centre(&self) -> Vec<Finding> {
         let mut all = self.diagnose();
         all.retain(|finding| finding.check != COPY_CHECK && !is_by_choice(finding));

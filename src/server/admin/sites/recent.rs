@@ -12,7 +12,7 @@ use portcullis_store::sites::{CHANGED_EARLY, CopyState, SentRevocations};
 use super::follower::{Follower, RoundError, SeenScope};
 use super::pages::{PageOutcome, misleading_pages};
 
-/// With the longest names and reasons, so many still fit into an entry of the log.
+/// This many revocations fit into one entry of the log, even with the longest names and reasons.
 const REVOCATIONS_IN_WRITE: usize = 100;
 
 /// The revisions of the centre up to which the site has asked.
