@@ -276,22 +276,32 @@ async fn logins_in_the_background_are_limited_and_known_clients_pass_them() -> R
     }
     let mut connected = admitted(&broker, known).await?;
 
-    // The queue keeps its order, so the last client marks its end.
-    let mut received = 0;
-    loop {
+    let mut deny_next = async || {
         // 2.0 has a tick after each packet.
         connected.ping().await?;
         let login = node.next_login().await?;
-        if login.0["username"] == "last" {
-            break;
-        }
         login.1.send(json!({"result": "deny"})).ok();
-        received += 1;
-        if received == QUEUED / 2 {
-            refuse("last").await?;
+        anyhow::Ok(login.0)
+    };
+    for _ in 0..QUEUED {
+        deny_next().await?;
+    }
+
+    // The queue keeps its order, so a further client marks its end. Now and then one login passes the queue with its
+    // whole time, but never two in a row. So there are two such clients.
+    let mut markers = vec!["last-1", "last-2"];
+    for marker in &markers {
+        refuse(marker).await?;
+    }
+    let mut received = QUEUED;
+    while !markers.is_empty() {
+        let request = deny_next().await?;
+        match markers.iter().position(|marker| request["username"] == *marker) {
+            Some(index) => _ = markers.remove(index),
+            None => received += 1,
         }
     }
-    assert!((QUEUED..SENT).contains(&received), "{received}");
+    assert!(received < SENT, "{received}");
     Ok(())
 }
 
