@@ -159,19 +159,19 @@ async fn a_device_that_takes_its_new_password_at_once_is_reported_again() -> Res
     let CentreAndSite { at_centre, at_site, .. } = &pair;
     wait_for_login(at_site, "ada", "ALLOW").await?;
     wait_for_output(at_centre, "user get ada --output json", "lastLogin").await?;
-    at_centre
-        .text("user rotate ada --overlap 1d --password-stdin <<< new")
-        .await?;
-    assert_eq!(at_centre.users("--old-password").await?, "ada");
     let client = pair.site.client(1).await?;
-    wait_for("the new password", async || {
-        Ok(cluster_tests::calls::is_allowed(&client, "ada", "new")
-            .await?
-            .then_some(()))
-    })
-    .await?;
-    // The site must not report the state between the rotation and that login.
-    pair.line.set(Fault::Cut);
+    // The site must not report the state between the rotation and the next login, so the device does not wait for the command.
+    let first_login = async {
+        wait_for("the new password", async || {
+            let is_allowed = cluster_tests::calls::is_allowed(&client, "ada", "new").await?;
+            Ok(is_allowed.then_some(()))
+        })
+        .await?;
+        pair.line.set(Fault::Cut);
+        anyhow::Ok(())
+    };
+    let rotation = at_centre.text("user rotate ada --overlap 1d --password-stdin <<< new");
+    tokio::try_join!(first_login, rotation)?;
     wait_for("the login", async || {
         Ok(at_site.users("--old-password").await?.is_empty().then_some(()))
     })
