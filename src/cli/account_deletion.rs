@@ -14,8 +14,9 @@ use super::output::{count, printable, warn};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-On a terminal, the command asks about each API key that the account has created
-or last rotated. Without a terminal, it keeps these keys and names them.
+On a terminal, the command asks about each API key that the account has seen.
+Without a terminal, it keeps these keys and names them. If the account is
+deleted already, the command still deletes its keys.
 
 Example:
   portcullis operator account delete ann@example.com --delete-keys")]
@@ -35,30 +36,26 @@ pub(super) struct DeletionOptions {
 pub(super) async fn run(options: DeletionOptions, global: &GlobalOptions) -> anyhow::Result<()> {
     let client = global.connect().await?;
     let name = &options.name;
-    let mut delete_key_ids = Vec::new();
+    let mut chosen = Vec::new();
     if options.delete_keys || (can_ask() && !options.keep_keys) {
         for key in keys_of(&client, name).await? {
             if options.delete_keys || confirm_key(name, &key)? {
-                delete_key_ids.push(key.id);
+                chosen.push(key);
             }
         }
     }
 
-    let with_keys = match delete_key_ids.len() {
-        0 => String::new(),
-        keys => format!(" and {}", count(keys as u64, "API key")),
-    };
     let request = DeleteAccountRequest {
         name: name.clone(),
         if_revision: options.condition.if_revision,
         request_id: global.request_id(),
-        delete_key_ids,
+        delete_key_ids: chosen.iter().map(|key| key.id.clone()).collect(),
     };
     let deleted = client.operators().delete_account(request).await?.into_inner();
-    global.show(&deleted, |deleted| {
-        format!("Deleted `{name}`{with_keys} (revision {})", deleted.revision)
-    })?;
-    if !deleted.kept_key_ids.is_empty() {
+    global.show(&deleted, |deleted| summary(name, &chosen, deleted.revision))?;
+    warn(&deleted.warnings);
+    // A node of 0.4.0 sends no warnings.
+    if deleted.warnings.is_empty() && !deleted.kept_key_ids.is_empty() {
         warn(&[format!(
             "`{name}` has seen API keys that still work: {}. Use `portcullis operator rotate` or `delete` for each.",
             deleted.kept_key_ids.join(", ")
@@ -67,13 +64,34 @@ pub(super) async fn run(options: DeletionOptions, global: &GlobalOptions) -> any
     Ok(())
 }
 
+fn summary(account: &str, keys: &[Operator], revision: u64) -> String {
+    if keys.is_empty() {
+        return format!("Deleted `{account}` (revision {revision})");
+    }
+    let counted = count(keys.len() as u64, "API key");
+    let mut text = format!("Deleted `{account}` and {counted} (revision {revision})");
+    for key in keys {
+        text += &format!("\n  {} ({}, {})", printable(&key.name), role_of(key), key.id);
+    }
+    text
+}
+
+fn role_of(key: &Operator) -> String {
+    key.role().as_str_name().to_ascii_lowercase()
+}
+
 async fn keys_of(client: &Client, name: &str) -> anyhow::Result<Vec<Operator>> {
-    let mut accounts = list_accounts(client).await?.accounts.into_iter();
-    let Some(account) = accounts.find(|account| account.name.eq_ignore_ascii_case(name)) else {
+    let listed = list_accounts(client).await?;
+    let present = listed.accounts.into_iter().map(|one| (one.name, one.key_ids));
+    let former = listed.former_accounts.into_iter().map(|one| (one.name, one.key_ids));
+    let Some((_, key_ids)) = present
+        .chain(former)
+        .find(|(other, _)| other.eq_ignore_ascii_case(name))
+    else {
         return Ok(Vec::new());
     };
     let mut keys = list_operators(client).await?.operators;
-    keys.retain(|key| account.key_ids.contains(&key.id));
+    keys.retain(|key| key_ids.contains(&key.id));
     Ok(keys)
 }
 
@@ -82,7 +100,7 @@ fn confirm_key(account: &str, key: &Operator) -> anyhow::Result<bool> {
         let last_use = key.last_used_at.map(millis);
         warn(&[Consequence::BrokerLosesKey { last_use }.to_string()]);
     }
-    let role = key.role().as_str_name().to_ascii_lowercase();
+    let role = role_of(key);
     let name = printable(&key.name);
     confirm(&format!("`{account}` has seen the {role} key `{name}`. Delete it too?"))
 }

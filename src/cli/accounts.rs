@@ -11,7 +11,7 @@ use portcullis_server::admin::invitation_link;
 
 use super::account_deletion::DeletionOptions;
 use super::options::{GlobalOptions, IfRevision, MAX_PAGE_SIZE, NamespaceOption, NewPasswordOptions, one_of};
-use super::output::{Column, brief, details, join, list, note, time};
+use super::output::{Column, brief, details, join, list, note, time, warn};
 use super::setup_token::link_to_open;
 use super::{account_deletion, input};
 
@@ -137,6 +137,7 @@ pub(super) async fn run(command: AccountCommand, global: &GlobalOptions) -> anyh
             };
             let client = global.connect().await?;
             let updated = client.operators().update_account(request).await?;
+            warn(&updated.get_ref().warnings);
             global.show(updated.get_ref(), |account| details(COLUMNS, account))
         }
         AccountCommand::ResetSecondFactor { name } => {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::actor::Actor;
 use super::command::Command;
 use super::operators::Role;
+use super::seen_by::SeenBy;
 
 /// Who writes, and under which conditions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +19,9 @@ pub struct WriteOptions {
     /// Refuse the change if the object is at another revision.
     pub if_revision: Option<u64>,
     pub origin: Origin,
+    /// Who sees the secret, if the write makes one.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<5>")]
+    pub seen_by: SeenBy,
 }
 
 /// Where a write comes from. Empty for the writes of the nodes.

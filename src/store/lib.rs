@@ -34,6 +34,7 @@ mod rights_changes;
 mod rule_sets;
 mod second_factor;
 mod secrets;
+mod seen_by;
 mod sign_in;
 pub mod sites;
 mod snapshot_file;
@@ -81,6 +82,7 @@ pub use self::rights_changes::{ChangedRights, name_bucket};
 pub use self::rule_sets::RuleSetPage;
 pub use self::second_factor::{RightCode, SecondFactorRecord};
 pub use self::secrets::SecretText;
+pub use self::seen_by::{Colleague, SeenBy};
 pub use self::sign_in::{PROVIDER_ACCOUNT_PREFIX, ProviderIdentity, ProviderLink, SignInRecord};
 pub use self::snapshot_file::{SNAPSHOT_FORMAT, SnapshotHeader, snapshot_format};
 pub use self::typed_reply::{

@@ -9,6 +9,7 @@ use super::actor::Actor;
 use super::handle::Store;
 use super::key;
 use super::second_factor::SecondFactorRecord;
+use super::seen_by::SeenBy;
 use super::sign_in::{ProviderIdentity, ProviderLink};
 
 /// What an operator may do. Each role includes those before it, except that a viewer may not log clients in.
@@ -49,6 +50,10 @@ pub struct OperatorRecord {
     /// The last rotation by another operator than the key itself.
     #[serde(default, skip_serializing_if = "is_unset", with = "Since::<4>")]
     pub rotation: Option<KeyHandover>,
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<5>")]
+    pub seen_by: SeenBy,
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<5>")]
+    pub previous_seen_by: SeenBy,
 }
 
 /// When an operator has got the secret of an API key.
@@ -60,12 +65,22 @@ pub struct KeyHandover {
 }
 
 impl OperatorRecord {
-    /// Who has seen the present secret: the operator that has last rotated the key, or else its creator.
+    /// Who has made the present secret: the operator that has last rotated the key, or else its creator.
     pub fn handover(&self) -> KeyHandover {
-        self.rotation.clone().unwrap_or_else(|| KeyHandover {
+        self.rotation.clone().unwrap_or_else(|| self.creation())
+    }
+
+    pub fn creation(&self) -> KeyHandover {
+        KeyHandover {
             to: self.created_by.clone(),
             at: self.created_at,
-        })
+        }
+    }
+
+    /// When the previous secret stops working, if it still works.
+    pub fn end_of_overlap(&self, now: Timestamp) -> Option<Timestamp> {
+        let (_, until) = self.previous_secret?;
+        (now < until && self.certificate.is_none()).then_some(until)
     }
 
     /// An API key without limits. Its revision, time and author are set when it is stored.
@@ -83,6 +98,8 @@ impl OperatorRecord {
             created_at: Timestamp::default(),
             created_by: String::new(),
             rotation: None,
+            seen_by: SeenBy::NotRecorded,
+            previous_seen_by: SeenBy::NotRecorded,
         }
     }
 }
@@ -114,6 +131,9 @@ pub struct AccountRecord {
     /// Its owner signs in at an OpenID provider, whose claims give the role and the namespace.
     #[serde(default, skip_serializing_if = "is_unset", with = "Since::<4>")]
     pub provider: Option<ProviderLink>,
+    /// Nothing is recorded for a password that the owner has chosen.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<5>")]
+    pub password_seen_by: SeenBy,
 }
 
 impl AccountRecord {
@@ -127,8 +147,10 @@ impl AccountRecord {
 pub struct InvitationRecord {
     pub token_hash: SecretHash,
     pub expires_at: Timestamp,
-    /// The admin that has seen the link.
+    /// The account or the API key that has made the link.
     pub by: String,
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<5>")]
+    pub seen_by: SeenBy,
 }
 
 impl InvitationRecord {

@@ -52,6 +52,7 @@ mod join;
 mod journal_faults;
 mod json_api;
 mod large_settings;
+mod leavers;
 mod linearizable;
 mod load_balancer;
 mod lost_leader;

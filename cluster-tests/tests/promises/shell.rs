@@ -34,10 +34,14 @@ impl Shell {
     /// The same node with a new key, which `operator create` makes with these arguments.
     pub(super) async fn with_new_key(&self, arguments: &str) -> Result<Self> {
         let created = self.json(&format!("operator create {arguments}")).await?;
-        Ok(Self {
+        Ok(self.with_key(created["apiKey"].as_str().context("no key")?))
+    }
+
+    pub(super) fn with_key(&self, key: &str) -> Self {
+        Self {
             endpoint: self.endpoint.clone(),
-            key: created["apiKey"].as_str().context("no key")?.to_owned(),
-        })
+            key: key.to_owned(),
+        }
     }
 
     pub(super) fn key(&self) -> &str {

@@ -41,6 +41,7 @@ const PRINTED_FIELDS: &[&str] = &[
     "DeleteAccountRequest.delete_key_ids",
     "DeleteAccountResponse.kept_key_ids",
     "DeleteSiteResponse.secrets_of",
+    "FormerAccount.key_ids",
     "ImportRepetition.session",
     "ImportReport.passwords_for",
     "MembershipResponse.deleted_keys",

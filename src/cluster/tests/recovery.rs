@@ -136,6 +136,7 @@ async fn a_join_token_ends_with_the_credential_of_its_author() {
         secret_hash: [2; 32],
         previous_until: cluster.inner.clock.now(),
         expires_at: None,
+        guessed_seen_by: Default::default(),
     });
     for (author, revocation) in [
         (

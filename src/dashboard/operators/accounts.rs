@@ -224,7 +224,11 @@ pub(crate) async fn update_account(
     };
     let call = call.if_revision(input.number("revision"));
     match session.admin().update_account(&call, &name, patch).await {
-        Ok(_) => Ok(Flash::new(format!("{name} is saved.")).redirect("/operators")),
+        Ok(_) => {
+            let warnings = session.admin().secrets_exposed_to(&call, &name);
+            let message = Flash::new(format!("{name} is saved.")).with_warnings(&warnings);
+            Ok(message.redirect("/operators"))
+        }
         Err(error) => account_page(&session, &name, &FormErrors::from(&error)),
     }
 }

@@ -11,7 +11,7 @@ use portcullis_server::admin::{
     AdminError, Call, KEY_WARNING, KeyLimits, NewOperator, WholeCluster, certificate_fingerprint, key_scope, op,
 };
 use portcullis_server::words;
-use portcullis_store::{OperatorRecord, Role};
+use portcullis_store::{AccountRecord, OperatorRecord, Role};
 
 use super::accounts::{ROLES, operators_page, parse_role, unknown_role};
 use crate::form::FormData;
@@ -77,17 +77,25 @@ fn expiry(key: &OperatorRecord, now: Timestamp) -> Markup {
     }
 }
 
-fn creator(session: &Session, key: &OperatorRecord) -> Markup {
+fn creator(session: &Session, key: &OperatorRecord, accounts: &[Arc<AccountRecord>]) -> Markup {
     let admin = session.admin();
+    let maker = key.handover().to;
+    let colleague = admin
+        .colleague_behind(key)
+        .filter(|colleague| colleague.account != maker);
     html! {
         (admin.event_by(&key.created_by).actor)
         @if let Some(rotation) = &key.rotation { ", rotated by " (admin.event_by(&rotation.to).actor) }
-        @if admin.is_holder_gone(key) { " " (pill(Tone::Warn, "Gone")) }
+        @if let Some(colleague) = colleague { ", a key of " (colleague.account) }
+        @if let Some(former) = admin.former_holder(key, accounts) {
+            " " (pill(Tone::Warn, if former.is_gone { "Gone" } else { "No admin" }))
+        }
     }
 }
 
 pub(crate) fn list(session: &Session) -> Markup {
     let mut keys = session.admin().operators();
+    let accounts = session.admin().accounts();
     let why_disabled = session.why_disabled(op::RotateKey);
     keys.sort_by_cached_key(|key| key.name.to_lowercase());
     let rows = html! {
@@ -99,7 +107,7 @@ pub(crate) fn list(session: &Session) -> Markup {
                 td { (limits(&key)) }
                 td data-label="Expires" { (expiry(&key, session.now())) }
                 td.muted data-label="Last used" { @if let Some(at) = key.last_used_at { time { (format::time(at, "%-d %b %Y")) } } }
-                td.muted data-label="Created by" { (creator(session, &key)) }
+                td.muted data-label="Created by" { (creator(session, &key, &accounts)) }
                 td { div.actions {
                     (link_unless(&urls::api_key(&key.id, ""), "Rotate…", why_disabled))
                     (link_unless(&urls::api_key(&key.id, "/delete"), "Delete…", why_disabled))
@@ -224,10 +232,10 @@ fn facts(session: &Session, key: &OperatorRecord) -> Markup {
             dt { "Role" } dd { (words::capitalized(role_name(key.role))) }
             dt { "Limits" } dd { @if limits.is_empty() { "None" } @else { (limits) } }
             dt { "Expires" } dd { (expiry(key, now)) }
-            @if let Some((_, until)) = key.previous_secret.filter(|(_, until)| now < *until && key.certificate.is_none()) {
+            @if let Some(until) = key.end_of_overlap(now) {
                 dt { "Previous key" } dd { "Works until " (format::date_time(until)) }
             }
-            dt { "Created" } dd { (format::ago(now, key.created_at)) " by " (creator(session, key)) }
+            dt { "Created" } dd { (format::ago(now, key.created_at)) " by " (creator(session, key, &session.admin().accounts())) }
         }
     }
 }

@@ -71,7 +71,7 @@ impl Deletion {
         html! {
             @if !self.keys.is_empty() {
                 h2 { "API keys" }
-                p { (self.name) " has seen these keys, or a key that has created them. Rotate each key that you keep." }
+                p { (self.name) " has created or rotated these keys, directly or with another key. Rotate each key that you keep." }
             }
             @for key in &self.keys {
                 @let control = key_control(key);
@@ -101,19 +101,18 @@ impl Deletion {
         )
     }
 
-    /// Deletes if the password is right, and then shows the message.
-    async fn run<T>(
+    /// Deletes if the password is right, and then shows the warnings that `delete` returns.
+    async fn run(
         &self,
         session: &Session,
         input: &FormData,
-        delete: impl Future<Output = Result<T, AdminError>>,
-        message: Flash,
+        delete: impl Future<Output = Result<Vec<String>, AdminError>>,
     ) -> Response {
         if let Err(errors) = session.confirm(input.text("password")).await {
             return self.page(session, Some(input), &errors);
         }
         match delete.await {
-            Ok(_) => message.redirect("/operators"),
+            Ok(warnings) => self.message().with_warnings(&warnings).redirect("/operators"),
             Err(error) => self.page(session, Some(input), &FormErrors::from(&error)),
         }
     }
@@ -144,17 +143,13 @@ pub(crate) async fn delete_account(
 ) -> Result<Response, PageError> {
     let call = session.call(op::DeleteAccount, WholeCluster)?;
     let deletion = Deletion::of_account(&session, &name)?;
-    let mut message = deletion.message();
-    let mut key_ids = Vec::new();
-    for key in &deletion.keys {
-        if input.has(&key_control(key)) {
-            key_ids.push(key.id.clone());
-        } else {
-            message.add_warning(&format!("The key {} still works.", key.name));
-        }
-    }
-    let delete = session.admin().delete_account(&call, &name, key_ids);
-    Ok(deletion.run(&session, &input, delete, message).await)
+    let chosen = deletion.keys.iter().filter(|key| input.has(&key_control(key)));
+    let key_ids = chosen.map(|key| key.id.clone()).collect();
+    let delete = async {
+        session.admin().delete_account(&call, &name, key_ids).await?;
+        Ok(session.admin().secrets_exposed_to(&call, &name))
+    };
+    Ok(deletion.run(&session, &input, delete).await)
 }
 
 /// `GET /operators/keys/{id}/delete`.
@@ -174,6 +169,7 @@ pub(crate) async fn delete_key(
 ) -> Result<Response, PageError> {
     let call = session.call(op::DeleteKey, WholeCluster)?;
     let deletion = Deletion::of_key(&session, &id)?;
-    let delete = session.admin().delete_operator(&call, &id);
-    Ok(deletion.run(&session, &input, delete, deletion.message()).await)
+    // The page has shown the warnings of this deletion already.
+    let delete = async { session.admin().delete_operator(&call, &id).await.map(|_| Vec::new()) };
+    Ok(deletion.run(&session, &input, delete).await)
 }

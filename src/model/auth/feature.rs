@@ -88,6 +88,8 @@ pub enum Feature {
     /// A site has the public files of its centre, takes revocations early, and keeps its limits when it stops following.
     /// A centre can forget a machine of a site, and deletes the sites of a deleted tenant.
     UnattendedSites,
+    /// Each secret of an operator records who has seen it.
+    SeenSecrets,
 }
 
 impl Feature {
@@ -135,7 +137,7 @@ impl Feature {
             | Self::EmqxSources
             | Self::OutageAdmission
             | Self::Sites => 4,
-            Self::Twins | Self::WrongClocks | Self::UnattendedSites => 5,
+            Self::Twins | Self::WrongClocks | Self::UnattendedSites | Self::SeenSecrets => 5,
         }
     }
 

@@ -31,6 +31,7 @@ mod invitations;
 mod jobs;
 mod key_holders;
 mod keys;
+mod leavers;
 mod mock_provider;
 mod second_factor;
 mod sign_in_settings;

@@ -9,7 +9,7 @@ use portcullis_model::auth::{
     Access, AuthenticatorKey, ChainRules, ClientIdentity, Credentials, DeniedLogin, Link, NameKind, NameProof,
     Patience, Permission, RequestedNamespace, SourceCall, Timestamp, UserDirectory as _, UserKey, UserOwner, Waiter,
 };
-use portcullis_store::{AccountRecord, OperatorRecord, Role, SessionRecord, VersionedObject};
+use portcullis_store::{AccountRecord, Colleague, OperatorRecord, Role, SessionRecord, VersionedObject};
 
 use super::access::{ChainName, Operation as _, Policy, WholeCluster, op};
 use super::authenticators::chains::EffectiveChain;
@@ -23,6 +23,7 @@ use super::history::ObjectEdit;
 use super::nodes::health::{ClusterHealth, Quorum};
 use super::nodes::members::{MemberStatus, NodeList};
 use super::nodes::settings::SettingsView;
+use super::operators::exposed_secrets::FormerAdmin;
 use super::paging::ListPage;
 use super::users::bulk::NodeBulkChange;
 use super::users::import::{ImportFormat, ImportOptions, NodeImport, PasswordType};
@@ -210,7 +211,8 @@ impl ClusterView {
         changed_nothing(revision: u64) -> bool;
         changed_objects(revision: u64) -> Vec<VersionedObject>;
         author_name(by: &str) -> String;
-        is_holder_gone(key: &OperatorRecord) -> bool;
+        colleague_behind(key: &OperatorRecord) -> Option<Colleague>;
+        former_holder(key: &OperatorRecord, accounts: &[Arc<AccountRecord>]) -> Option<FormerAdmin>;
     }
 
     /// The authenticators of a chain as a viewer sees them. An empty name means all chains.

@@ -1,5 +1,7 @@
 //! The `Operators` service: API keys, and accounts of the dashboard.
 
+use std::sync::Arc;
+
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::operators_server::Operators;
 use portcullis_model::auth::{Adapter, Secret};
@@ -14,8 +16,8 @@ use super::convert::{
 use super::mask::UpdateMask;
 use super::sign_in;
 use crate::admin::{
-    AccountPatch, Admin, AdminError, Call, ListPage, NewOperator, Operation, WholeCluster, certificate_fingerprint,
-    key_scope, op,
+    AccountPatch, Admin, AdminError, Call, ListPage, NewOperator, Operation, SeenKeys, WholeCluster,
+    certificate_fingerprint, key_scope, op,
 };
 
 const UPDATABLE: [&str; 2] = ["role", "password"];
@@ -30,8 +32,9 @@ impl Operators for Admin {
             request.page_size,
             &request.page_token,
         )?;
+        let seen = self.seen_keys(&call);
         let response = pb::ListOperatorsResponse {
-            operators: page.items.iter().map(|record| operator(self, record)).collect(),
+            operators: page.items.iter().map(|record| operator(self, record, &seen)).collect(),
             next_page_token: page.next_page_token,
         };
         Ok(response.into())
@@ -55,7 +58,7 @@ impl Operators for Admin {
         let operator = self
             .create_operator(&call, &request.name, role, scope, certificate)
             .await?;
-        Ok(with_key(self, operator).into())
+        Ok(with_key(self, operator, &self.seen_keys(&call)).into())
     }
 
     async fn rotate(&self, request: Request<pb::RotateOperatorRequest>) -> RpcResult<pb::CreateOperatorResponse> {
@@ -66,7 +69,7 @@ impl Operators for Admin {
         let overlap = duration_from(request.overlap.unwrap_or_default(), "overlap").map_err(AdminError::from)?;
         let expires_at = optional_timestamp(request.expires_at, "expires_at").map_err(AdminError::from)?;
         let operator = self.rotate_operator(&call, &request.id, overlap, expires_at).await?;
-        Ok(with_key(self, operator).into())
+        Ok(with_key(self, operator, &self.seen_keys(&call)).into())
     }
 
     async fn delete(&self, request: Request<pb::DeleteOperatorRequest>) -> RpcResult<pb::DeleteOperatorResponse> {
@@ -81,9 +84,21 @@ impl Operators for Admin {
     async fn list_accounts(&self, request: Request<pb::ListAccountsRequest>) -> RpcResult<pb::ListAccountsResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.call(op::ListAccounts, caller, WholeCluster)?;
-        let page = ListPage::new(self.list_accounts(&call).await?, request.page_size, &request.page_token)?;
+        let accounts = self.list_accounts(&call).await?;
+        let seen = self.seen_keys(&call);
+        let mut former = seen.of_former_accounts(&accounts);
+        let page = ListPage::new(accounts, request.page_size, &request.page_token)?;
+        if !page.next_page_token.is_empty() {
+            former.clear();
+        }
+        let former_accounts = former.into_iter().map(|(name, keys)| pb::FormerAccount {
+            name,
+            key_ids: ids_of(&keys),
+        });
+        let accounts = page.items.iter().map(|record| account_with(self, &call, record, &seen));
         let response = pb::ListAccountsResponse {
-            accounts: page.items.iter().map(|record| account(self, &call, record)).collect(),
+            accounts: accounts.collect(),
+            former_accounts: former_accounts.collect(),
             next_page_token: page.next_page_token,
         };
         Ok(response.into())
@@ -130,7 +145,11 @@ impl Operators for Admin {
         let patch = account_patch(&mut mask, sent.role, request.password);
         AdminError::unless_empty(mask.violations)?;
         let updated = self.update_account(&call, &sent.name, patch).await?;
-        Ok(account(self, &call, &updated).into())
+        let response = pb::Account {
+            warnings: self.secrets_exposed_to(&call, &updated.name),
+            ..account(self, &call, &updated)
+        };
+        Ok(response.into())
     }
 
     async fn reset_second_factor(&self, request: Request<pb::ResetSecondFactorRequest>) -> RpcResult<pb::Account> {
@@ -148,18 +167,23 @@ impl Operators for Admin {
             .call(op::DeleteAccount, caller, WholeCluster)?
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
-        let mut kept_key_ids = key_ids(self, &call, &request.name);
+        let mut kept_key_ids = ids_of(&self.keys_of_account(&call, &request.name));
         kept_key_ids.retain(|id| !request.delete_key_ids.contains(id));
         let revision = self
             .delete_account(&call, &request.name, request.delete_key_ids)
             .await?;
         // The account can have created a key until the moment of its deletion.
-        for id in key_ids(self, &call, &request.name) {
+        for id in ids_of(&self.keys_of_account(&call, &request.name)) {
             if !kept_key_ids.contains(&id) {
                 kept_key_ids.push(id);
             }
         }
-        Ok(pb::DeleteAccountResponse { revision, kept_key_ids }.into())
+        let response = pb::DeleteAccountResponse {
+            revision,
+            kept_key_ids,
+            warnings: self.secrets_exposed_to(&call, &request.name),
+        };
+        Ok(response.into())
     }
 
     async fn create_setup_token(
@@ -238,14 +262,14 @@ fn account_patch(mask: &mut UpdateMask<'_>, role: i32, password: Option<String>)
     }
 }
 
-fn with_key(admin: &Admin, created: NewOperator) -> pb::CreateOperatorResponse {
+fn with_key(admin: &Admin, created: NewOperator, seen: &SeenKeys) -> pb::CreateOperatorResponse {
     pb::CreateOperatorResponse {
-        operator: Some(operator(admin, &created.operator)),
+        operator: Some(operator(admin, &created.operator, seen)),
         api_key: created.api_key.map(|key| key.reveal().to_owned()).unwrap_or_default(),
     }
 }
 
-fn operator(admin: &Admin, record: &OperatorRecord) -> pb::Operator {
+fn operator(admin: &Admin, record: &OperatorRecord, seen: &SeenKeys) -> pb::Operator {
     pb::Operator {
         id: record.id.clone(),
         last_used_at: record.last_used_at.map(timestamp),
@@ -265,16 +289,20 @@ fn operator(admin: &Admin, record: &OperatorRecord) -> pb::Operator {
         created_at: known_timestamp(record.created_at),
         created_by: record.created_by.clone(),
         created_by_name: key_name(admin, &record.created_by),
+        seen_by: seen.account_behind(&record.id).unwrap_or_default().to_owned(),
         rotated_by: record.rotation.clone().map(|rotation| rotation.to).unwrap_or_default(),
     }
 }
 
-fn key_ids<O: Operation>(admin: &Admin, call: &Call<O>, account: &str) -> Vec<String> {
-    let keys = admin.keys_of_account(call, account);
+fn ids_of(keys: &[Arc<OperatorRecord>]) -> Vec<String> {
     keys.iter().map(|key| key.id.clone()).collect()
 }
 
 fn account<O: Operation>(admin: &Admin, call: &Call<O>, record: &AccountRecord) -> pb::Account {
+    account_with(admin, call, record, &admin.seen_keys(call))
+}
+
+fn account_with<O: Operation>(admin: &Admin, call: &Call<O>, record: &AccountRecord, seen: &SeenKeys) -> pb::Account {
     let identity = record.provider.as_ref().map(|link| &link.identity);
     pb::Account {
         issuer: identity.map(|identity| identity.issuer.clone()).unwrap_or_default(),
@@ -287,7 +315,8 @@ fn account<O: Operation>(admin: &Admin, call: &Call<O>, record: &AccountRecord) 
         created_by: record.created_by.clone(),
         password_changed_at: known_timestamp(record.password_changed_at),
         sessions: u32::try_from(admin.count_sessions(call, &record.name)).unwrap_or(u32::MAX),
-        key_ids: key_ids(admin, call, &record.name),
+        key_ids: ids_of(&seen.of_account(record)),
+        warnings: Vec::new(),
         has_second_factor: record.second_factor.is_some(),
         invitation_expires_at: record.invitation.as_ref().map(|link| timestamp(link.expires_at)),
     }

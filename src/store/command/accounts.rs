@@ -1,6 +1,6 @@
 //! Creates, changes and deletes accounts. The first one needs a setup token.
 
-use portcullis_model::auth::{PasswordRecord, Timestamp};
+use portcullis_model::auth::{Feature, PasswordRecord, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, operators, sessions};
@@ -13,6 +13,7 @@ use crate::operators::{
 };
 use crate::reply::{Refusal, Reply};
 use crate::secrets::SecretField;
+use crate::seen_by::SeenBy;
 use crate::transaction::{ApplyError, Transaction};
 use crate::{key, validity};
 
@@ -160,6 +161,7 @@ fn create(tx: &mut Transaction<'_>, account: &NewAccount) -> ApplyResult {
         password: account.password.clone(),
         lacks_password: false,
         password_changed_at: tx.at,
+        password_seen_by: tx.options.seen_by.clone(),
         ..without_password(tx, &account.name, account.role, account.namespace.clone())
     };
     insert(tx, &record)
@@ -193,6 +195,7 @@ pub(super) fn without_password(
         invitation: None,
         second_factor: None,
         provider: None,
+        password_seen_by: SeenBy::NotRecorded,
     }
 }
 
@@ -236,6 +239,7 @@ pub(super) fn set_password(
 ) -> ApplyResult {
     account.password = password.clone();
     account.password_changed_at = tx.at;
+    account.password_seen_by = tx.options.seen_by.clone();
     account.password_revision = tx.index;
     account.lacks_password = false;
     account.invitation = None;
@@ -335,11 +339,32 @@ impl Definition for DeleteAccount {
     }
 }
 
-/// Deletes an account and these API keys, or nothing. Refused if no admin would be left.
+/// Deletes an account and these API keys, or nothing. Refused if no admin would be left. The account can be gone already.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteAccountAndKeys {
     pub name: String,
     pub key_ids: Vec<String>,
+}
+
+impl DeleteAccountAndKeys {
+    /// Whether the account is gone, and can have seen all the keys. A misspelt name must not delete any.
+    fn is_for_former_account(&self, tx: &Transaction<'_>) -> Result<bool, ApplyError> {
+        if !tx.has(Feature::SeenSecrets) || tx.exists(&key::account(&self.name)) {
+            return Ok(false);
+        }
+        for id in &self.key_ids {
+            let key: OperatorRecord = tx.require("operator", id, &key::operator(id))?;
+            let is_possible = match key.seen_by {
+                SeenBy::NotRecorded => true,
+                SeenBy::NoAccount => false,
+                SeenBy::Colleague(colleague) => colleague.account.eq_ignore_ascii_case(&self.name),
+            };
+            if !is_possible {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
 }
 
 impl Definition for DeleteAccountAndKeys {
@@ -354,8 +379,10 @@ impl Definition for DeleteAccountAndKeys {
     }
 
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
-        let name = self.name.clone();
-        DeleteAccount { name }.apply(tx)?;
+        if !self.is_for_former_account(tx)? {
+            let name = self.name.clone();
+            DeleteAccount { name }.apply(tx)?;
+        }
         // The expected revision is that of the account.
         tx.if_revision = None;
         for id in &self.key_ids {

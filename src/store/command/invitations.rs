@@ -12,7 +12,7 @@ use crate::key;
 use crate::operators::{AccountRecord, InvitationRecord, OperatorRecord, Role, SecretHash};
 use crate::reply::{Refusal, Reply};
 use crate::secrets::SecretField;
-use crate::transaction::Transaction;
+use crate::transaction::{ApplyError, Transaction};
 
 /// Creates an account without a password, or replaces the invitation of an existing account. That keeps its password for now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +43,7 @@ impl Definition for InviteAccount {
             token_hash: self.token_hash,
             expires_at: self.expires_at,
             by: tx.author().to_owned(),
+            seen_by: tx.options.seen_by.clone(),
         });
         if let Some(role) = self.role {
             accounts::check_name(name)?;
@@ -109,7 +110,27 @@ impl Definition for AcceptInvitation {
     }
 }
 
+/// Lets the open invitations of an API key end with the secret that has made them.
+pub(super) fn end_those_of_key(tx: &mut Transaction<'_>, id: &str, until: Timestamp) -> Result<(), ApplyError> {
+    for (key, mut account) in tx.list::<AccountRecord>(key::ACCOUNTS)? {
+        if let Some(invitation) = &mut account.invitation
+            && invitation.by == id
+            && invitation.expires_at > until
+        {
+            invitation.expires_at = until;
+            tx.put("account", key, &account)?;
+        }
+    }
+    Ok(())
+}
+
 fn is_still_admin(tx: &Transaction<'_>, invitation: &InvitationRecord) -> Result<bool, StoreError> {
+    if let Some(colleague) = invitation.seen_by.colleague() {
+        let mut accounts = tx.list::<AccountRecord>(key::ACCOUNTS)?.into_iter();
+        if !accounts.any(|(_, account)| colleague.owns(&account) && account.role == Role::Admin) {
+            return Ok(false);
+        }
+    }
     let by = &invitation.by;
     // The role of an API key cannot change, and no other key gets its id.
     if by == Actor::SYSTEM_NAME || tx.get::<OperatorRecord>(&key::operator(by))?.is_some() {

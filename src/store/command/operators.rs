@@ -1,15 +1,16 @@
 //! Creates, rotates and deletes API keys. The last admin stays, because only an admin can create another.
 
-use portcullis_model::auth::{Feature, KeyScope, Timestamp};
+use portcullis_model::auth::{Feature, KeyScope, Since, Timestamp, is_unset};
 use serde::{Deserialize, Serialize};
 
 use super::rules::check_chain;
-use super::{ApplyResult, Definition, Secrets, check_name};
+use super::{ApplyResult, Definition, Secrets, check_name, invitations};
 use crate::action::ChangeAction;
 use crate::error::StoreError;
 use crate::history::{ChangeSummary, role_detail};
 use crate::operators::{AccountRecord, KeyHandover, OperatorRecord, Role, SecretHash};
 use crate::reply::{Refusal, Reply};
+use crate::seen_by::SeenBy;
 use crate::transaction::Transaction;
 use crate::{key, validity};
 
@@ -63,6 +64,7 @@ pub(super) fn create(tx: &mut Transaction<'_>, record: OperatorRecord) -> ApplyR
         revision: tx.index,
         created_at: tx.at,
         created_by: tx.author().to_owned(),
+        seen_by: tx.options.seen_by.clone(),
         ..record
     };
     validity::create_namespace(tx, record.scope.namespace.as_deref().unwrap_or_default())?;
@@ -77,6 +79,9 @@ pub struct RotateOperator {
     pub secret_hash: SecretHash,
     pub previous_until: Timestamp,
     pub expires_at: Option<Timestamp>,
+    /// Who has probably seen the old secret. This counts only if the key has no record of it.
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<5>")]
+    pub guessed_seen_by: SeenBy,
 }
 
 impl Definition for RotateOperator {
@@ -95,6 +100,7 @@ impl Definition for RotateOperator {
             secret_hash,
             previous_until,
             expires_at,
+            ref guessed_seen_by,
         } = *self;
         let key = key::operator(id);
         let mut operator: OperatorRecord = tx.require("operator", id, &key)?;
@@ -104,7 +110,12 @@ impl Definition for RotateOperator {
             .expires_at
             .map_or(previous_until, |end| end.min(previous_until));
         operator.previous_secret = Some((operator.secret_hash, until));
+        operator.previous_seen_by = match operator.seen_by {
+            SeenBy::NotRecorded => guessed_seen_by.clone(),
+            recorded => recorded,
+        };
         operator.secret_hash = secret_hash;
+        operator.seen_by = tx.options.seen_by.clone();
         operator.scope.expires_at = expires_at;
         operator.revision = tx.index;
         // A key that rotates itself stays with the operator that has held it.
@@ -113,6 +124,9 @@ impl Definition for RotateOperator {
                 to: tx.author().to_owned(),
                 at: tx.at,
             });
+        }
+        if tx.has(Feature::SeenSecrets) && tx.author() != id {
+            invitations::end_those_of_key(tx, id, until)?;
         }
         tx.put("id", key, &operator)?;
         Ok(Reply::Done)

@@ -51,7 +51,7 @@ impl Definition for CreateSite {
             let why = format!("cannot be created, because a cluster has at most {MAX_SITES} sites");
             return Err(Refusal::invalid("site", why).into());
         }
-        let site = SiteRecord {
+        let mut site = SiteRecord {
             name: self.name.clone(),
             terms: self.terms.clone(),
             key: self.key,
@@ -60,6 +60,9 @@ impl Definition for CreateSite {
             created_at: tx.at,
             ..SiteRecord::default()
         };
+        if self.key.is_some() {
+            site.key_seen_by = tx.options.seen_by.clone();
+        }
         put(tx, key::site(&self.name), site)
     }
 }
@@ -118,6 +121,7 @@ impl Definition for RotateSiteKey {
         let mut site: SiteRecord = tx.require("site", &self.name, &key)?;
         let previous = site.key.replace(self.key);
         site.previous_key = previous.map(|previous| (previous, self.previous_until));
+        site.previous_key_seen_by = std::mem::replace(&mut site.key_seen_by, tx.options.seen_by.clone());
         tx.put("name", key, &site)?;
         Ok(Reply::Done)
     }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::handle::Store;
 use crate::key;
 use crate::operators::SecretHash;
+use crate::seen_by::SeenBy;
 
 pub const MAX_SITES: usize = 20_000;
 
@@ -53,6 +54,10 @@ pub struct SiteRecord {
     pub is_deleted: bool,
     #[serde(default, skip_serializing_if = "is_unset", with = "Since::<5>")]
     pub gone_machines: Vec<GoneMachine>,
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<5>")]
+    pub key_seen_by: SeenBy,
+    #[serde(default, skip_serializing_if = "is_unset", with = "Since::<5>")]
+    pub previous_key_seen_by: SeenBy,
 }
 
 /// A machine that an admin has declared gone. It counts again if it calls after `seen_at`.

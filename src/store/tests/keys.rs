@@ -98,6 +98,7 @@ fn the_old_secret_of_an_api_key_does_not_outlive_its_expiry() {
             secret_hash: [2; 32],
             previous_until: Timestamp(7000),
             expires_at: Some(Timestamp(9000)),
+            guessed_seen_by: Default::default(),
         },
     );
     let rotated = store.operator("ci").unwrap();

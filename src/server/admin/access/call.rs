@@ -1,7 +1,7 @@
 //! The call that an operation takes as proof that its caller was checked.
 
 use portcullis_model::auth::{KeyScope, UserOwner, namespace_error};
-use portcullis_store::{Actor, Role, SecretHash};
+use portcullis_store::{Actor, Role, SecretHash, SeenBy};
 
 use super::policy::{AccessError, Operation, Policy};
 use super::target::{ChainName, Target};
@@ -35,11 +35,17 @@ impl Admin {
         }
         check_target(&target, &caller.scope)?;
         self.check_node_for(O::POLICY, Some(&caller))?;
+        let seen_by = if O::POLICY.is_for_admins() {
+            self.who_sees_secrets_of(&caller)?
+        } else {
+            SeenBy::NotRecorded
+        };
         Ok(Call {
             key_hash: caller.key_hash(),
             options: WriteOptions {
                 by: Actor::Operator(caller.id),
                 origin: audit::origin(),
+                seen_by,
                 ..WriteOptions::default()
             },
             role: caller.role,

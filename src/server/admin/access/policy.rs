@@ -44,7 +44,7 @@ pub struct Policy {
 pub enum AccessError {
     #[error("has the role {}, but this needs the role {}", role_name(.has), role_name(.needs))]
     Role { has: Role, needs: Role },
-    #[error("expires or is limited to addresses, so it cannot give access without these limits")]
+    #[error("expires or is limited to addresses, or this is its previous secret, so it cannot give lasting access")]
     HasLimits,
     #[error("is not the token of a site")]
     NoSite,
@@ -93,6 +93,11 @@ impl Policy {
     /// Whether only sites call the operation.
     pub fn is_for_sites(self) -> bool {
         self.roles == Roles::Site
+    }
+
+    /// Whether only admins may call the operation. Each operation that makes a secret is such a one.
+    pub(super) fn is_for_admins(self) -> bool {
+        matches!(self.roles, Roles::AtLeast(Role::Admin) | Roles::UnlimitedAdmin)
     }
 
     /// Refuses a caller who may not call the operation on any target. So an interface can refuse before it reads the request.

@@ -70,7 +70,7 @@ impl Admin {
         findings.extend(reports.into_iter().flat_map(weaknesses));
         findings.extend(self.check_refused_keys(&list.nodes));
         findings.extend(self.check_key_expiry());
-        findings.extend(self.check_key_holders());
+        findings.extend(self.check_exposed_secrets());
         findings.extend(self.check_sign_in());
         findings.extend(self.check_authenticators(&list.nodes, &open_warnings));
         findings

@@ -76,7 +76,11 @@ impl NewKey {
 /// The ID in a refused key, if it has the form of a generated one. Any other text could be a secret.
 pub(crate) fn shown_key_id(api_key: &str) -> Option<&str> {
     let (id, _) = split_key(api_key)?;
-    (id.len() == 2 * ID_BYTES && id.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(id)
+    is_generated_key_id(id).then_some(id)
+}
+
+pub(super) fn is_generated_key_id(text: &str) -> bool {
+    text.len() == 2 * ID_BYTES && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 fn split_key(api_key: &str) -> Option<(&str, &str)> {
@@ -140,10 +144,17 @@ impl Admin {
             return None;
         }
         self.note_key_use(operator, now);
+        let mut scope = operator.scope.clone();
+        // A previous secret is a key that expires with the overlap, so it cannot make a lasting secret.
+        if let Some((previous, until)) = operator.previous_secret
+            && previous == secret_hash
+        {
+            scope.expires_at = Some(until);
+        }
         Some(Caller {
             id: operator.id.clone(),
             role: operator.role,
-            scope: operator.scope.clone(),
+            scope,
             kind: CallerKind::ApiKey { secret_hash },
         })
     }
@@ -178,19 +189,6 @@ impl Admin {
         if self.write(&WriteOptions::system(), command).await.is_ok() {
             self.used_keys.write().retain(|id| !ids.contains(id));
         }
-    }
-
-    /// Fails if the key `by` has narrower limits. Accounts have none.
-    fn require_scope(&self, by: &str, wanted: &KeyScope) -> Result<(), AdminError> {
-        if self
-            .store
-            .operator(by)
-            .is_none_or(|author| author.scope.includes(wanted))
-        {
-            return Ok(());
-        }
-        let why = "this API key cannot give access for longer or from more addresses than it has itself: use a key without limits, or an account";
-        Err(AdminError::Forbidden(why.into()))
     }
 
     /// When a new key of this author expires unless the request says otherwise: in a year, or with the author's key.
@@ -229,7 +227,7 @@ impl Admin {
         let options = &call.options;
         check_name(name)?;
         check_scope(role, &scope, certificate, self.clock.now())?;
-        self.require_scope(options.by.name(), &scope)?;
+        require_scope(&call.scope, &scope)?;
         let NewKey { id, secret_hash, key } = NewKey::generate()?;
         let command = command::CreateOperator(Box::new(OperatorRecord {
             scope,
@@ -269,13 +267,14 @@ impl Admin {
             ..old.scope.clone()
         };
         check_scope(old.role, &scope, None, self.clock.now())?;
-        self.require_scope(options.by.name(), &scope)?;
+        require_scope(&call.scope, &scope)?;
         let NewKey { id, secret_hash, key } = NewKey::with_id(id.to_owned())?;
         let command = command::RotateOperator {
             id,
             secret_hash,
             previous_until: self.clock.now().plus(overlap),
             expires_at,
+            guessed_seen_by: self.recordable(self.colleague_behind(&old)),
         };
         self.write_key(options, command, secret_hash, key).await
     }
@@ -314,6 +313,16 @@ impl Admin {
         let revision = self.write(&call.options, command).await?.revision;
         Ok(DeleteOperatorResponse { revision, warnings })
     }
+}
+
+/// Fails if the caller has narrower limits. Accounts have none.
+fn require_scope(own: &KeyScope, wanted: &KeyScope) -> Result<(), AdminError> {
+    if own.includes(wanted) {
+        return Ok(());
+    }
+    let why = "this API key cannot give access for longer or from more addresses than it has itself, and a previous secret ends \
+        with its overlap: use the present secret of a key without limits, or an account";
+    Err(AdminError::Forbidden(why.into()))
 }
 
 fn check_scope(role: Role, scope: &KeyScope, certificate: Option<[u8; 32]>, now: Timestamp) -> Result<(), AdminError> {

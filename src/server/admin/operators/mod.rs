@@ -3,8 +3,9 @@
 pub(crate) mod accounts;
 pub(crate) mod api_keys;
 mod codes;
+pub(crate) mod exposed_secrets;
 pub(crate) mod invitations;
-mod key_holders;
+pub(crate) mod key_holders;
 pub(crate) mod key_limits;
 pub(crate) mod rate_limit;
 pub(crate) mod second_factor;

@@ -2,6 +2,7 @@
 
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_model::auth::KeyScope;
+use portcullis_store::{OperatorRecord, command};
 
 use super::*;
 use crate::admin::{Caller, op};
@@ -31,7 +32,7 @@ fn keys_of(admin: &Admin, name: &str) -> Vec<String> {
 }
 
 fn warnings(admin: &Admin) -> Vec<String> {
-    let findings = admin.check_key_holders().into_iter();
+    let findings = admin.check_exposed_secrets().into_iter();
     let warnings = findings.filter(|finding| finding.severity() == Severity::Warning);
     warnings.map(|finding| format!("{finding:?}")).collect()
 }
@@ -60,7 +61,7 @@ async fn a_kept_key_of_a_deleted_account_is_named_until_another_operator_rotates
     let deleted = create_key(admin, account("bob"), "deleted", Role::Admin).await;
     let kept = create_key(admin, account("bob"), "kept", Role::Admin).await;
     create_key(admin, account("bob"), "broker", Role::Client).await;
-    assert_eq!(admin.check_key_holders(), []);
+    assert_eq!(admin.check_exposed_secrets(), []);
 
     let with_unknown = vec![deleted.id.clone(), "unknown".to_owned()];
     assert!(admin.delete_account(&call(), "bob", with_unknown).await.is_err());
@@ -73,10 +74,74 @@ async fn a_kept_key_of_a_deleted_account_is_named_until_another_operator_rotates
     node.create_account("bob", Role::Viewer).await;
     let named = warnings(admin);
     assert!(
-        named.len() == 1 && named[0].contains("`bob` has created it"),
+        named.len() == 1 && named[0].contains("`bob` has seen it, and is gone"),
         "{named:?}"
     );
     rotate(admin, account("ann"), &kept).await;
     assert_eq!(warnings(admin), [""; 0]);
-    assert_eq!(admin.check_key_holders().len(), 1, "the key of the broker gets a note");
+    assert_eq!(
+        admin.check_exposed_secrets().len(),
+        1,
+        "the key of the broker gets a note"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_of_an_earlier_release_counts_for_the_account_that_held_its_maker_then() {
+    let (node, _) = TestNode::with_ann().await;
+    let admin = &node.admin;
+    node.create_account("bob", Role::Admin).await;
+    // These writes lack the record, as those of release 0.4.0 do.
+    let create = async |by: &str, id: &str| {
+        node.clock.advance(Duration::from_secs(1));
+        let key = OperatorRecord::new(id, id, Role::Admin, [1; 32]);
+        let command = command::CreateOperator(key.into());
+        admin.write(&WriteOptions::by(by), command).await.unwrap();
+    };
+    create("bob", "pipeline").await;
+    create("pipeline", "laptop").await;
+    node.clock.advance(Duration::from_secs(1));
+    let call = admin.call(op::RotateKey, account("ann"), WholeCluster).unwrap();
+    let rotated = admin.rotate_operator(&call, "pipeline", Duration::from_secs(600), None);
+    rotated.await.unwrap();
+    create("pipeline", "later").await;
+    assert_eq!(keys_of(admin, "bob"), ["laptop"]);
+    assert_eq!(keys_of(admin, "ann"), ["later", "pipeline"]);
+
+    admin.delete_account(&super::call(), "bob", Vec::new()).await.unwrap();
+    let named = admin.secrets_exposed_to(&call, "bob").join("\n");
+    assert!(named.starts_with("API key laptop: `bob` has seen it"), "{named}");
+    assert!(named.contains("previous secret of API key pipeline"), "{named}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_name_of_a_former_account_deletes_its_keys() {
+    let (node, _) = TestNode::with_ann().await;
+    let admin = &node.admin;
+    node.create_account("bob", Role::Admin).await;
+    let key = create_key(admin, account("bob"), "script", Role::Admin).await;
+    admin.delete_account(&call(), "bob", Vec::new()).await.unwrap();
+    let delete = async |name| admin.delete_account(&call(), name, vec![key.id.clone()]).await;
+    assert_eq!(delete("bbo").await, Err(AdminError::not_found("account", "bbo")));
+    assert!(admin.is_still_valid(&key));
+    delete("BOB").await.unwrap();
+    assert!(!admin.is_still_valid(&key));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rotation_ends_the_invitations_of_a_key_and_its_deletion_names_the_keys_that_it_has_made() {
+    let (node, _) = TestNode::with_ann().await;
+    let admin = &node.admin;
+    let key = create_key(admin, account("ann"), "script", Role::Admin).await;
+    create_key(admin, key.clone(), "child", Role::Editor).await;
+    let inviting = admin.call(op::InviteAccount, key.clone(), WholeCluster).unwrap();
+    let invited = admin.invite_account(&inviting, "eve", Some(Role::Admin), "").await;
+    rotate(admin, account("ann"), &key).await;
+    let token = invited.unwrap().token;
+    let accepted = admin.accept_invitation("eve", token.reveal(), &secret(PASSWORD)).await;
+    assert_eq!(fields_at_fault(accepted), ["token"]);
+
+    assert_eq!(warnings(admin), [""; 0]);
+    admin.delete_operator(&call(), &key.id).await.unwrap();
+    assert!(warnings(admin).concat().contains("API key child"));
 }
