@@ -1,6 +1,7 @@
 //! The JWT authenticator: accepts tokens with a valid signature and the expected claims (RFC 7519).
 
 mod cache;
+mod claim_values;
 mod claims;
 mod download;
 mod fetch_state;
@@ -23,7 +24,8 @@ use portcullis_model::auth::{
 };
 
 pub(super) use self::cache::remove_unused_files;
-pub(super) use self::claims::{find as find_claim, parse_time};
+pub(super) use self::claim_values::{Claims, find as find_claim, find_values};
+pub(super) use self::claims::parse_time;
 pub use self::fuzzing::check_token;
 pub use self::fuzzing::check_token_parts;
 pub(super) use self::id_token::{ExpectedIdToken, IdToken, ProviderKeys};

@@ -5,8 +5,9 @@ use portcullis_model::fields::{BoundedDuration, KEEPS_SECRETS, Texts, Violation,
 use portcullis_model::text::{first_chars, printable};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Number, Value};
+use serde_json::{Number, Value};
 
+use super::claim_values::{Claims, find, find_values};
 use super::identity_claims::IdentityClaims;
 use crate::account::{client_attrs, denying_groups, is_true};
 use crate::json::as_text;
@@ -20,13 +21,8 @@ const MAX_SECONDS: f64 = 253_402_300_799.0;
 const MAX_SHOWN_CHARS: usize = 90;
 /// Claims that are always checked against the clock.
 const TIME_CLAIMS: [&str; 3] = ["exp", "iat", "nbf"];
-/// Claims whose text is a list of words (RFC 8693 §4.2). In all others a space is part of the value.
-pub(super) const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
 /// Claims that name the application in tokens without `aud`.
 const APPLICATION_CLAIMS: [&str; 4] = ["azp", "client_id", "appid", "cid"];
-
-/// The payload of a token.
-pub(super) type Claims = Map<String, Value>;
 
 /// The settings for claims.
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -144,8 +140,10 @@ impl ClaimSettings {
             }
         }
         for ExpectedClaim { name, value: expected } in &self.expected {
+            let values = find_values(claims, name).map_err(|why| mismatch(name, &why.to_string()))?;
             let claim = find(claims, name).ok_or_else(|| mismatch(name, "is missing"))?;
-            if !expected.equals(claim, credentials) && !expected.is_in(name, claim, credentials) {
+            let is_listed = values.is_some_and(|values| expected.is_in(&values, credentials));
+            if !is_listed && !expected.equals(claim, credentials) {
                 return Err(wrong_value(name, Some(claim), &[expected.shown(credentials)]));
             }
         }
@@ -308,17 +306,6 @@ pub(crate) fn parse_time(value: &Value) -> Option<Timestamp> {
     (seconds.abs() <= MAX_SECONDS).then_some(Timestamp((seconds * 1000.0) as u64))
 }
 
-/// Finds a claim by name or by dotted path. The exact name comes first, because claims named by URLs contain dots.
-pub(crate) fn find<'a>(claims: &'a Claims, path: &str) -> Option<&'a Value> {
-    if let Some(found) = claims.get(path) {
-        return Some(found);
-    }
-    path.match_indices('.').find_map(|(dot, _)| {
-        let (name, rest) = path.split_at_checked(dot)?;
-        find(claims.get(name)?.as_object()?, rest.strip_prefix('.')?)
-    })
-}
-
 pub(super) fn mismatch(name: &str, why: &str) -> Rejection {
     Rejection::new(Reason::TokenClaimMismatch, format!("claim `{name}` {why}"))
 }
@@ -424,14 +411,11 @@ impl ExpectedValue {
         }
     }
 
-    /// Whether a single value is an item of a list, or one of the scopes.
-    fn is_in(&self, name: &str, claim: &Value, credentials: &Credentials) -> bool {
-        match (self, claim) {
+    /// Whether a single value is an item of a list.
+    fn is_in(&self, values: &Value, credentials: &Credentials) -> bool {
+        match (self, values) {
             (Self::List(_), _) => false,
             (_, Value::Array(items)) => items.iter().any(|item| self.equals(item, credentials)),
-            (_, Value::String(scopes)) if SCOPE_CLAIMS.contains(&name) => {
-                scopes.split(' ').any(|scope| self.equals(&scope.into(), credentials))
-            }
             _ => false,
         }
     }

@@ -1,8 +1,9 @@
 //! Checks the ID token of a sign-in (OpenID Connect Core 1.0, section 3.1.3.7).
 
 use portcullis_model::auth::Timestamp;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
+use super::claim_values::Claims;
 use super::claims::ClaimSettings;
 use super::keys::{JwkSet, KeySet, SignatureCheck};
 use super::token::{SignedToken, TokenError};
@@ -24,7 +25,7 @@ pub(crate) struct ExpectedIdToken<'a> {
 
 pub(crate) struct IdToken {
     pub(crate) subject: String,
-    pub(crate) claims: Map<String, Value>,
+    pub(crate) claims: Claims,
 }
 
 impl ProviderKeys {
@@ -32,7 +33,13 @@ impl ProviderKeys {
         Ok(Self(JwkSet::parse(key_set)?.keys))
     }
 
-    pub(crate) fn verify(&self, text: &str, expected: &ExpectedIdToken<'_>, now: Timestamp) -> Result<IdToken, String> {
+    /// Returns the claims of a token that the provider has signed for this client. It need not have an `exp`.
+    pub(crate) fn read_signed(
+        &self,
+        text: &str,
+        expected: &ExpectedIdToken<'_>,
+        now: Timestamp,
+    ) -> Result<Claims, String> {
         let token = SignedToken::parse_up_to(text.as_bytes(), MAX_ID_TOKEN_BYTES).map_err(|error| match error {
             TokenError::NotAToken => "it is no signed token; turn its encryption off".to_owned(),
             TokenError::Malformed(why) => why,
@@ -49,8 +56,13 @@ impl ProviderKeys {
         let claims = token.claims()?;
         let registered = ClaimSettings::for_audience(expected.client_id);
         let checked = registered.check_registered(&claims, Some(expected.issuer), now);
-        let expires_at = checked.map_err(|rejection| rejection.detail)?;
-        if expires_at.is_none() {
+        checked.map_err(|rejection| rejection.detail)?;
+        Ok(claims)
+    }
+
+    pub(crate) fn verify(&self, text: &str, expected: &ExpectedIdToken<'_>, now: Timestamp) -> Result<IdToken, String> {
+        let claims = self.read_signed(text, expected, now)?;
+        if !claims.contains_key("exp") {
             return Err("it has no `exp`".to_owned());
         }
         let text_of = |name: &str| claims.get(name).and_then(Value::as_str);

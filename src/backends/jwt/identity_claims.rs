@@ -8,7 +8,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::claims::{Claims, SCOPE_CLAIMS, find, mismatch};
+use super::claim_values::{Claims, find, find_values};
+use super::claims::mismatch;
 use crate::account::is_attribute_name;
 use crate::backend::VersionedSetting;
 use crate::groups::NamedGroups;
@@ -113,12 +114,6 @@ fn name_in(claims: &Claims, path: &str) -> Result<String, Rejection> {
 
 /// A claim that cannot be read refuses the token, because one of its groups could deny.
 fn groups_in(claims: &Claims, path: &str) -> Result<NamedGroups, Rejection> {
-    match find(claims, path).unwrap_or(&Value::Null) {
-        Value::String(scopes) if SCOPE_CLAIMS.contains(&path) => {
-            let mut groups = NamedGroups::default();
-            scopes.split(' ').for_each(|scope| groups.add(scope));
-            Ok(groups)
-        }
-        list => NamedGroups::read(list).ok_or_else(|| mismatch(path, "is no list of names")),
-    }
+    let values = find_values(claims, path).map_err(|why| mismatch(path, &why.to_string()))?;
+    NamedGroups::read(values.as_deref().unwrap_or(&Value::Null)).ok_or_else(|| mismatch(path, "is no list of names"))
 }

@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::Value;
 
-use super::claims::Claims;
+use super::claim_values::Claims;
 use crate::json;
 use crate::json::JsonError;
 

@@ -7,7 +7,7 @@ use portcullis_model::auth::Secret;
 use portcullis_model::fields;
 use reqwest::header::{ACCEPT, HeaderMap};
 use reqwest::{Method, RequestBuilder, StatusCode, Url};
-use serde_json::{Map, Value};
+use serde_json::Value;
 use tokio::task::spawn_blocking;
 
 use super::settings::OpenIdSettings;
@@ -16,7 +16,6 @@ use crate::discovery::{DiscoveryDocument, document_url};
 use crate::egress::{SecretHosts, check_secret_hosts};
 use crate::http::client::{HttpClient, JSON, describe, parse_url, read_body};
 use crate::http::token_request::{TokenRequest, TokenResponse};
-use crate::json;
 use crate::jwt::ProviderKeys;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -86,11 +85,11 @@ impl Connection {
         response.map_err(|why| format!("the provider's `token_endpoint` has failed: {why}"))
     }
 
-    pub(super) async fn user_info(&self, access_token: &str) -> Result<Map<String, Value>, String> {
+    /// Returns a JSON object, or a signed token.
+    pub(super) async fn user_info(&self, access_token: &str) -> Result<Vec<u8>, String> {
         let request = self.requests.get(&self.document.url("userinfo_endpoint")?).await?;
         let body = read(request.bearer_auth(access_token)).await;
-        let body = body.map_err(|why| format!("the provider's `userinfo_endpoint` has failed: {why}"))?;
-        json::object(&body).map_err(|_| "the provider's `userinfo_endpoint` has not returned a JSON object".to_owned())
+        body.map_err(|why| format!("the provider's `userinfo_endpoint` has failed: {why}"))
     }
 }
 

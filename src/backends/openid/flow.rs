@@ -12,8 +12,9 @@ use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 
 use super::connection::{Connection, SecretAccess, refuses_client};
-use super::roles::{RoleError, RoleGrant, RoleLine, find_role};
+use super::roles::{RoleError, RoleGrant, find_role, needs_user_info};
 use super::settings::OpenIdProvider;
+use super::user_info;
 use crate::discovery::DiscoveryDocument;
 use crate::http::token_request::TokenResponse;
 use crate::jwt::{ExpectedIdToken, IdToken, find_claim, parse_time};
@@ -22,7 +23,7 @@ use crate::jwt::{ExpectedIdToken, IdToken, find_claim, parse_time};
 const FRESH_FOR: Duration = Duration::from_secs(60);
 /// How far the clocks of the provider and the node may differ.
 const CLOCK_LEEWAY: Duration = Duration::from_secs(30);
-const NAME_CLAIMS: [&str; 3] = ["preferred_username", "email", "name"];
+const NAME_CLAIMS: [&str; 5] = ["preferred_username", "email", "name", "upn", "cognito:username"];
 const MAX_SHOWN_ERROR_CHARS: usize = 300;
 const MAX_CODE_BYTES: usize = 8 << 10;
 const WRONG_CLIENT: &str = "the provider does not accept the client ID and its secret";
@@ -132,18 +133,27 @@ impl OpenIdProvider {
             client_id: &self.settings.client_id,
             nonce: &attempt.nonce,
         };
-        let token = connection.keys().await?.verify(id_token, &expected, now);
+        let keys = connection.keys().await?;
+        let token = keys.verify(id_token, &expected, now);
         let mut token = token.map_err(|why| ProviderFailure::Refused(format!("the ID token is not valid: {why}")))?;
         if attempt.must_be_fresh {
             require_fresh(&token, attempt)?;
         }
-        if let Some(access_token) = tokens.text("access_token") {
-            self.add_user_info(&connection, access_token, &mut token).await?;
+
+        let lines = &self.settings.role_lines;
+        let mut user_info_failure = None;
+        if let Some(access_token) = tokens.text("access_token")
+            && !connection.document.field("userinfo_endpoint").is_null()
+            && (needs_user_info(lines, &token.claims) || self.name_in(&token.claims).is_none())
+        {
+            let body = connection.user_info(access_token).await;
+            let info = body.and_then(|body| user_info::parse(&body, &keys, &expected, now));
+            user_info_failure = info.and_then(|info| user_info::add_to(&mut token, info)).err();
         }
         Ok(Person {
             issuer,
             name: self.name_in(&token.claims).unwrap_or_default().to_owned(),
-            role: find_role(&self.settings.role_lines, &token.claims),
+            role: find_role(lines, &token.claims, user_info_failure.as_deref()),
             subject: token.subject,
             claims: token.claims,
         })
@@ -161,39 +171,6 @@ impl OpenIdProvider {
             return Err(format!("{WRONG_CLIENT}: {}", response.shown_status()));
         }
         Ok(response)
-    }
-
-    /// Many providers put groups and names only into the response of their `userinfo_endpoint`.
-    async fn add_user_info(
-        &self,
-        connection: &Connection,
-        access_token: &str,
-        token: &mut IdToken,
-    ) -> Result<(), String> {
-        let mut needed = self.settings.role_lines.iter().flat_map(RoleLine::claims);
-        let lacks_claim = needed.any(|claim| find_claim(&token.claims, claim).is_none());
-        let lacks_name = self.name_in(&token.claims).is_none();
-        if connection.document.field("userinfo_endpoint").is_null() || !(lacks_claim || lacks_name) {
-            return Ok(());
-        }
-        let mut info = match connection.user_info(access_token).await {
-            Ok(info) => info,
-            Err(why) if lacks_claim => return Err(why),
-            Err(_) => return Ok(()),
-        };
-        if info.get("sub").and_then(Value::as_str) != Some(&token.subject) {
-            return Err("the provider's `userinfo_endpoint` describes another person than the ID token".to_owned());
-        }
-        // An address and its confirmation count only if they come from the same source.
-        match token.claims.get("email") {
-            Some(email) if info.get("email") != Some(email) => info.remove("email_verified"),
-            Some(_) => None,
-            None => token.claims.remove("email_verified"),
-        };
-        for (name, value) in info {
-            token.claims.entry(name).or_insert(value);
-        }
-        Ok(())
     }
 
     fn name_in<'c>(&self, claims: &'c Map<String, Value>) -> Option<&'c str> {

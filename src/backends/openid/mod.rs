@@ -6,6 +6,7 @@ mod connection;
 mod flow;
 mod roles;
 mod settings;
+mod user_info;
 
 pub use self::connection::SecretAccess;
 pub use self::flow::{Person, ProviderFailure, ProviderResponse, SignInAttempt};

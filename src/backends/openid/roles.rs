@@ -2,20 +2,19 @@
 
 use portcullis_model::auth::namespace_error;
 use portcullis_model::text::{first_chars, printable};
-use serde_json::{Map, Value};
 
 use crate::account::is_true;
 use crate::json::{as_list, as_text};
-use crate::jwt::find_claim;
+use crate::jwt::{Claims, find_values};
 
+/// These claims confirm the address in `email`. Entra ID has only the second, which is about the owner of the domain.
+pub(super) const EMAIL_CONFIRMATIONS: [&str; 2] = ["email_verified", "xms_edov"];
 const FORM: &str = "must have the form `ROLE if CLAIM = VALUE` or `ROLE in NAMESPACE if CLAIM = VALUE`";
 /// A message shows this many claims, and this much of each.
 const MAX_SHOWN_CLAIMS: usize = 5;
 const MAX_SHOWN_CHARS: usize = 200;
 
-type Claims = Map<String, Value>;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GrantedRole {
     Viewer,
     Editor,
@@ -28,20 +27,22 @@ pub struct RoleGrant {
     pub namespace: Option<String>,
     /// The line that has matched.
     pub line: String,
+    /// Why an earlier line with more rights could not be checked.
+    pub unchecked_line: Option<RoleError>,
 }
 
-/// Why a person has no role. Each text is for that person.
+/// Why a person has no role.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RoleError {
-    /// All lines were checked, and none matches.
+    /// The claims prove no role. The text is for that person.
     #[error("{0}")]
-    NoMatch(String),
-    /// A line cannot be checked. A later line must not count instead, because it can give more.
+    NotProved(String),
+    /// A line needs a claim from the `userinfo_endpoint`, which has failed. The text is only for admins.
     #[error("{0}")]
-    Undecided(String),
+    NoUserInfo(String),
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum Tenant {
     Any,
     Named(String),
@@ -101,48 +102,70 @@ impl RoleLine {
         })
     }
 
-    /// The names of the claims that the line reads.
-    pub(super) fn claims(&self) -> impl Iterator<Item = &str> {
-        let of_tenant = match &self.tenant {
-            Tenant::OfClaim(claim) => Some(claim.as_str()),
-            Tenant::Any | Tenant::Named(_) => None,
-        };
-        std::iter::once(self.claim.as_str()).chain(of_tenant)
+    /// A comma is a part of the value, but looks like a list. A DN has commas too, and quotes show the intention.
+    pub(super) fn warning(&self) -> Option<String> {
+        if !self.value.contains(',') || self.value.contains('=') || self.text.ends_with(['"', '\'']) {
+            return None;
+        }
+        let value = shown(&self.value);
+        Some(format!(
+            "`{value}` in `roles` is one value with a comma: write a line for each value, or put it in quotes"
+        ))
     }
 
-    fn matches(&self, claims: &Claims) -> Result<bool, RoleError> {
-        if is_left_out(claims, &self.claim) {
-            return Err(RoleError::Undecided(format!(
-                "the provider has left out the claim `{}`, because it has too many values. \
-                 An admin can let it send app roles, or only the groups of this application",
-                self.claim
-            )));
+    /// Whether the line needs a claim that the provider has not sent.
+    fn lacks_claim(&self, claims: &Claims) -> bool {
+        let lacks = |name: &str| find_values(claims, name) == Ok(None);
+        if lacks(&self.claim) {
+            return true;
         }
-        let values = find_claim(claims, &self.claim).map(as_list).unwrap_or_default();
-        let mut texts = values.iter().filter_map(as_text);
-        if self.claim != "email" {
-            return Ok(texts.any(|text| text == self.value));
+        if self.has_value(claims) != Ok(true) {
+            return false;
+        }
+        let lacks_confirmation = self.claim == "email" && EMAIL_CONFIRMATIONS.into_iter().all(lacks);
+        lacks_confirmation || matches!(&self.tenant, Tenant::OfClaim(claim) if lacks(claim))
+    }
+
+    fn has_value(&self, claims: &Claims) -> Result<bool, RoleError> {
+        let texts = texts_in(claims, &self.claim)?;
+        if self.claim == "email" {
+            return Ok(texts.iter().any(|text| text.eq_ignore_ascii_case(&self.value)));
+        }
+        Ok(texts.contains(&self.value))
+    }
+
+    /// Returns `None` if the line does not match, and an error if it cannot be checked.
+    fn grant(&self, claims: &Claims) -> Result<Option<RoleGrant>, RoleError> {
+        if !self.has_value(claims)? {
+            return Ok(None);
         }
         // Many providers let people enter any address.
-        let is_equal = texts.any(|text| text.eq_ignore_ascii_case(&self.value));
-        if is_equal && !claims.get("email_verified").is_some_and(is_true) {
-            let why = "the provider does not confirm the e-mail address (`email_verified`)";
-            return Err(RoleError::Undecided(why.to_owned()));
+        let confirmation = EMAIL_CONFIRMATIONS.into_iter().find_map(|name| claims.get(name));
+        if self.claim == "email" && !confirmation.is_some_and(is_true) {
+            let why = "the provider does not confirm the e-mail address (`email_verified` or `xms_edov`)";
+            return Err(RoleError::NotProved(why.to_owned()));
         }
-        Ok(is_equal)
-    }
-
-    fn grant(&self, claims: &Claims) -> Result<RoleGrant, RoleError> {
         let namespace = match &self.tenant {
             Tenant::Any => None,
             Tenant::Named(name) => Some(name.clone()),
             Tenant::OfClaim(claim) => Some(namespace_in(claims, claim)?),
         };
-        Ok(RoleGrant {
+        Ok(Some(RoleGrant {
             role: self.role,
             namespace,
             line: self.text.clone(),
-        })
+            unchecked_line: None,
+        }))
+    }
+
+    /// Whether the line would give all the rights of a grant, if it matched.
+    fn includes(&self, grant: &RoleGrant) -> bool {
+        let has_namespace = match &self.tenant {
+            Tenant::Any => true,
+            Tenant::Named(name) => grant.namespace.as_ref() == Some(name),
+            Tenant::OfClaim(_) => false,
+        };
+        has_namespace && self.role >= grant.role
     }
 }
 
@@ -173,62 +196,105 @@ fn is_conjunction(word: &str) -> bool {
         .any(|known| word.eq_ignore_ascii_case(known))
 }
 
-/// Entra ID names a claim with more than 200 values in `_claim_names`, or sends `hasgroups` (Core 1.0, section 5.6.2).
-fn is_left_out(claims: &Claims, name: &str) -> bool {
-    let is_elsewhere = claims
-        .get("_claim_names")
-        .is_some_and(|names| names.get(name).is_some());
-    let has_hidden_groups = name == "groups" && claims.contains_key("hasgroups");
-    (is_elsewhere || has_hidden_groups) && !claims.contains_key(name)
+fn texts_in(claims: &Claims, name: &str) -> Result<Vec<String>, RoleError> {
+    let claim = find_values(claims, name).map_err(|why| RoleError::NotProved(format!("the claim `{name}` {why}")))?;
+    let values = claim.as_deref().map(as_list).unwrap_or_default();
+    Ok(values.iter().filter_map(as_text).map(String::from).collect())
 }
 
 fn namespace_in(claims: &Claims, claim: &str) -> Result<String, RoleError> {
-    if let Some([only]) = find_claim(claims, claim).map(as_list)
-        && let Some(name) = as_text(only)
+    if let [name] = &texts_in(claims, claim)?[..]
         && !name.is_empty()
-        && namespace_error(&name).is_none()
+        && namespace_error(name).is_none()
     {
-        return Ok(name.into_owned());
+        return Ok(name.clone());
     }
     let why = format!("{}, but it must name one namespace", described(claims, claim));
-    Err(RoleError::Undecided(why))
+    Err(RoleError::NotProved(why))
 }
 
-/// The first line that matches decides.
-pub(super) fn find_role(lines: &[RoleLine], claims: &Claims) -> Result<RoleGrant, RoleError> {
-    let mut checked = Vec::new();
+/// Whether a claim is missing for one of the lines up to the first that matches.
+pub(super) fn needs_user_info(lines: &[RoleLine], claims: &Claims) -> bool {
     for line in lines {
-        if line.matches(claims)? {
-            return line.grant(claims);
+        if line.lacks_claim(claims) {
+            return true;
         }
-        if checked.len() < MAX_SHOWN_CLAIMS && !checked.contains(&&line.claim) {
-            checked.push(&line.claim);
+        if matches!(line.grant(claims), Ok(Some(_))) {
+            return false;
         }
     }
-    // The expected values are not for a person without a role.
-    let found: Vec<_> = checked.iter().map(|claim| described(claims, claim)).collect();
-    Err(RoleError::NoMatch(found.join(", and ")))
+    false
+}
+
+/// The first line that matches decides. After a line that cannot be checked, a later one counts only if it gives no more.
+///
+/// `user_info_failure` says why the claims are only those of the ID token.
+pub(super) fn find_role(
+    lines: &[RoleLine],
+    claims: &Claims,
+    user_info_failure: Option<&str>,
+) -> Result<RoleGrant, RoleError> {
+    let mut unchecked: Vec<(&RoleLine, RoleError)> = Vec::new();
+    for line in lines {
+        let checked = match user_info_failure {
+            Some(why) if line.lacks_claim(claims) => Err(RoleError::NoUserInfo(why.to_owned())),
+            _ => line.grant(claims),
+        };
+        match checked {
+            Ok(None) => {}
+            Err(why) => unchecked.push((line, why)),
+            Ok(Some(mut grant)) => {
+                if let Some((_, why)) = unchecked.iter().find(|(earlier, _)| !earlier.includes(&grant)) {
+                    return Err(why.clone());
+                }
+                unchecked.retain(|(earlier, _)| earlier.role != line.role || earlier.tenant != line.tenant);
+                grant.unchecked_line = unchecked.into_iter().next().map(|(_, why)| why);
+                return Ok(grant);
+            }
+        }
+    }
+    match unchecked.into_iter().next() {
+        Some((_, why)) => Err(why),
+        None => Err(RoleError::NotProved(found_values(lines, claims))),
+    }
+}
+
+/// The expected values are not for a person without a role.
+fn found_values(lines: &[RoleLine], claims: &Claims) -> String {
+    let mut names = Vec::new();
+    for line in lines {
+        if names.len() < MAX_SHOWN_CLAIMS && !names.contains(&&line.claim) {
+            names.push(&line.claim);
+        }
+    }
+    let found: Vec<_> = names.iter().map(|name| described(claims, name)).collect();
+    found.join(", and ")
 }
 
 fn described(claims: &Claims, name: &str) -> String {
-    let values = find_claim(claims, name).map(as_list).unwrap_or_default();
-    let texts: Vec<_> = values.iter().filter_map(as_text).collect();
-    if texts.is_empty() {
-        return format!("the provider has sent no value for `{name}`");
+    let texts = texts_in(claims, name).unwrap_or_default();
+    if !texts.is_empty() {
+        return format!("the claim `{name}` has `{}`", shown(&texts.join(", ")));
     }
-    let shown = printable(&first_chars(&texts.join(", "), MAX_SHOWN_CHARS)).replace('`', "'");
-    format!("the claim `{name}` has `{shown}`")
+    match find_values(claims, name) {
+        Ok(Some(claim)) if !as_list(&claim).is_empty() => format!("the claim `{name}` is no name and no list of names"),
+        _ => format!("the provider has sent no value for `{name}`"),
+    }
+}
+
+fn shown(text: &str) -> String {
+    printable(&first_chars(text, MAX_SHOWN_CHARS)).replace('`', "'")
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
     fn role_of(lines: &[&str], claims: Value) -> Result<(GrantedRole, Option<String>), RoleError> {
         let lines: Vec<_> = lines.iter().map(|line| RoleLine::parse(line).unwrap()).collect();
-        find_role(&lines, claims.as_object().unwrap()).map(|grant| (grant.role, grant.namespace))
+        find_role(&lines, claims.as_object().unwrap(), None).map(|grant| (grant.role, grant.namespace))
     }
 
     #[test]
@@ -248,7 +314,7 @@ mod tests {
             Ok((GrantedRole::Viewer, None))
         );
 
-        let Err(RoleError::NoMatch(why)) = role(json!({"groups": ["sales", "all"]})) else {
+        let Err(RoleError::NotProved(why)) = role(json!({"groups": ["sales", "all"]})) else {
             panic!("a role without a match");
         };
         assert!(
@@ -258,11 +324,11 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_cannot_be_checked_never_leads_to_a_later_one() {
+    fn a_line_that_cannot_be_checked_never_leads_to_a_later_one_with_more_rights() {
         let lines = [
             "editor in ${org} if groups = tenants",
-            "admin if email = ann@example.com",
-            "viewer if hd = example.com",
+            "viewer if email = ann@example.com",
+            "editor if hd = example.com",
         ];
         for mut claims in [
             json!({"_claim_names": {"groups": "src1"}}),
@@ -272,18 +338,67 @@ mod tests {
             json!({"groups": ["tenants"], "org": ["a", "b"]}),
             json!({"groups": ["tenants"], "org": "a/#"}),
             json!({"email": "ann@example.com"}),
-            json!({"email": "ann@example.com", "email_verified": false}),
+            json!({"email": "ann@example.com", "email_verified": false, "xms_edov": true}),
         ] {
             claims["hd"] = "example.com".into();
             assert!(
-                matches!(role_of(&lines, claims.clone()), Err(RoleError::Undecided(_))),
+                matches!(role_of(&lines, claims.clone()), Err(RoleError::NotProved(_))),
                 "{claims}"
             );
         }
         let verified = json!({"email": "Ann@example.com", "email_verified": true});
-        assert_eq!(role_of(&lines, verified), Ok((GrantedRole::Admin, None)));
+        assert_eq!(role_of(&lines, verified), Ok((GrantedRole::Viewer, None)));
         let tenant = json!({"groups": ["tenants"], "org": ["acme"]});
         assert_eq!(role_of(&lines, tenant), Ok((GrantedRole::Editor, Some("acme".into()))));
+    }
+
+    #[test]
+    fn a_later_line_with_no_more_rights_counts_and_a_lower_role_says_why() {
+        let lines = [
+            "admin if email = ann@example.com",
+            "admin if roles = Admin",
+            "viewer if roles = Staff",
+        ];
+        let lines = lines.map(|line| RoleLine::parse(line).unwrap());
+        let grant = |role: &str| {
+            let claims = json!({"email": "ann@example.com", "roles": [role]});
+            let grant = find_role(&lines, claims.as_object().unwrap(), None).unwrap();
+            (grant.role, grant.unchecked_line.is_some())
+        };
+        assert_eq!(grant("Admin"), (GrantedRole::Admin, false));
+        assert_eq!(grant("Staff"), (GrantedRole::Viewer, true));
+    }
+
+    #[test]
+    fn only_a_line_that_is_reached_needs_the_user_info() {
+        let lines = [
+            "admin if groups = ops",
+            "admin if email = a@b",
+            "viewer in ${tenant} if groups = customers",
+        ];
+        let lines = lines.map(|line| RoleLine::parse(line).unwrap());
+        for (claims, is_needed) in [
+            (json!({"groups": "ops"}), false),
+            (json!({"groups": "sales"}), true),
+            (json!({"groups": "sales", "email": "c@d"}), false),
+            (json!({"groups": "sales", "email": "a@b"}), true),
+            (json!({"groups": "sales", "email": "a@b", "xms_edov": "1"}), false),
+            (json!({"groups": "customers", "email": "c@d"}), true),
+        ] {
+            assert_eq!(
+                needs_user_info(&lines, claims.as_object().unwrap()),
+                is_needed,
+                "{claims}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_value_that_looks_like_a_list_gets_a_warning() {
+        for (value, is_warned) in [("ops, sre", true), ("\"ops, sre\"", false), ("CN=ops,DC=corp", false)] {
+            let line = RoleLine::parse(&format!("admin if groups = {value}")).unwrap();
+            assert_eq!(line.warning().is_some(), is_warned, "{value}");
+        }
     }
 
     #[test]

@@ -55,7 +55,7 @@ pub(super) struct OpenIdSettings {
     /// Separated by spaces. Default: `openid`, and `profile`, `email` and `groups` if the provider offers them.
     pub(super) scopes: String,
     /// # Name claim
-    /// Names a new account. Default: `preferred_username`, `email` or `name`.
+    /// Names a new account. Default: `preferred_username`, `email`, `name`, `upn` or `cognito:username`.
     pub(super) name_claim: String,
     /// # TLS
     #[serde(deserialize_with = "nested")]
@@ -207,6 +207,7 @@ impl OpenIdProvider {
             warnings.push("`dashboard_url` has no TLS, so browsers will refuse the cookies of a sign-in".to_owned());
         }
         warnings.extend(self.settings.ssl.warnings("ssl", true));
+        warnings.extend(self.settings.role_lines.iter().filter_map(RoleLine::warning));
         warnings
     }
 }

@@ -113,6 +113,7 @@ fn person_found(person: &Person) -> Markup {
             let text = html! {
                 (name) " would be " strong { (role_name(granted_role(grant))) @if let Some(namespace) = &grant.namespace { " in " (namespace) } }
                 ", by the line " code { (grant.line) } "."
+                @if let Some(why) = &grant.unchecked_line { " A line with more rights could not be checked: " (with_code(&why.to_string())) "." }
             };
             banner(Tone::Ok, &text, None)
         }

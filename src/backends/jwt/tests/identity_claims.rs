@@ -54,3 +54,21 @@ async fn a_token_without_a_usable_name_namespace_or_list_of_groups_is_denied() {
         );
     }
 }
+
+#[tokio::test]
+async fn the_roles_of_zitadel_are_groups_and_groups_that_entra_id_has_left_out_deny() {
+    let roles = "urn:zitadel:iam:org:project:roles";
+    let of_zitadel = open_hmac(json!({"groups_claim": roles, "verify_claims": {roles: "meters"}}));
+    let with_role = |role: &str| token(json!({roles: {role: {"1001": "example.com"}}}));
+    assert_eq!(of_zitadel.identity(&with_role("meters")).await.groups(), ["meters"]);
+    assert!(of_zitadel.says(&with_role("other")).await.starts_with("deny"));
+
+    let of_entra_id = open_hmac(json!({"groups_claim": "groups"}));
+    let left_out = token(json!({"_claim_names": {"groups": "src1"}}));
+    let denied = of_entra_id.says(&left_out).await;
+    assert!(
+        denied.starts_with("deny") && denied.contains("too many values"),
+        "{denied}"
+    );
+    assert_eq!(open_hmac(json!({})).says(&left_out).await, "allow");
+}

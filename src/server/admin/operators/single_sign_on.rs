@@ -118,13 +118,22 @@ pub enum SingleSignOnError {
     #[error("too many sign-ins at once")]
     TooMany,
     #[error("you have no role here: {0}")]
-    NoRole(RoleError),
+    NoRole(String),
     #[error("you have signed in at the provider as another person")]
     OtherPerson,
     #[error(transparent)]
     Provider(#[from] ProviderFailure),
     #[error(transparent)]
     Cluster(#[from] AdminError),
+}
+
+impl From<RoleError> for SingleSignOnError {
+    fn from(error: RoleError) -> Self {
+        match error {
+            RoleError::NotProved(why) => Self::NoRole(why),
+            RoleError::NoUserInfo(why) => ProviderFailure::Unavailable(why).into(),
+        }
+    }
 }
 
 impl SingleSignOnError {
@@ -304,7 +313,7 @@ impl Admin {
             .await?)
     }
 
-    /// Gives the account of a person what the claims say now, and returns its name.
+    /// Gives the account of a person what the claims prove now, and returns its name. A person who is refused loses the account.
     async fn update_provider_account(
         &self,
         person: &Person,
@@ -324,12 +333,10 @@ impl Admin {
             role: account.role,
             namespace: account.namespace.clone(),
         });
-        let rights = match &person.role {
-            Ok(grant) => Some(rights_of(grant)),
-            Err(RoleError::NoMatch(_)) => None,
-            Err(RoleError::Undecided(_)) => present.clone(),
-        };
-        if rights != present {
+        let set_rights = async |rights: Option<AccountRights>| {
+            if rights == present {
+                return Ok(());
+            }
             let command = SetProviderAccount {
                 name: name.clone(),
                 identity: identity.clone(),
@@ -337,12 +344,25 @@ impl Admin {
                 is_first: known.is_none(),
                 settings_revision: pending.settings_revision,
             };
-            self.write(&WriteOptions::by(&name), command).await.map_err(overtaken)?;
+            self.write(&WriteOptions::by(&name), command).await.map(drop)
+        };
+        let grant = match &person.role {
+            Ok(grant) => grant,
+            Err(why) => {
+                set_rights(None).await.map_err(overtaken)?;
+                return Err(why.clone().into());
+            }
+        };
+        if let Some(why) = &grant.unchecked_line {
+            tracing::warn!(account = name, %why, "line with more rights not checked");
         }
-        match &person.role {
-            Ok(_) => Ok(name),
-            Err(why) => Err(SingleSignOnError::NoRole(why.clone())),
+        let stored = set_rights(Some(rights_of(grant))).await;
+        // The store refuses a namespace that was deleted.
+        if matches!(stored, Err(AdminError::Invalid(_))) {
+            set_rights(None).await.map_err(overtaken)?;
         }
+        stored.map_err(overtaken)?;
+        Ok(name)
     }
 
     fn settings_for(&self, purpose: SignInPurpose) -> SignInRecord {

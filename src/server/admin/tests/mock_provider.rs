@@ -23,6 +23,7 @@ pub(super) struct Script {
     pub(super) header: Value,
     pub(super) signing_key: Ed25519KeyPair,
     pub(super) user_info: Value,
+    pub(super) signs_user_info: bool,
     /// These replace the usual fields of the discovery document.
     pub(super) document: Value,
     pub(super) accepts_basic: bool,
@@ -46,6 +47,7 @@ impl MockProvider {
             claims: json!({}),
             header: json!({"alg": "EdDSA"}),
             user_info: json!({}),
+            signs_user_info: false,
             document: json!({}),
             accepts_basic: true,
             hangs_at: "",
@@ -96,6 +98,10 @@ async fn respond(State(provider): State<MockProvider>, request: Request) -> (Sta
             json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": script.public_key}]}),
         ),
         "/token" => script.tokens(authorization, &form),
+        "/userinfo" if script.signs_user_info => {
+            let usual = json!({"iss": script.issuer, "aud": "portcullis"});
+            return (StatusCode::OK, script.sign(&merged(usual, &script.user_info())));
+        }
         "/userinfo" if authorization == Some("Bearer access") => (StatusCode::OK, script.user_info()),
         _ => (StatusCode::NOT_FOUND, json!({})),
     };
@@ -155,13 +161,15 @@ impl Script {
             "iss": self.issuer, "aud": "portcullis", "exp": BEGIN / 1000 + 3600, "nonce": self.asked["nonce"],
             "sub": "1", "preferred_username": "bob", "groups": ["ops"],
         });
+        let id_token = self.sign(&merged(usual, &self.claims));
+        (StatusCode::OK, json!({"id_token": id_token, "access_token": "access"}))
+    }
+
+    fn sign(&self, claims: &Value) -> String {
         let encode = |part: &Value| URL_SAFE_NO_PAD.encode(part.to_string());
-        let signed = format!("{}.{}", encode(&self.header), encode(&merged(usual, &self.claims)));
+        let signed = format!("{}.{}", encode(&self.header), encode(claims));
         let signature = URL_SAFE_NO_PAD.encode(self.signing_key.sign(signed.as_bytes()));
-        (
-            StatusCode::OK,
-            json!({"id_token": format!("{signed}.{signature}"), "access_token": "access"}),
-        )
+        format!("{signed}.{signature}")
     }
 }
 

@@ -5,7 +5,7 @@ use futures_util::future::join_all;
 
 use super::mock_provider::{MockProvider, WithProvider};
 use super::*;
-use crate::admin::{ProviderOutcome, SignInPurpose, SingleSignOnError};
+use crate::admin::{ProviderOutcome, SignInPurpose, SingleSignOnError, op};
 
 impl WithProvider {
     /// Signs in with these claims, and describes the account.
@@ -191,13 +191,68 @@ async fn groups_can_be_many_or_only_in_the_user_info_and_the_secret_can_go_into_
     assert_eq!(test.account_with(json!({"groups": null})).await, "sso:bob Admin -");
     test.provider.0.lock().user_info = json!({"sub": "2", "groups": ["ops"]});
     assert!(test.refusal().await.contains("another person"));
+}
 
-    // Entra ID sends this for more than 200 groups. The person may still have the role, so the account stays.
-    test.provider.0.lock().user_info = json!({"sub": "1"});
-    test.provider
-        .set_claims(json!({"groups": null, "_claim_names": {"groups": "src1"}}));
-    assert!(test.refusal().await.contains("too many values"));
-    assert!(test.node.admin.store.account("sso:bob").is_some());
+#[tokio::test(flavor = "multi_thread")]
+async fn each_refused_sign_in_ends_the_account_and_its_sessions() {
+    let test = WithProvider::start().await;
+    let admin = &test.node.admin;
+    test.account_with(json!({"sub": "2", "groups": ["tenants"], "org": "gone"}))
+        .await;
+    let deletion = portcullis_store::command::DeleteNamespace("gone".to_owned());
+    admin.write(&options(), deletion).await.unwrap();
+
+    for (claims, user_info, cause) in [
+        (json!({"groups": ["tenants"]}), json!({}), "must name one namespace"),
+        (json!({"groups": ["tenants"], "org": "gone"}), json!({}), "was deleted"),
+        (json!({"groups": null, "hasgroups": true}), json!({}), "too many values"),
+        (json!({"groups": ["tenants"]}), json!({"sub": "2"}), "another person"),
+    ] {
+        test.provider.set_claims(json!({}));
+        let cookie = test.sign_in().await.unwrap();
+        test.provider.set_claims(claims);
+        test.provider.0.lock().user_info = user_info;
+        let refusal = test.refusal().await;
+        assert!(refusal.contains(cause), "{refusal}");
+        assert!(
+            !test.node.is_open(&cookie) && admin.store.account("sso:bob").is_none(),
+            "{cause}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_person_keeps_their_keys_over_a_lost_account_and_a_new_name() {
+    let test = WithProvider::start().await;
+    let admin = &test.node.admin;
+    let bob = admin.session(test.sign_in().await.unwrap().reveal()).unwrap().caller();
+    let creation = admin.call(op::CreateKey, bob, WholeCluster).unwrap();
+    let created = admin.create_operator(&creation, "laptop", Role::Admin, Default::default(), None);
+    created.await.unwrap();
+    let found = || Vec::from_iter(admin.check_exposed_secrets().into_iter().map(|finding| finding.found));
+
+    test.account_with(json!({"groups": ["staff"]})).await;
+    assert_eq!(found(), ["`sso:bob` has seen it, and is no admin any more"]);
+    test.provider.set_claims(json!({"groups": []}));
+    test.refusal().await;
+    assert_eq!(found(), ["`sso:bob` has seen it, and is gone"]);
+    assert_eq!(admin.keys_of_account(&creation, "sso:bob").len(), 1);
+
+    test.account_with(json!({"sub": "another bob"})).await;
+    assert_eq!(admin.keys_of_account(&creation, "sso:bob").len(), 0);
+    test.account_with(json!({"preferred_username": "robert"})).await;
+    assert_eq!(admin.keys_of_account(&creation, "sso:robert").len(), 1);
+    assert_eq!(found(), [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn signed_user_info_counts_only_if_it_is_for_this_client() {
+    let test = WithProvider::start().await;
+    test.provider.0.lock().signs_user_info = true;
+    test.provider.0.lock().user_info = json!({"groups": ["ops"]});
+    assert_eq!(test.account_with(json!({"groups": null})).await, "sso:bob Admin -");
+    test.provider.0.lock().user_info = json!({"groups": ["ops"], "aud": "other"});
+    assert!(test.refusal().await.contains("`aud`"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
