@@ -3,11 +3,11 @@
 use portcullis_hash::{Algorithm, StoredHash};
 use portcullis_model::auth::{AuthenticatorRecord, Feature, GROUPS_ATTRIBUTE, RULES_MECHANISM};
 use portcullis_model::fields::Violation;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::backend::{BackendSettings, VersionedSetting};
 use super::secrets::SecretReference;
-use super::{catalog, egress, secrets, timeouts, unfilled};
+use super::{catalog, egress, jwt, secrets, timeouts, unfilled};
 use crate::expression::IN_NETWORK;
 use crate::login_age::MAX_LOGIN_AGE;
 use crate::passwords::HashSettings;
@@ -69,6 +69,13 @@ impl ParsedSettings {
         };
         let text = record.settings.clone();
         Self { text, ..parsed }
+    }
+
+    /// Lets the values that were filled in from other settings follow those. `changed` is an edited copy of these settings.
+    pub fn update_derived_values(&self, changed: &mut Map<String, Value>) {
+        if self.mechanism == "jwt" {
+            jwt::follow_issuer(changed, &self.json);
+        }
     }
 
     /// Mechanism and backend.

@@ -65,6 +65,7 @@ mod migrate_tables;
 mod monitoring;
 mod namespaces;
 mod node_identity;
+mod openid_providers;
 mod other_programs;
 mod overload;
 mod page_access;

@@ -39,7 +39,7 @@ pub(super) struct ClaimSettings {
     #[serde(skip)]
     expected: Vec<ExpectedClaim>,
     /// # Issuer
-    /// Accepted values of `iss`. The URL of an OpenID provider also leads to its keys.
+    /// Accepted values of `iss`. The first URL of an OpenID provider also leads to the keys.
     pub(super) issuer: Texts,
     /// # Audience
     /// Accepted values of `aud`.

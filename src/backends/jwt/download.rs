@@ -11,7 +11,7 @@ use super::cache::CachedKeySet;
 use super::keys::JwkSet;
 use super::settings::KeySetSettings;
 use crate::SecretFolder;
-use crate::discovery::{DiscoveryDocument, document_url, is_document_url, issuer_in};
+use crate::discovery::{DiscoveryDocument, document_url, is_document_url, is_same_issuer, issuer_in};
 use crate::http::client::{BodyError, HttpClient};
 use crate::http::{client, resolve_headers};
 
@@ -92,21 +92,39 @@ impl Download<'_> {
     }
 
     async fn follow(&self, document: DiscoveryDocument) -> Result<FetchedSet, String> {
-        // A node can reach a provider under another name than its clients do.
-        let mut accepted: Vec<_> = self.settings.issuers.iter().map(String::as_str).collect();
-        if accepted.is_empty() {
-            accepted.push(issuer_in(&self.settings.endpoint));
+        let checked = document.require_issuer(&self.settings.accepted_issuers());
+        checked.map_err(|why| format!("{why}, or let `endpoint` lead to the issuer that you mean"))?;
+        let named = document.url("jwks_uri")?;
+        let mut set = None;
+        if let Some(beside) = self.beside_endpoint(&named, &document.issuer) {
+            set = self.keys_at(&beside).await.ok();
         }
-        document.require_issuer(&accepted)?;
-
-        let body = self.get(&document.url("jwks_uri")?, None).await;
-        let body = body.map_err(|error| format!("the provider's `jwks_uri` has failed: {error}"))?;
+        let set = match set {
+            Some(set) => set,
+            None => self.keys_at(&named).await?,
+        };
         Ok(FetchedSet {
-            set: JwkSet::parse(&body.map(|body| body.bytes).unwrap_or_default())?,
+            set,
             // The tag of the set would say nothing about the document.
             etag: None,
             issuer: Some(document.issuer),
         })
+    }
+
+    /// The URL of the keys under the name by which this node reaches the provider. Keycloak names only its public one.
+    fn beside_endpoint(&self, named: &Url, issuer: &str) -> Option<Url> {
+        let own_name = issuer_in(&self.settings.endpoint).trim_end_matches('/');
+        let path = named.as_str().strip_prefix(issuer.trim_end_matches('/'))?;
+        if is_same_issuer(own_name, issuer) || !path.starts_with('/') {
+            return None;
+        }
+        client::parse_url(&format!("{own_name}{path}")).ok()
+    }
+
+    async fn keys_at(&self, url: &Url) -> Result<JwkSet, String> {
+        let body = self.get(url, None).await;
+        let body = body.map_err(|error| format!("the provider's `jwks_uri` has failed: {error}"))?;
+        JwkSet::parse(&body.map(|body| body.bytes).unwrap_or_default())
     }
 
     /// Returns `None` if the content still has this tag.

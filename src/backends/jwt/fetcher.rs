@@ -16,6 +16,7 @@ use super::fetch_state::{CurrentKeys, FetchState};
 use super::keys::{JwkSet, KeySet};
 use super::settings::KeySetSettings;
 use crate::Context;
+use crate::discovery::is_same_issuer;
 
 /// The delay after a failure doubles up to the maximum, or to the refresh interval.
 const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -84,7 +85,7 @@ impl Fetcher {
         let path = self.cache_path.clone();
         let read = spawn_blocking(move || CachedKeySet::read(&path)).await;
         let result = match read.map_err(io::Error::from).flatten() {
-            Ok(Some(cached)) if cached.endpoint == self.settings.endpoint => {
+            Ok(Some(cached)) if self.is_for_these_settings(&cached) => {
                 let set = JwkSet::from_keys(cached.keys.clone());
                 // The file lacks the ignored keys, so the first fetch must get the whole set.
                 set.map(|set| self.replace_keys(set.keys, CachedKeySet { etag: None, ..cached }))
@@ -96,6 +97,13 @@ impl Fetcher {
             let AuthenticatorKey { chain, id } = &self.key;
             tracing::warn!(%chain, authenticator = %id, error, "cannot read the cached key set");
         }
+    }
+
+    /// The keys of an earlier issuer must not count, also if the endpoint has stayed.
+    fn is_for_these_settings(&self, cached: &CachedKeySet) -> bool {
+        let accepted = self.settings.accepted_issuers();
+        let is_accepted = |issuer: &str| accepted.iter().any(|one| is_same_issuer(one, issuer));
+        cached.endpoint == self.settings.endpoint && cached.issuer.as_deref().is_none_or(is_accepted)
     }
 
     fn replace_keys(&mut self, keys: KeySet, cached: CachedKeySet) {

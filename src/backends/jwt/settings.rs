@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use portcullis_model::auth::Secret;
 use portcullis_model::fields::{
     BoundedDuration, DependentField, Fields, KEEPS_SECRETS, Texts, Violation, check_dependent, ignored, marked, nested,
+    to_json,
 };
 use portcullis_model::text;
 use portcullis_model::text::{MAX_KEY_BYTES, MAX_PEM_BYTES, PemKind};
@@ -27,6 +28,8 @@ use crate::ssl::Ssl;
 /// Length of an HS256 signature. Shorter secrets can be guessed from any token.
 const MIN_STRONG_SECRET: usize = 32;
 const DEFAULT_MAX_STALE: Duration = Duration::from_secs(3600);
+
+type RefreshInterval = BoundedDuration<1_000, 86_400_000, 300_000>;
 
 /// # JWT
 /// Accepts signed tokens.
@@ -137,12 +140,12 @@ pub(super) struct KeySetSettings {
     headers: Map<String, Value>,
     #[serde(skip)]
     pub(super) header_sources: HeaderSources,
-    /// A discovery document must name one of these issuers.
+    /// The setting `issuer`.
     #[serde(skip)]
-    pub(super) issuers: Vec<String>,
+    issuers: Vec<String>,
     /// # Refresh interval
     /// How often the keys are fetched. Default: 5 minutes.
-    refresh_interval: Option<BoundedDuration<1_000, 86_400_000, 300_000>>,
+    refresh_interval: Option<RefreshInterval>,
     /// # Offline time
     /// How long the keys are used while the endpoint fails. Default: 1 hour, but at least 2 refresh intervals.
     max_stale: Option<BoundedDuration<0, 2_592_000_000>>,
@@ -158,6 +161,7 @@ impl Fields for JwtSettings {
         self.claims.read_expected(violations);
         self.claims.identity.check(violations);
         self.use_keys_of_issuer();
+        self.remove_unused_defaults();
         let key_set = &self.key_set;
         let fields = [
             DependentField::required("algorithm", self.algorithm.is_some(), !self.use_jwks),
@@ -208,13 +212,26 @@ impl JwtSettings {
         }
         self.key_set.issuers.clone_from(&self.claims.issuer.0);
         let has_other_keys = self.algorithm.is_some() || !self.secret.is_empty() || !self.public_key.is_empty();
-        if let [issuer] = &self.claims.issuer[..]
-            && parse_url(issuer).is_ok()
+        if let Some(endpoint) = endpoints_of(&self.claims.issuer).next()
             && self.key_set.endpoint.is_empty()
             && !has_other_keys
         {
             self.use_jwks = true;
-            self.key_set.endpoint = document_url(issuer);
+            self.key_set.endpoint = endpoint;
+        }
+    }
+
+    /// Removes the defaults that [`Fields::check`] has stored for another source of keys, so that they do not block a change of it.
+    fn remove_unused_defaults(&mut self) {
+        if self.use_jwks || self.algorithm != Some(KeyAlgorithm::HmacBased) {
+            self.secret_base64_encoded.take_if(|is_encoded| !*is_encoded);
+        }
+        if !self.use_jwks {
+            let key_set = &mut self.key_set;
+            key_set
+                .refresh_interval
+                .take_if(|interval| **interval == *RefreshInterval::default());
+            key_set.ssl.take_if(|ssl| to_json(ssl) == to_json(&Ssl::default()));
         }
     }
 
@@ -312,6 +329,33 @@ impl JwtSettings {
     }
 }
 
+/// The discovery documents of those issuers that are URLs.
+fn endpoints_of(issuers: &[String]) -> impl Iterator<Item = String> {
+    let urls = issuers.iter().filter(|issuer| parse_url(issuer).is_ok());
+    urls.map(|issuer| document_url(issuer))
+}
+
+/// An endpoint that was filled in from an issuer moves with it, unless the operator has changed both.
+pub(crate) fn follow_issuer(changed: &mut Map<String, Value>, stored: &Value) {
+    let Some(endpoint) = stored
+        .get("endpoint")
+        .filter(|old| changed.get("endpoint") == Some(old))
+    else {
+        return;
+    };
+    let documents_in = |issuers: Option<&Value>| {
+        let issuers = issuers.and_then(|issuers| Texts::deserialize(issuers).ok());
+        Vec::from_iter(endpoints_of(&issuers.unwrap_or_default()).map(Value::from))
+    };
+    let new_documents = documents_in(changed.get("issuer"));
+    if documents_in(stored.get("issuer")).contains(endpoint)
+        && !new_documents.contains(endpoint)
+        && let Some(first) = new_documents.into_iter().next()
+    {
+        changed.insert("endpoint".to_owned(), first);
+    }
+}
+
 fn decode_secret(saved: &Secret) -> Option<Secret> {
     let encoded = text::key(saved.expose()).ok()?;
     // Programs wrap base64 between its groups of four letters. A phrase with spaces is no base64.
@@ -340,6 +384,14 @@ impl KeySetSettings {
         self.header_sources = check_headers(&mut self.headers, violations);
         self.refresh_interval.get_or_insert_default();
         self.ssl.get_or_insert_default();
+    }
+
+    /// A discovery document must name one of these. A node can reach a provider under another name than its clients do.
+    pub(super) fn accepted_issuers(&self) -> Vec<&str> {
+        if self.issuers.is_empty() {
+            return vec![issuer_in(&self.endpoint)];
+        }
+        self.issuers.iter().map(String::as_str).collect()
     }
 
     pub(super) fn refresh_interval(&self) -> Duration {

@@ -177,6 +177,9 @@ impl Fields for LdapMethod {
             if self.bind_password.is_empty() {
                 "${password}".clone_into(&mut self.bind_password);
             }
+        } else if self.bind_password == "${password}" {
+            // Remove the default, which applies only to the method `bind`.
+            self.bind_password.clear();
         }
         let password_attribute = self.password_attribute.as_deref().unwrap_or_default();
         let fields = [

@@ -109,3 +109,56 @@ async fn a_provider_with_another_name_counts_only_if_that_is_the_issuer() {
     health_when(&fixture, |health| health.status == ProviderStatus::Connected).await;
     assert_eq!(fixture.says(&token_of("https://public.example")).await, "allow");
 }
+
+#[tokio::test]
+async fn the_saved_keys_of_an_earlier_issuer_do_not_count() {
+    let provider = TestProvider::start().await;
+    let folder = tempfile::tempdir().unwrap();
+    let open_for = |issuer: &str| {
+        let settings = json!({"issuer": issuer, "endpoint": provider.issuer, "use_jwks": true});
+        open_in(folder.path().into(), &settings)
+    };
+    health_when(&open_for(&provider.issuer), |health| {
+        health.status == ProviderStatus::Connected
+    })
+    .await;
+
+    let changed = open_for("https://new.example");
+    health_when(&changed, |health| health.status == ProviderStatus::Disconnected).await;
+    for issuer in [provider.issuer.as_str(), "https://new.example"] {
+        let failure = changed.answer(&token_of(issuer)).await.unwrap_err();
+        assert!(failure.detail.contains("no keys"), "{failure:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_keys_of_a_provider_with_another_name_are_fetched_under_that_name() {
+    let set = json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": encode(key_pair().public_key())}]});
+    let public = AuthServer::start(|_| Reply::HangUp).await.unwrap();
+    let issuer = format!("{}/realms/fleet", public.url());
+    let document = json!({"issuer": issuer, "jwks_uri": format!("{issuer}/certs")});
+    let internal = AuthServer::start(move |request| match request.line() {
+        "GET /auth/fleet/certs" => Reply::json(&set),
+        _ => Reply::json(&document),
+    });
+    let internal = internal.await.unwrap();
+    let endpoint = format!("{}/auth/fleet", internal.url());
+    let folder = tempfile::tempdir().unwrap();
+    let settings = json!({"issuer": issuer, "endpoint": endpoint, "use_jwks": true});
+    let fixture = open_in(folder.path().into(), &settings);
+    health_when(&fixture, |health| health.status == ProviderStatus::Connected).await;
+    assert_eq!(fixture.says(&token_of(&issuer)).await, "allow");
+    assert!(public.requests().is_empty());
+}
+
+#[tokio::test]
+async fn the_first_of_two_issuers_leads_to_the_keys_of_both() {
+    let provider = TestProvider::start().await;
+    let issuers = [provider.issuer.as_str(), "http://adfs.example/adfs/services/trust"];
+    let folder = tempfile::tempdir().unwrap();
+    let fixture = open_in(folder.path().into(), &json!({"issuer": issuers}));
+    health_when(&fixture, |health| health.status == ProviderStatus::Connected).await;
+    for issuer in issuers {
+        assert_eq!(fixture.says(&token_of(issuer)).await, "allow");
+    }
+}

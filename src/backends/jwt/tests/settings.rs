@@ -124,7 +124,7 @@ fn values_that_cannot_be_used_are_refused() {
         ("disconnect_after_expire", json!(1)),
         ("on_missing_jwt", json!("allow")),
         ("on_bad_signature", json!("allow")),
-        ("ssl", json!({})),
+        ("ssl", json!({"enable": true})),
         ("max_stale", json!(1)),
     ] {
         let fault = fault_of(name, value);

@@ -209,9 +209,13 @@ impl Admin {
     pub(crate) fn record_to_test(
         &self,
         by: &str,
-        draft: AuthenticatorDraft,
+        mut draft: AuthenticatorDraft,
     ) -> Result<AuthenticatorRecord, AdminError> {
         self.require_audit(AuditClass::Sensitive)?;
+        // The test of a change must try what the update would store.
+        if let Some(stored) = self.store.authenticator(&draft.key()) {
+            ParsedSettings::stored(&stored).update_derived_values(&mut draft.settings);
+        }
         let CheckedDraft {
             record,
             settings,

@@ -256,6 +256,7 @@ fn check_patch(
         let enabled = change.enabled;
         change.precondition = merge_setting(&mut settings, "precondition", precondition, &mut violations);
         change.enabled = merge_setting(&mut settings, "enable", enabled, &mut violations);
+        stored.update_derived_values(&mut settings);
         let (mechanism, backend) = stored.kind();
         let checked = check_settings(
             mechanism,

@@ -6,7 +6,9 @@ use serde_json::json;
 
 use super::{TestNode, call, fields_at_fault, options, secret};
 use crate::admin::authenticators::create::check_draft;
-use crate::admin::{AuthenticatorDraft, Call, ClusterView, DeclaredChain, DeclaredState, NewPassword, UserDraft};
+use crate::admin::{
+    AuthenticatorDraft, AuthenticatorPatch, Call, ClusterView, DeclaredChain, DeclaredState, NewPassword, UserDraft,
+};
 
 /// The separator needs cluster version 2.
 fn database_with_separator() -> AuthenticatorDraft {
@@ -107,5 +109,86 @@ async fn the_user_of_a_client_is_looked_up_in_its_namespace() {
             expected,
             "{name} in {namespace}"
         );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn values_that_were_filled_in_follow_the_setting_that_they_came_from() {
+    let (node, _) = TestNode::start().await;
+    let admin = &node.admin;
+    let by_issuer = json!({"mechanism": "jwt", "issuer": "https://old.test"});
+    let by_endpoint =
+        json!({"mechanism": "jwt", "issuer": "https://old.test", "use_jwks": true, "endpoint": "https://keys.test"});
+    let by_secret = json!({"mechanism": "jwt", "algorithm": "hmac-based", "secret": "s"});
+    let by_bind = json!({
+        "mechanism": "password_based", "backend": "ldap", "server": "ldap.test", "username": "u", "password": "p",
+        "base_dn": "uid=${username}", "method": {"type": "bind"},
+    });
+    let document = |host| json!(format!("https://{host}/.well-known/openid-configuration"));
+    let to_secret = json!({"use_jwks": false, "endpoint": "", "algorithm": "hmac-based", "secret": "s"});
+    let cases = [
+        (
+            &by_issuer,
+            json!({"issuer": "https://new.test"}),
+            "/endpoint",
+            document("new.test"),
+        ),
+        (
+            &by_issuer,
+            json!({"issuer": ["https://new.test", "https://old.test"]}),
+            "/endpoint",
+            document("old.test"),
+        ),
+        (
+            &by_endpoint,
+            json!({"issuer": "https://new.test"}),
+            "/endpoint",
+            json!("https://keys.test"),
+        ),
+        (&by_issuer, to_secret, "/secret_base64_encoded", json!(false)),
+        (
+            &by_secret,
+            json!({"algorithm": null, "secret": "", "issuer": "https://new.test"}),
+            "/endpoint",
+            document("new.test"),
+        ),
+        (
+            &by_bind,
+            json!({"method": {"type": "hash", "bind_password": "${password}"}}),
+            "/method/password_attribute",
+            json!("userPassword"),
+        ),
+    ];
+    for (number, (first, change, field, expected)) in cases.into_iter().enumerate() {
+        let draft = |settings: &serde_json::Value| AuthenticatorDraft {
+            id: format!("case-{number}"),
+            mechanism: first["mechanism"].as_str().unwrap().into(),
+            backend: first["backend"].as_str().unwrap_or_default().into(),
+            settings: settings.as_object().cloned().unwrap(),
+            ..AuthenticatorDraft::default()
+        };
+        let key = draft(first).key();
+        admin
+            .create_authenticator(&Call::system(key.clone()), draft(first))
+            .await
+            .unwrap();
+        let read = |settings: &str| serde_json::from_str::<serde_json::Value>(settings).unwrap();
+        let mut settings = read(&admin.store.authenticator(&key).unwrap().settings);
+        settings
+            .as_object_mut()
+            .unwrap()
+            .extend(change.as_object().cloned().unwrap());
+
+        let tested = admin.record_to_test("ann", draft(&settings)).unwrap();
+        assert_eq!(read(&tested.settings).pointer(field), Some(&expected), "{change}");
+        let patch = AuthenticatorPatch {
+            settings: settings.as_object().cloned(),
+            ..AuthenticatorPatch::default()
+        };
+        admin
+            .update_authenticator(&Call::system(key.clone()), patch)
+            .await
+            .unwrap();
+        assert_eq!(admin.store.authenticator(&key).unwrap().settings, tested.settings);
     }
 }
