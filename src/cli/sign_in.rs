@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -10,12 +11,16 @@ use pbjson_types::Struct;
 use portcullis_client::pb::v1::{GetSignInRequest, SignInSettings, TestSignInRequest, UpdateSignInRequest};
 use portcullis_foreign::yaml;
 use portcullis_model::text::shown_path;
+use portcullis_server::words;
 use serde_json::Value;
 
 use super::history::{HistoryCommand, HistoryObject, HistoryTarget};
 use super::input::read_text;
 use super::options::{GlobalOptions, IfRevision};
-use super::output::{author, fields, time, warn};
+use super::output::{author, fields, note, time, warn};
+
+/// The nodes take up to 20 seconds for their tests.
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SignInCommand {
@@ -23,7 +28,7 @@ pub(super) enum SignInCommand {
     Get,
     /// Set the OpenID provider, turn passwords off, or require a second factor
     Set(SetOptions),
-    /// Check that a provider answers, and accepts the client and its secret
+    /// Check a provider from every node, and say what only a sign-in can show
     Test {
         /// Settings of a provider, as for `set` [default: the provider in use]
         #[arg(short, long)]
@@ -95,21 +100,27 @@ pub(super) async fn run(command: SignInCommand, global: &GlobalOptions) -> anyho
         }
         SignInCommand::Set(options) => {
             let request = options.request(global)?;
-            global.connect().await?.operators().update_sign_in(request).await?
+            let client = global.connect_with_timeout(TEST_TIMEOUT).await?;
+            client.operators().update_sign_in(request).await?
         }
     };
     warn(&response.get_ref().warnings);
     global.show(response.get_ref(), details)?;
+    if let Some(sentence) = words::left_to_sign_in(&response.get_ref().unchecked) {
+        note(&sentence);
+    }
     Ok(ExitCode::SUCCESS)
 }
 
 async fn test(file: Option<&Path>, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     let provider = file.map(read_provider).transpose()?;
-    let mut operators = global.connect().await?.operators();
+    let mut operators = global.connect_with_timeout(TEST_TIMEOUT).await?.operators();
     let tested = operators.test_sign_in(TestSignInRequest { provider }).await?;
     warn(&tested.get_ref().warnings);
-    global.show(tested.get_ref(), |_| {
-        "The provider answers, and has not refused the client.\nOnly a sign-in checks the redirect URI and the roles.".to_owned()
+    global.show(tested.get_ref(), |tested| {
+        let mut sentences = vec![words::provider_has_passed(&tested.passed_nodes)];
+        sentences.extend(words::left_to_sign_in(&tested.unchecked));
+        sentences.join("\n")
     })?;
     Ok(ExitCode::SUCCESS)
 }

@@ -8,8 +8,9 @@ use portcullis_client::pb::peer::v1::node_request::Request;
 use portcullis_client::pb::peer::v1::{AuditCheckpoints, AuditQuery, Authenticator, CacheCursor, ImportRepetition};
 use portcullis_model::auth::{
     AuthenticatorKey, AuthenticatorRecord, CachePages, ClusterKey, CopyPage, CopyRequest, GuessCursor, GuessPage,
-    Health, LoginCursor, LoginEntry, LoginPage, LoginTest, LoginTestResult,
+    Health, LoginCursor, LoginEntry, LoginPage, LoginTest, LoginTestResult, ProviderTest,
 };
+use portcullis_store::SecretText;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -117,6 +118,8 @@ requests! {
     TakeImportPasswords { id: String, session: String, offset: u64 } -> Vec<u8> as 3;
     /// Asks for the encoded `SiteContacts` of the node.
     ReadSiteContacts {} -> Vec<u8> as 3;
+    /// Tests an OpenID provider that need not be stored. The error says why the provider has failed the test.
+    TestProvider { settings: SecretText } -> Result<ProviderTest, String> as 12;
 }
 
 impl NodeRequest {
@@ -126,6 +129,7 @@ impl NodeRequest {
             self,
             Self::TestAuthenticator(_)
                 | Self::TestLogin(_)
+                | Self::TestProvider(_)
                 | Self::ImportBadRows(_)
                 | Self::TakeImportPasswords(_)
                 | Self::ReadAudit(_)
@@ -144,6 +148,7 @@ impl NodeRequest {
                 Request::TestCertificateLogin(encode(&(&login, &login.cert_pem))?)
             }
             Self::TestLogin(request) => Request::TestLogin(encode(&request.login)?),
+            Self::TestProvider(request) => Request::TestProvider(encode(&request.settings)?),
             Self::StopImport(request) => Request::StopImport(request.id),
             Self::StopBulkChange(request) => Request::StopBulkChange(request.id),
             Self::ContinueBulkChange(request) => Request::ContinueBulkChange(request.id),
@@ -181,6 +186,7 @@ impl NodeRequest {
                 let login = Box::new(LoginTest { cert_pem, ..login });
                 TestLogin { login }.into()
             }
+            Request::TestProvider(sent) => decode(&sent).map(|settings| TestProvider { settings })?.into(),
             Request::StopImport(id) => StopImport { id }.into(),
             Request::StopBulkChange(id) => StopBulkChange { id }.into(),
             Request::ContinueBulkChange(id) => ContinueBulkChange { id }.into(),

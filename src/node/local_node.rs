@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use portcullis_backends::Reconciler;
+use portcullis_backends::{OpenIdProvider, Reconciler};
 use portcullis_client::pb::peer::v1::AuditStatus;
 use portcullis_client::pb::peer::v1::{MemoryUse, RefusedKey, UndecidedRequests};
 use portcullis_cluster::net::Connections;
@@ -62,6 +62,11 @@ impl LocalNode {
                 let guesses = &self.caches.guesses;
                 let result = test_login(&self.reconciler, guesses, &self.store, &request.login, TEST_TIMEOUT).await?;
                 request.respond(result)
+            }
+            NodeRequest::TestProvider(request) => {
+                let settings = serde_json::from_str(request.settings.expose()).unwrap_or_default();
+                let provider = OpenIdProvider::read(&settings).map_err(|_| "this node cannot read the settings")?;
+                request.respond(provider.test(&self.reconciler.secret_access()).await)
             }
             NodeRequest::ReadCopies(read) => read.respond(self.caches.copies_for(&self.store, &read.request)),
             NodeRequest::ReadCaches(request) => request.respond(self.caches.pages(request.cursor)),

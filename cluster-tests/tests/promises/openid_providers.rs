@@ -1,5 +1,7 @@
 //! Real nodes with a mock of an OpenID provider. `src/server/admin/tests` has the sign-ins, and the browser tests have real providers.
 
+use std::fs;
+
 use anyhow::{Result, ensure};
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use base64::Engine as _;
@@ -73,5 +75,42 @@ async fn only_the_new_issuer_counts_after_a_change() -> Result<()> {
         Ok(new.is_accepted_by(&shell).await?.then_some(()))
     })
     .await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_test_of_a_provider_runs_on_every_node_and_says_what_it_could_not_check() -> Result<()> {
+    let mut cluster = Cluster::start(node_binary!(), 3).await?;
+    let leader = cluster.leader().await?;
+    let shell = Shell::new(&cluster, leader)?;
+    let provider = Provider::start().await?;
+    let without_file = leader % 3 + 1;
+    for id in cluster.ids().into_iter().filter(|id| *id != without_file) {
+        let secrets = cluster.node(id)?.data_dir().join("secrets");
+        fs::create_dir_all(&secrets)?;
+        fs::write(secrets.join("sso-secret"), "secret")?;
+    }
+    let settings = json!({
+        "issuer": provider.server.url(), "client_id": "portcullis", "client_secret": "file:sso-secret",
+        "dashboard_url": "https://dashboard.test", "roles": ["admin if groups = ops"],
+    });
+    let set = format!("operator sign-in set -f - <<< {settings}");
+    shell
+        .refused(&set, &format!("has failed on node {without_file}: "))
+        .await?;
+
+    cluster.node_mut(without_file)?.kill().await?;
+    shell.text(&set).await?;
+    let tested = shell.run("operator sign-in test").await?;
+    let output = String::from_utf8(tested.stdout)?;
+    let warnings = String::from_utf8(tested.stderr)?;
+    ensure!(
+        output.contains("on 2 nodes") && output.contains("the secret, the redirect URI"),
+        "{output}"
+    );
+    ensure!(
+        warnings.contains(&format!("node {without_file} has not run the test")),
+        "{warnings}"
+    );
     cluster.passed()
 }

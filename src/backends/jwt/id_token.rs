@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::claim_values::Claims;
 use super::claims::ClaimSettings;
-use super::keys::{JwkSet, KeySet, SignatureCheck};
+use super::keys::{JwkSet, SignatureCheck};
 use super::token::{SignedToken, TokenError};
 use crate::json;
 
@@ -15,7 +15,7 @@ const MAX_ID_TOKEN_BYTES: usize = 128 << 10;
 const MAX_SUBJECT_BYTES: usize = 255;
 
 /// The public keys of a provider.
-pub(crate) struct ProviderKeys(KeySet);
+pub(crate) struct ProviderKeys(JwkSet);
 
 pub(crate) struct ExpectedIdToken<'a> {
     pub(crate) issuer: &'a str,
@@ -30,7 +30,15 @@ pub(crate) struct IdToken {
 
 impl ProviderKeys {
     pub(crate) fn parse(key_set: &[u8]) -> Result<Self, String> {
-        Ok(Self(JwkSet::parse(key_set)?.keys))
+        JwkSet::parse(key_set).map(Self)
+    }
+
+    /// Fails if no token can be verified.
+    pub(crate) fn require_usable(&self) -> Result<(), String> {
+        if self.0.jwks.is_empty() {
+            return Err(self.0.remark());
+        }
+        Ok(())
     }
 
     /// Returns the claims of a token that the provider has signed for this client. It need not have an `exp`.
@@ -47,7 +55,7 @@ impl ProviderKeys {
         if token.algorithm.starts_with("HS") {
             return Err("it is signed with a shared secret; choose RS256 or ES256 at the provider".to_owned());
         }
-        match self.0.check(&token) {
+        match self.0.keys.check(&token) {
             SignatureCheck::Valid => {}
             SignatureCheck::Invalid => return Err("its signature is wrong".to_owned()),
             SignatureCheck::UnknownKey => return Err("none of the provider's keys has signed it".to_owned()),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use portcullis_model::auth::Secret;
 use portcullis_model::fields;
 use reqwest::header::{ACCEPT, HeaderMap};
-use reqwest::{Method, RequestBuilder, StatusCode, Url};
+use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 use serde_json::Value;
 use tokio::task::spawn_blocking;
 
@@ -69,11 +69,14 @@ impl Connection {
     /// Sends a grant to the token endpoint. A code is not used up by a request whose client was not accepted.
     pub(super) async fn exchange(&self, grant: &[(&str, &str)]) -> Result<TokenResponse, String> {
         let url = self.document.url("token_endpoint")?;
-        let secret = self.requests.client_secret(&url).await?;
-        let client = self.requests.client(&url).await?;
+        self.exchange_as(&self.requests.client_secret(&url).await?, grant).await
+    }
+
+    pub(super) async fn exchange_as(&self, secret: &Secret, grant: &[(&str, &str)]) -> Result<TokenResponse, String> {
+        let client = self.requests.client(&self.document.url("token_endpoint")?).await?;
         let request = TokenRequest {
             client_id: &self.requests.settings.client_id,
-            secret: &secret,
+            secret,
             grant,
             max_response_bytes: MAX_PROVIDER_RESPONSE,
         };
@@ -83,6 +86,12 @@ impl Connection {
             response = request.send(&client, false).await;
         }
         response.map_err(|why| format!("the provider's `token_endpoint` has failed: {why}"))
+    }
+
+    /// Asks for a page as a browser would, but follows no redirect.
+    pub(super) async fn visit(&self, url: &Url) -> Result<Response, String> {
+        let request = self.requests.client(url).await?.request(Method::GET);
+        request.send().await.map_err(describe)
     }
 
     /// Returns a JSON object, or a signed token.

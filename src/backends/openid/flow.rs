@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use portcullis_model::auth::Timestamp;
 use portcullis_model::text::{first_chars, printable};
-use reqwest::StatusCode;
+use reqwest::{StatusCode, Url};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
@@ -14,7 +14,7 @@ use sha2::{Digest as _, Sha256};
 use super::connection::{Connection, SecretAccess, refuses_client};
 use super::roles::{RoleError, RoleGrant, find_role, needs_user_info};
 use super::settings::OpenIdProvider;
-use super::user_info;
+use super::{scopes, user_info};
 use crate::discovery::DiscoveryDocument;
 use crate::http::token_request::TokenResponse;
 use crate::jwt::{ExpectedIdToken, IdToken, find_claim, parse_time};
@@ -26,10 +26,10 @@ const CLOCK_LEEWAY: Duration = Duration::from_secs(30);
 const NAME_CLAIMS: [&str; 5] = ["preferred_username", "email", "name", "upn", "cognito:username"];
 const MAX_SHOWN_ERROR_CHARS: usize = 300;
 const MAX_CODE_BYTES: usize = 8 << 10;
-const WRONG_CLIENT: &str = "the provider does not accept the client ID and its secret";
+pub(super) const WRONG_CLIENT: &str = "the provider does not accept the client ID and its secret";
 
 /// The random values of one sign-in. The browser holds them encrypted until it comes back.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct SignInAttempt {
     pub state: String,
     pub nonce: String,
@@ -38,6 +38,9 @@ pub struct SignInAttempt {
     pub started_at: Timestamp,
     /// The person must prove again who they are, even with a session at the provider.
     pub must_be_fresh: bool,
+    /// How many choices of scopes the provider has refused in this sign-in.
+    #[serde(default)]
+    pub refused_scopes: usize,
 }
 
 /// The query with which the provider sends the browser back.
@@ -78,15 +81,30 @@ impl From<String> for ProviderFailure {
 
 impl OpenIdProvider {
     /// The URL to which the browser goes for a sign-in.
-    pub async fn authorization_url(&self, secrets: &SecretAccess, attempt: &SignInAttempt) -> Result<String, String> {
+    pub async fn authorization_url(
+        &self,
+        secrets: &SecretAccess,
+        attempt: &SignInAttempt,
+    ) -> Result<String, ProviderFailure> {
         let document = Connection::open(&self.settings, secrets).await?.document;
+        Ok(self.url_in(&document, attempt)?.into())
+    }
+
+    pub(super) fn url_in(&self, document: &DiscoveryDocument, attempt: &SignInAttempt) -> Result<Url, ProviderFailure> {
+        let choices = scopes::choices(&self.settings, document);
+        let Some(scopes) = choices.get(attempt.refused_scopes) else {
+            return Err(ProviderFailure::Refused(format!(
+                "the provider refuses the scopes `{}` (`invalid_scope`). An admin must allow them for this client there, or change `scopes`",
+                choices.last().map_or("", String::as_str)
+            )));
+        };
         let mut url = document.url("authorization_endpoint")?;
         let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(&attempt.verifier));
         url.query_pairs_mut().extend_pairs([
             ("response_type", "code"),
             ("client_id", &self.settings.client_id),
             ("redirect_uri", &self.redirect_uri()),
-            ("scope", &self.scopes(&document)),
+            ("scope", scopes),
             ("state", &attempt.state),
             ("nonce", &attempt.nonce),
             ("code_challenge", &challenge),
@@ -97,20 +115,7 @@ impl OpenIdProvider {
             url.query_pairs_mut()
                 .extend_pairs([("prompt", "login"), ("max_age", &max_age)]);
         }
-        Ok(url.into())
-    }
-
-    /// Some providers refuse a request with a scope that they do not know.
-    fn scopes(&self, document: &DiscoveryDocument) -> String {
-        let mut scopes: Vec<_> = self.settings.scopes.split([' ', ',']).collect();
-        scopes.retain(|scope| !scope.is_empty());
-        if scopes.is_empty() {
-            scopes.extend(["profile", "email", "groups"]);
-            scopes.retain(|scope| document.lists("scopes_supported", scope));
-        }
-        scopes.retain(|scope| *scope != "openid");
-        scopes.insert(0, "openid");
-        scopes.join(" ")
+        Ok(url)
     }
 
     /// Finds out who has signed in. The caller has checked that the response has the `state` of the attempt.
@@ -159,14 +164,14 @@ impl OpenIdProvider {
         })
     }
 
-    async fn redeem(&self, connection: &Connection, code: &str, verifier: &str) -> Result<TokenResponse, String> {
-        let grant = [
-            ("grant_type", "authorization_code"),
-            ("code", code),
-            ("redirect_uri", &self.redirect_uri()),
-            ("code_verifier", verifier),
-        ];
-        let response = connection.exchange(&grant).await?;
+    pub(super) async fn redeem(
+        &self,
+        connection: &Connection,
+        code: &str,
+        verifier: &str,
+    ) -> Result<TokenResponse, String> {
+        let redirect_uri = self.redirect_uri();
+        let response = connection.exchange(&code_grant(code, &redirect_uri, verifier)).await?;
         if refuses_client(&response) {
             return Err(format!("{WRONG_CLIENT}: {}", response.shown_status()));
         }
@@ -178,32 +183,23 @@ impl OpenIdProvider {
         let mut texts = names.filter_map(|name| find_claim(claims, name)?.as_str());
         texts.find(|text| !text.is_empty())
     }
+}
 
-    /// Checks all that needs no person: the document, the keys, and the client with its secret. Returns warnings.
-    pub async fn test(&self, secrets: &SecretAccess) -> Result<Vec<String>, String> {
-        let connection = Connection::open(&self.settings, secrets).await?;
-        connection.document.url("authorization_endpoint")?;
-        connection.keys().await?;
-        // A provider authenticates the client before it looks at the code. The verifier has the least length of RFC 7636.
-        let response = self.redeem(&connection, "portcullis-test", &"0".repeat(43)).await?;
-        if response.error_code().is_none() || !response.status.is_client_error() {
-            let status = response.shown_status();
-            return Err(format!(
-                "the provider's `token_endpoint` has answered a wrong code with {status}"
-            ));
-        }
-        let mut warnings = self.warnings();
-        if !matches!(response.error_code(), Some("invalid_grant" | "invalid_code")) {
-            let status = response.shown_status();
-            warnings.push(format!(
-                "only a sign-in can show whether the secret is right: the test got {status}"
-            ));
-        }
-        Ok(warnings)
-    }
+pub(super) const fn code_grant<'a>(code: &'a str, redirect_uri: &'a str, verifier: &'a str) -> [(&'a str, &'a str); 4] {
+    [
+        ("grant_type", "authorization_code"),
+        ("code", code),
+        ("redirect_uri", redirect_uri),
+        ("code_verifier", verifier),
+    ]
 }
 
 impl ProviderResponse {
+    /// Cognito has the code of RFC 6749 in the description.
+    pub fn refuses_scopes(&self) -> bool {
+        self.error == "invalid_scope" || self.error_description == "invalid_scope"
+    }
+
     fn require_code(&self) -> Result<(), ProviderFailure> {
         if !self.error.is_empty() {
             let said = format!("{} {}", self.error, self.error_description);

@@ -2,9 +2,11 @@
 //!
 //! Sign-ins are rare, so nothing is cached: each step reads the discovery document, and the last one also reads the keys.
 
+mod checks;
 mod connection;
 mod flow;
 mod roles;
+mod scopes;
 mod settings;
 mod user_info;
 

@@ -113,6 +113,10 @@ impl RoleLine {
         ))
     }
 
+    pub(super) fn reads(&self, claim: &str) -> bool {
+        self.claim == claim
+    }
+
     /// Whether the line needs a claim that the provider has not sent.
     fn lacks_claim(&self, claims: &Claims) -> bool {
         let lacks = |name: &str| find_values(claims, name) == Ok(None);

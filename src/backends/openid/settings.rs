@@ -52,7 +52,7 @@ pub(super) struct OpenIdSettings {
     #[serde(skip)]
     pub(super) role_lines: Vec<RoleLine>,
     /// # Scopes
-    /// Separated by spaces. Default: `openid`, and `profile`, `email` and `groups` if the provider offers them.
+    /// Separated by spaces. Default: `openid`, and those of `profile`, `email` and `groups` that the provider allows.
     pub(super) scopes: String,
     /// # Name claim
     /// Names a new account. Default: `preferred_username`, `email`, `name`, `upn` or `cognito:username`.

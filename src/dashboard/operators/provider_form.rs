@@ -114,13 +114,13 @@ pub(crate) async fn test(session: Session, input: FormData) -> Result<Response, 
         .draft_provider(&call, form.settings.clone(), form.draft)
         .await
     {
-        Ok(warnings) => {
-            let mut flash = Flash::new("The provider answers, and has not refused the client.");
-            // The page of the draft shows the other warnings itself.
-            for warning in &warnings {
-                flash.add_warning(&words::capitalized(&warning.replace('`', "")));
-            }
-            return Ok(flash.redirect(DRAFT));
+        Ok(test) => {
+            let mut sentences = vec![words::provider_has_passed(&test.passed_nodes)];
+            sentences.extend(words::left_to_sign_in(&test.unchecked));
+            // The page of the draft shows the warnings about the settings itself.
+            return Ok(Flash::new(sentences.join(" "))
+                .with_warnings(&test.warnings)
+                .redirect(DRAFT));
         }
         Err(AdminError::Precondition(why)) => FormErrors::general(format!("{}.", words::capitalized(&why))),
         Err(error) => {

@@ -6,7 +6,9 @@ use axum::response::{IntoResponse, Response};
 use cookie::time::Duration;
 use maud::html;
 use portcullis_backends::{ProviderFailure, ProviderResponse};
-use portcullis_server::admin::{AdminError, FinishedSignIn, ProviderOutcome, SignInPurpose, SingleSignOnError};
+use portcullis_server::admin::{
+    AdminError, FinishedSignIn, ProviderOutcome, ProviderRedirect, SignInPurpose, SingleSignOnError,
+};
 use portcullis_server::words;
 use serde::Deserialize;
 
@@ -45,14 +47,16 @@ pub(crate) async fn begin(
         .begin_at_provider(query.purpose, &cookie, &query.next, &browser)
         .await
     {
-        Ok(step) => {
-            let mut response = redirect(&step.url);
-            let ticket = cookies::host_only(TICKET_COOKIE, step.ticket.reveal().to_owned(), Some(TICKET_LIFETIME));
-            cookies::set(response.headers_mut(), ticket);
-            response
-        }
+        Ok(step) => to_provider(&step),
         Err(error) => failure(&context, session.ok(), query.purpose, &query.next, &error),
     }
+}
+
+fn to_provider(step: &ProviderRedirect) -> Response {
+    let mut response = redirect(&step.url);
+    let ticket = cookies::host_only(TICKET_COOKIE, step.ticket.reveal().to_owned(), Some(TICKET_LIFETIME));
+    cookies::set(response.headers_mut(), ticket);
+    response
 }
 
 /// `GET /login/callback`.
@@ -74,6 +78,7 @@ pub(crate) async fn finish(
             Ok(session) => draft_page(&session, &TrialResult::Person(&trial)).into_response(),
             Err(response) => response,
         },
+        Ok(ProviderOutcome::Again(step)) => return to_provider(&step),
         // A link from another site must not end a sign-in that is under way, so its ticket stays.
         Err(error) => return failure(&context, session.ok(), purpose, &next, &error),
     };

@@ -26,6 +26,7 @@ mod owner;
 mod password_record;
 mod permissions;
 mod provider;
+mod provider_test;
 mod reason;
 mod remembered;
 mod rule;
@@ -89,6 +90,7 @@ pub use self::provider::{
     BoxFuture, Challenge, ClientIdentity, Credentials, FailureScope, NameProof, Provider, ProviderError, Rejection,
     UserMatch, Verdict,
 };
+pub use self::provider_test::ProviderTest;
 pub use self::reason::Reason;
 pub use self::remembered::{LoginCursor, LoginEntry, LoginEntryKey, LoginPage};
 pub use self::rule::{

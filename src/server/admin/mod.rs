@@ -73,6 +73,7 @@ pub use self::operators::exposed_secrets::FormerAdmin;
 pub use self::operators::invitations::{Invitation, invitation_link};
 pub use self::operators::key_holders::SeenKeys;
 pub use self::operators::key_limits::{KeyLimits, certificate_fingerprint, key_scope};
+pub use self::operators::provider_test::SignInTest;
 pub use self::operators::second_factor::Enrolment;
 pub use self::operators::sessions::{BrowserInfo, OperatorSession};
 pub use self::operators::sign_in::{SignInError, SignInStep};

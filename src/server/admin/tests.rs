@@ -33,6 +33,7 @@ mod key_holders;
 mod keys;
 mod leavers;
 mod mock_provider;
+mod providers;
 mod second_factor;
 mod sign_in_settings;
 mod single_sign_on;

@@ -222,8 +222,13 @@ impl Operators for Admin {
     async fn test_sign_in(&self, request: Request<pb::TestSignInRequest>) -> RpcResult<pb::TestSignInResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.call(op::TestSignIn, caller, WholeCluster)?;
-        let warnings = self.test_sign_in(&call, request.provider.map(struct_to_json)).await?;
-        Ok(pb::TestSignInResponse { warnings }.into())
+        let test = self.test_sign_in(&call, request.provider.map(struct_to_json)).await?;
+        let response = pb::TestSignInResponse {
+            warnings: test.warnings,
+            unchecked: test.unchecked,
+            passed_nodes: test.passed_nodes,
+        };
+        Ok(response.into())
     }
 
     async fn list_sign_in_versions(

@@ -16,6 +16,7 @@ pub(super) fn message(admin: &Admin, view: SignInView) -> pb::SignInSettings {
         updated_by_name: key_name(admin, &view.updated_by),
         updated_by: view.updated_by,
         warnings: view.warnings,
+        unchecked: view.unchecked,
     }
 }
 

@@ -6,6 +6,7 @@ mod logins;
 mod receipts;
 mod rules;
 mod settings;
+mod sign_in;
 mod sites;
 
 pub use self::logins::{
@@ -15,6 +16,7 @@ pub use self::logins::{
 pub use self::receipts::{confirmed_nodes, receipt_remarks, silent_sites, sites_of_receipt};
 pub use self::rules::{NO_RULE_MATCHES, RuleList, action, decided_by, denied_by, rule_name, without_rules};
 pub use self::settings::{field, with_labels};
+pub use self::sign_in::{left_to_sign_in, provider_has_passed};
 pub use self::sites::{
     FORGOTTEN_MACHINE, SITE_KEEPS_COPY, has_left_centre, machine_state, site_findings, site_scope, site_state,
     site_state_meaning, sites_by_state,

@@ -7,6 +7,7 @@ pub(crate) mod exposed_secrets;
 pub(crate) mod invitations;
 pub(crate) mod key_holders;
 pub(crate) mod key_limits;
+pub(crate) mod provider_test;
 pub(crate) mod rate_limit;
 pub(crate) mod second_factor;
 pub(crate) mod sessions;

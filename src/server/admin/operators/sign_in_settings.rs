@@ -10,6 +10,7 @@ use portcullis_store::command::{ProviderChange, SetProviderDraft, UpdateSignIn};
 use portcullis_store::{PROVIDER_ACCOUNT_PREFIX, Role, SecretText, SignInRecord, VersionedObject};
 use serde_json::{Map, Value};
 
+use super::provider_test::SignInTest;
 use crate::admin::access::{Call, Operation, op};
 use crate::admin::authenticators::secrets::{check_provider, hide};
 use crate::admin::error::{AdminError, nothing_to_change};
@@ -52,6 +53,8 @@ pub struct SignInView {
     pub updated_at: Timestamp,
     pub updated_by: String,
     pub warnings: Vec<String>,
+    /// What the test of a change has left to a sign-in.
+    pub unchecked: Vec<String>,
 }
 
 impl SignInView {
@@ -71,6 +74,7 @@ impl SignInView {
             updated_at: record.updated_at,
             updated_by: record.updated_by,
             warnings: provider.as_ref().map(OpenIdProvider::warnings).unwrap_or_default(),
+            unchecked: Vec::new(),
         }
     }
 }
@@ -94,7 +98,7 @@ fn checked(sent: Map<String, Value>, stored: &SignInRecord) -> Result<OpenIdProv
     })
 }
 
-fn stored_text(provider: &OpenIdProvider) -> SecretText {
+pub(super) fn stored_text(provider: &OpenIdProvider) -> SecretText {
     SecretText::new(provider.json().to_string())
 }
 
@@ -156,55 +160,56 @@ impl Admin {
         self.check_sign_in_change(call, &command, &old)?;
         let new = command.applied_to(&old);
         let needs_test = new.provider != old.provider || new.refuses_passwords && !old.refuses_passwords;
-        let mut warnings = None;
+        let mut test = SignInTest::default();
         if needs_test
             && !skips_test
             && let Some(provider) = provider_in(&new)
         {
-            warnings = Some(self.test_provider(&provider).await?);
+            test = self.test_provider(&provider).await?;
         }
         self.write(&call.options, command).await?;
         tracing::info!(by = call.options.by.name(), "sign-in settings changed");
         let mut view = SignInView::of(self.store.sign_in());
-        view.warnings = warnings.unwrap_or(view.warnings);
+        view.warnings.extend(test.warnings);
+        view.unchecked = test.unchecked;
         Ok(view)
     }
 
-    /// Tests these settings of a provider, or else the stored ones, from this node. Returns warnings.
+    /// Tests these settings of a provider, or else the stored ones.
     pub async fn test_sign_in(
         &self,
         _: &Call<op::TestSignIn>,
         sent: Option<Map<String, Value>>,
-    ) -> Result<Vec<String>, AdminError> {
+    ) -> Result<SignInTest, AdminError> {
         self.ensure_linearizable().await?;
         let stored = self.store.sign_in();
         let provider = match sent {
             Some(sent) => checked(sent, &stored)?,
             None => provider_in(&stored).ok_or_else(|| AdminError::Precondition("no provider is set".to_owned()))?,
         };
-        self.test_provider(&provider).await
+        let mut test = self.test_provider(&provider).await?;
+        test.warnings.extend(provider.warnings());
+        Ok(test)
     }
 
     /// Tests the settings of a provider, and keeps them for a trial sign-in. Hidden secrets come from the draft `edited`, or else from
-    /// the provider in use. Returns the warnings that only the test can find.
+    /// the provider in use. The result has only the warnings of the test itself.
     pub async fn draft_provider(
         &self,
         call: &Call<op::UpdateSignIn>,
         sent: Map<String, Value>,
         edited: Option<u64>,
-    ) -> Result<Vec<String>, AdminError> {
+    ) -> Result<SignInTest, AdminError> {
         let in_use = self.current_sign_in().await?;
         let base = match edited {
             Some(revision) => self.require_draft(revision)?,
             None => in_use,
         };
         let provider = checked(sent, &base)?;
-        let mut warnings = self.test_provider(&provider).await?;
-        let of_settings = provider.warnings();
-        warnings.retain(|warning| !of_settings.contains(warning));
+        let test = self.test_provider(&provider).await?;
         let provider = stored_text(&provider);
         self.write(&call.options, SetProviderDraft { provider }).await?;
-        Ok(warnings)
+        Ok(test)
     }
 
     /// The provider that was tested last, unless a provider was saved since.
@@ -243,11 +248,6 @@ impl Admin {
             .await?;
         self.ensure_linearizable().await?;
         Ok(self.store.sign_in())
-    }
-
-    async fn test_provider(&self, provider: &OpenIdProvider) -> Result<Vec<String>, AdminError> {
-        let tested = provider.test(&self.secret_access()).await;
-        tested.map_err(|why| AdminError::Precondition(format!("the test of the provider has failed: {why}")))
     }
 
     pub(super) fn secret_access(&self) -> SecretAccess {

@@ -75,7 +75,7 @@ pub enum SignInPurpose {
     Trial,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 struct PendingSignIn {
     attempt: SignInAttempt,
     purpose: SignInPurpose,
@@ -103,6 +103,8 @@ pub enum ProviderOutcome {
     Session(SecretToken),
     Confirmed,
     Tried(Box<ProviderTrial>),
+    /// The provider has refused the scopes, so the browser goes there again with fewer.
+    Again(ProviderRedirect),
 }
 
 pub struct ProviderTrial {
@@ -173,30 +175,41 @@ impl Admin {
         next: &str,
         browser: &BrowserInfo,
     ) -> Result<ProviderRedirect, SingleSignOnError> {
-        let session = self.session_for(purpose, cookie)?;
-        let settings = self.settings_for(purpose);
+        let pending = PendingSignIn {
+            attempt: SignInAttempt {
+                must_be_fresh: purpose == SignInPurpose::Confirmation,
+                ..SignInAttempt::default()
+            },
+            purpose,
+            session: self.session_for(purpose, cookie)?,
+            settings_revision: 0,
+            next: if next.len() <= MAX_NEXT_BYTES { next } else { "" }.to_owned(),
+        };
+        self.send_to_provider(pending, browser).await
+    }
+
+    /// Gives a sign-in new random values, and the present settings.
+    async fn send_to_provider(
+        &self,
+        mut pending: PendingSignIn,
+        browser: &BrowserInfo,
+    ) -> Result<ProviderRedirect, SingleSignOnError> {
+        let settings = self.settings_for(pending.purpose);
         let provider = provider_in(&settings).ok_or(SingleSignOnError::Expired)?;
         let random = || new_token("").map(|(token, _)| token.reveal().to_owned());
-        let attempt = SignInAttempt {
+        pending.settings_revision = settings.revision;
+        pending.attempt = SignInAttempt {
             state: random()?,
             nonce: random()?,
             verifier: random()?,
             started_at: self.clock.now(),
-            must_be_fresh: purpose == SignInPurpose::Confirmation,
+            ..pending.attempt
         };
         let _turn = self.turn_at_provider(browser).await?;
-        let url = provider.authorization_url(&self.secret_access(), &attempt).await;
-        let url = url.map_err(|why| {
-            tracing::warn!(error = why, "sign-in provider unavailable");
-            ProviderFailure::Unavailable(why)
-        })?;
-        let pending = PendingSignIn {
-            attempt,
-            purpose,
-            session,
-            settings_revision: settings.revision,
-            next: if next.len() <= MAX_NEXT_BYTES { next } else { "" }.to_owned(),
-        };
+        let url = provider
+            .authorization_url(&self.secret_access(), &pending.attempt)
+            .await;
+        let url = url.inspect_err(|error| tracing::warn!(%error, "sign-in provider unavailable"))?;
         let ticket = SecretToken::new(self.seal(PENDING, "", &pending)?);
         Ok(ProviderRedirect { url, ticket })
     }
@@ -241,6 +254,12 @@ impl Admin {
         cookie: &str,
         browser: &BrowserInfo,
     ) -> Result<ProviderOutcome, SingleSignOnError> {
+        if response.refuses_scopes() {
+            audit::annotate(|event| event.action = "asked the provider for fewer scopes".to_owned());
+            let mut again = pending.clone();
+            again.attempt.refused_scopes += 1;
+            return self.send_to_provider(again, browser).await.map(ProviderOutcome::Again);
+        }
         let person = self.identify(pending, response, cookie, browser).await?;
         if pending.purpose == SignInPurpose::Trial {
             audit::annotate(|event| event.action = "tried a provider".to_owned());
