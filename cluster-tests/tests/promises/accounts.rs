@@ -1,8 +1,9 @@
 //! Dashboard accounts: management on the command line, sessions, and secrets on disk.
 
 use anyhow::{Context as _, Result};
+use cluster_tests::browser::WebClient;
 use cluster_tests::calls::{create_operator, faulty_fields, message, reason_of};
-use cluster_tests::{Cluster, Options, node_binary};
+use cluster_tests::{Cluster, Options, TIMEOUT, node_binary};
 use portcullis::wire::Client;
 use portcullis::wire::pb::v1;
 use serde_json::json;
@@ -229,5 +230,20 @@ async fn init_prints_the_setup_token_and_its_page() -> Result<()> {
         printed.lines().any(|line| line.starts_with("pcs_") && line.len() == 47),
         "{printed}"
     );
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cookie_of_another_application_keeps_nobody_out() -> Result<()> {
+    let cluster = Cluster::start(node_binary!(), 1).await?;
+    create(&cluster.client(1).await?, "ann", v1::Role::Viewer, PASSWORD).await?;
+    let base = format!("http://{}", cluster.node(1)?.http);
+    let ann = WebClient::new(&base)?.sign_in("ann", PASSWORD).await?;
+    for city in [&b"Z\xc3\xbcrich"[..], b"Z\xfcrich"] {
+        let cookies = [b"city=", city, b"; ", ann.session().as_bytes()].concat();
+        let request = reqwest::Client::new().get(format!("{base}/account"));
+        let page = request.header("cookie", cookies).timeout(TIMEOUT).send().await?;
+        assert_eq!(page.url().path(), "/account");
+    }
     cluster.passed()
 }

@@ -217,7 +217,7 @@ impl HttpRequests {
 /// The challenge with which a server refuses an access token, in lower case (RFC 6750 §3).
 fn bearer_challenge(response: &Response) -> Option<String> {
     let challenges = response.headers().get_all(WWW_AUTHENTICATE).iter();
-    let mut challenges = challenges.filter_map(|value| Some(value.to_str().ok()?.to_ascii_lowercase()));
+    let mut challenges = challenges.map(|value| String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase());
     let is_bearer = |part: &str| part.split_whitespace().next() == Some("bearer");
     challenges.find(|challenge| challenge.split(',').any(is_bearer))
 }

@@ -303,12 +303,15 @@ impl FromRequestParts<Arc<AppState>> for Browser {
 
     async fn from_request_parts(parts: &mut Parts, _: &Arc<AppState>) -> Result<Self, Infallible> {
         let peer = parts.extensions.get::<ConnectInfo<SocketAddr>>();
-        let agent = parts.headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok());
+        let agent = parts
+            .headers
+            .get(USER_AGENT)
+            .map(|agent| String::from_utf8_lossy(agent.as_bytes()));
         let id = cookies::read(&parts.headers, BROWSER_COOKIE).and_then(|id| uuid::Uuid::try_parse(&id).ok());
         Ok(Self(BrowserInfo {
             id: id.unwrap_or_else(uuid::Uuid::new_v4).simple().to_string(),
             address: peer.map(|ConnectInfo(peer)| peer.ip().to_string()).unwrap_or_default(),
-            agent: agent.unwrap_or_default().to_owned(),
+            agent: agent.unwrap_or_default().into_owned(),
         }))
     }
 }

@@ -67,9 +67,9 @@ fn location_with_base(headers: &HeaderMap, base: &str) -> Option<HeaderValue> {
 
 /// Gives the cookies the names that pages know. Those of a dashboard at the root of the same host are dropped.
 fn rename_sent_cookies(headers: &mut HeaderMap) {
-    let lines = headers.get_all(COOKIE).iter().filter_map(|line| line.to_str().ok());
+    let lines: Vec<_> = cookies::sent_lines(headers).collect();
     let mut kept = Vec::new();
-    for pair in lines.flat_map(|line| line.split(';')).map(str::trim) {
+    for pair in lines.iter().flat_map(|line| line.split(';')).map(str::trim) {
         if let Some(rest) = pair.strip_prefix(BELOW_PATH) {
             kept.push(format!("{AT_ROOT}{rest}"));
         } else if !pair.starts_with(AT_ROOT) {
@@ -77,7 +77,7 @@ fn rename_sent_cookies(headers: &mut HeaderMap) {
         }
     }
     headers.remove(COOKIE);
-    if let Ok(line) = kept.join("; ").parse() {
+    if let Ok(line) = HeaderValue::from_bytes(kept.join("; ").as_bytes()) {
         headers.insert(COOKIE, line);
     }
 }
@@ -148,9 +148,9 @@ mod tests {
     #[test]
     fn the_session_of_another_dashboard_on_the_host_is_not_seen() {
         let mut headers = HeaderMap::new();
-        let sent = "__Host-session=other; theme=dark; __Secure-session=own";
-        headers.insert(COOKIE, sent.parse().unwrap());
+        let sent = "__Host-session=other; city=Zürich; __Secure-session=own";
+        headers.insert(COOKIE, HeaderValue::from_bytes(sent.as_bytes()).unwrap());
         rename_sent_cookies(&mut headers);
-        assert_eq!(headers[COOKIE], "theme=dark; __Host-session=own");
+        assert_eq!(headers[COOKIE], "city=Zürich; __Host-session=own");
     }
 }

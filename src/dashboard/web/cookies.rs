@@ -1,15 +1,21 @@
 //! Reads, sets and deletes cookies.
 
+use std::borrow::Cow;
+
 use axum::http::header::{COOKIE, SET_COOKIE};
 use axum::http::{HeaderMap, HeaderValue};
 use cookie::time::Duration;
 use cookie::{Cookie, SameSite};
 
+/// The lines of the header `Cookie`. Other applications of the host can have set cookies with any bytes.
+pub(super) fn sent_lines(headers: &HeaderMap) -> impl Iterator<Item = Cow<'_, str>> {
+    let lines = headers.get_all(COOKIE).into_iter();
+    lines.map(|line| String::from_utf8_lossy(line.as_bytes()))
+}
+
 /// The value of a cookie of the request.
 pub(crate) fn read(headers: &HeaderMap, name: &str) -> Option<String> {
-    let headers = headers.get_all(COOKIE).into_iter();
-    headers
-        .filter_map(|value| value.to_str().ok())
+    sent_lines(headers)
         .flat_map(Cookie::split_parse)
         .filter_map(Result::ok)
         .find(|cookie| cookie.name() == name)
@@ -41,12 +47,13 @@ pub(crate) fn set(headers: &mut HeaderMap, cookie: Cookie<'_>) {
 
 #[cfg(test)]
 mod tests {
-    use super::{COOKIE, HeaderMap, read};
+    use super::{COOKIE, HeaderMap, HeaderValue, read};
 
     #[test]
     fn a_cookie_is_found_among_others() {
         let mut headers = HeaderMap::new();
-        headers.insert(COOKIE, "a=1; theme=dark; b=2".parse().unwrap());
+        let line = b"a=Z\xc3\xbcrich; theme=dark; b=Z\xfcrich";
+        headers.insert(COOKIE, HeaderValue::from_bytes(line).unwrap());
         assert_eq!(read(&headers, "theme").as_deref(), Some("dark"));
         assert_eq!(read(&headers, "session"), None);
     }

@@ -39,8 +39,9 @@ async fn check(call: &AdapterCall<'_>, mut sent: AttributeContext) -> Result<Che
         .headers
         .iter()
         .find(|header| header.key == "authorization");
-    let raw = raw.map(|header| String::from_utf8_lossy(&header.raw_value).into_owned());
+    let raw = raw.map(|header| header.raw_value.clone());
     let authorization = http.headers.remove("authorization").or(raw).unwrap_or_default();
+    let authorization = String::from_utf8_lossy(&authorization);
     let demanded = sent.extensions.get("group").map(|names| DemandedGroups::parse(names));
     let result = log_in(call, &authorization, visitor, demanded).await;
     if let Some(limit) = GuessDenial::of(&result) {
@@ -144,8 +145,9 @@ struct EnvoyRequest {
 #[derive(prost::Message)]
 #[prost(skip_debug)]
 struct EnvoyHttpRequest {
-    #[prost(btree_map = "string, string", tag = "3")]
-    headers: BTreeMap<String, String>,
+    /// Envoy declares the values as strings. As such, one cookie that is not UTF-8 would make the whole request unreadable.
+    #[prost(btree_map = "string, bytes", tag = "3")]
+    headers: BTreeMap<String, Vec<u8>>,
     #[prost(message, required, tag = "13")]
     header_list: EnvoyHeaders,
 }

@@ -26,15 +26,13 @@ pub(super) enum KnownVisitor {
 /// The method, the query and the path behind the adapter's name can be the visitor's, so they decide nothing.
 pub(super) async fn serve(call: &AdapterCall<'_>, headers: &HeaderMap, demanded: Option<DemandedGroups>) -> HttpResult {
     // The proxy has added the last address. The visitor can invent the others.
-    let address = header(headers, "x-forwarded-for")
-        .rsplit(',')
-        .next()
-        .unwrap_or_default();
+    let addresses = header(headers, "x-forwarded-for");
+    let address = addresses.rsplit(',').next().unwrap_or_default();
     let visitor = Credentials {
         peer_host: address.trim().to_owned(),
         ..Credentials::default()
     };
-    let result = log_in(call, header(headers, "authorization"), visitor, demanded).await;
+    let result = log_in(call, &header(headers, "authorization"), visitor, demanded).await;
     // nginx would turn status 429 into 500.
     let retry_after = GuessDenial::of(&result).map(|limit| [(RETRY_AFTER, limit.seconds())]);
     Ok(match call.outcome(result)? {

@@ -1,5 +1,6 @@
 //! Reads requests and writes responses: JSON, forms, and gRPC messages.
 
+use std::borrow::Cow;
 use std::str::FromStr;
 
 use axum::body::{Body, Bytes, to_bytes};
@@ -130,10 +131,12 @@ pub(super) fn password(text: &str) -> Option<Secret> {
     (!text.is_empty()).then(|| Secret::new(text))
 }
 
-/// The last header of this name; empty if it is missing or not ASCII.
-pub(super) fn header(headers: &HeaderMap, name: impl AsHeaderName) -> &str {
+/// The last header of this name; empty if it is missing. An odd byte spoils only its own place, because a visitor can put one
+/// into a header to which the proxy then adds.
+pub(super) fn header(headers: &HeaderMap, name: impl AsHeaderName) -> Cow<'_, str> {
     let last = headers.get_all(name).into_iter().next_back();
-    last.and_then(|value| value.to_str().ok()).unwrap_or_default()
+    last.map(|value| String::from_utf8_lossy(value.as_bytes()))
+        .unwrap_or_default()
 }
 
 /// The content of an `Authorization` header. A bearer token is a password without a user name.

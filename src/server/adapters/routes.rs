@@ -126,14 +126,14 @@ impl Adapters {
             return with_key(path_key);
         }
         let certificate = request.extensions().get::<ClientCertificate>();
-        let in_header = |name: &HeaderName| with_key(header(request.headers(), name));
+        let in_header = |name: &HeaderName| with_key(&header(request.headers(), name));
         let caller = certificate.and_then(|certificate| self.admin.authenticate_certificate(certificate.0, address));
         let caller = caller.or_else(|| in_header(&KEY_HEADER));
         // Behind a proxy, the other headers belong to the visitor.
         if caller.is_some() || adapter == Adapter::ForwardAuth {
             return caller;
         }
-        match authorization(header(request.headers(), AUTHORIZATION)).ok()?.password {
+        match authorization(&header(request.headers(), AUTHORIZATION)).ok()?.password {
             Some(key) => with_key(str::from_utf8(key.expose()).ok()?),
             // This is the only header that go-auth lets operators set.
             None => in_header(&USER_AGENT),

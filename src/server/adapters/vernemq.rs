@@ -20,7 +20,7 @@ pub(super) async fn serve(mut call: AdapterCall<'_>, request: Request) -> HttpRe
 }
 
 async fn decide(call: &mut AdapterCall<'_>, request: Request) -> CallResult<Response> {
-    let hook = header(request.headers(), "vernemq-hook").to_owned();
+    let hook = header(request.headers(), "vernemq-hook").into_owned();
     let fields = RequestFields::read(call, request).await?;
     let client = Credentials {
         listener: fields.text(&["mountpoint"])?.into(),

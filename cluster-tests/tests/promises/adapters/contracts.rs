@@ -308,7 +308,7 @@ async fn traefik(test: &AdapterTest, http: &Client) -> Result<()> {
     let lines = test.lines("Traefik", 0);
     let request = || {
         http.get(values(&lines, "address:")[0])
-            .header("x-forwarded-for", "192.0.2.1, 192.0.2.7")
+            .header("x-forwarded-for", "192.0.2.1, Zürich, 192.0.2.7".as_bytes())
     };
     for ((name, password), expected) in LOGINS.into_iter().zip(["200", "401", "401", UNDECIDED]) {
         assert_eq!(send(request().basic_auth(name, Some(password))).await?, expected);

@@ -40,6 +40,7 @@ fn visit(proxy: SocketAddr) -> RequestBuilder {
     let request = Client::new()
         .post(format!("http://{proxy}/shop/cart?listener=other"))
         .timeout(TIMEOUT);
+    let request = request.header("cookie", &b"city=Z\xfcrich"[..]);
     request.header("remote-user", "root").body("x")
 }
 

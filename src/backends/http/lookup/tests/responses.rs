@@ -15,7 +15,7 @@ const RESPONSES: &[(&str, &str, &str)] = &[
     ("HTTP/1.1 204 No Content", "", "allow"),
     (JSON, r#"{"result":"allow"}"#, "allow"),
     (
-        "HTTP/1.1 200 OK\r\nContent-Type: Application/JSON; charset=utf-8",
+        "HTTP/1.1 200 OK\r\nContent-Type: Application/JSON; charset=utf-8; name=Zürich",
         r#"{"result":"allow"}"#,
         "allow",
     ),

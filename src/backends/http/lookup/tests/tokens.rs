@@ -123,6 +123,7 @@ async fn a_refusal_of_the_client_differs_from_a_refusal_of_the_token() {
         ("401 Unauthorized\r\nWWW-Authenticate: Basic realm=\"bearer\"", unknown),
         ("403 Forbidden", unknown),
         ("401 Unauthorized\r\nWWW-Authenticate: Bearer", failed),
+        ("401 Unauthorized\r\nWWW-Authenticate: Bearer realm=\"Zürich\"", failed),
         (
             "401 Unauthorized\r\nWWW-Authenticate: Basic, Bearer error=\"invalid_token\"",
             failed,
