@@ -10,7 +10,7 @@ use tonic::{Code, Status};
 use super::call::{AdapterCall, GuessDenial};
 use super::forward_auth::{CHALLENGE, KnownVisitor, USER_HEADER, log_in};
 use super::messages::unary;
-use super::visitor_groups::{DemandedGroups, GROUPS_HEADER};
+use super::visitor_groups::{DemandedGroups, GROUPS_HEADER, TENANT_HEADER};
 
 /// A value of `HeaderValueOption.append_action`.
 const OVERWRITE_OR_ADD: i32 = 2;
@@ -49,12 +49,13 @@ async fn check(call: &AdapterCall<'_>, mut sent: AttributeContext) -> Result<Che
         return Ok(denial(Code::ResourceExhausted, 429, headers));
     }
     Ok(match call.outcome(result)? {
-        Some(KnownVisitor::Admitted { user, groups }) => CheckResponse {
+        Some(KnownVisitor::Admitted { user, groups, tenant }) => CheckResponse {
             allowed: Some(OkHttpResponse {
                 headers: vec![
                     set_header(USER_HEADER, &user),
                     set_header("x-auth-user", &user),
                     set_header(GROUPS_HEADER, &groups),
+                    set_header(TENANT_HEADER, &tenant),
                 ],
                 headers_to_remove: vec!["authorization".to_owned()],
             }),

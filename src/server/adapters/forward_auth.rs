@@ -8,7 +8,7 @@ use portcullis_model::auth::{Credentials, Reason};
 
 use super::call::{AdapterCall, CallError, CallResult, GuessDenial, HttpResult};
 use super::messages::{authorization, header};
-use super::visitor_groups::{DemandedGroups, GROUPS_HEADER, VisitorGroups};
+use super::visitor_groups::{DemandedGroups, GROUPS_HEADER, TENANT_HEADER, VisitorGroups, tenant_header};
 
 pub(super) const USER_HEADER: &str = "remote-user";
 pub(super) const CHALLENGE: &str = r#"Basic realm="Portcullis", charset="UTF-8""#;
@@ -17,8 +17,12 @@ const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 
 /// A visitor whose login is allowed.
 pub(super) enum KnownVisitor {
-    /// The fields are the values of [`USER_HEADER`] and [`GROUPS_HEADER`].
-    Admitted { user: String, groups: String },
+    /// The fields are the values of [`USER_HEADER`], [`GROUPS_HEADER`] and [`TENANT_HEADER`].
+    Admitted {
+        user: String,
+        groups: String,
+        tenant: String,
+    },
     /// The visitor is in none of the groups that the proxy demands.
     Outsider,
 }
@@ -37,8 +41,9 @@ pub(super) async fn serve(call: &AdapterCall<'_>, headers: &HeaderMap, demanded:
     let retry_after = GuessDenial::of(&result).map(|limit| [(RETRY_AFTER, limit.seconds())]);
     Ok(match call.outcome(result)? {
         // Envoy takes 204 for a denial.
-        Some(KnownVisitor::Admitted { user, groups }) => {
-            (StatusCode::OK, [(USER_HEADER, user), (GROUPS_HEADER, groups)]).into_response()
+        Some(KnownVisitor::Admitted { user, groups, tenant }) => {
+            let headers = [(USER_HEADER, user), (GROUPS_HEADER, groups), (TENANT_HEADER, tenant)];
+            (StatusCode::OK, headers).into_response()
         }
         Some(KnownVisitor::Outsider) => StatusCode::FORBIDDEN.into_response(),
         None => (StatusCode::UNAUTHORIZED, retry_after, [(WWW_AUTHENTICATE, CHALLENGE)]).into_response(),
@@ -85,5 +90,6 @@ pub(super) async fn log_in(
     Ok(KnownVisitor::Admitted {
         user: utf8_percent_encode(&named.username, ESCAPED).to_string(),
         groups: groups.header(),
+        tenant: tenant_header(&identity, call.only_namespace.as_deref()),
     })
 }

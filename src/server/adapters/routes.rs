@@ -218,11 +218,13 @@ fn without_demanded_groups(path: &str) -> (Option<DemandedGroups>, &str) {
     let Some(rest) = path.strip_prefix("group/") else {
         return (None, path);
     };
-    let (names, rest) = first_segment(rest);
-    let (adapter, _) = first_segment(rest);
-    if adapter != Adapter::ForwardAuth.name() {
+    // A name can have slashes, as at Keycloak, and Caddy decodes `%2F`. So the names reach up to the first `forward-auth`.
+    let mut splits = rest
+        .match_indices('/')
+        .filter_map(|(at, _)| Some((rest.get(..at)?, rest.get(at + 1..)?)));
+    let Some((names, rest)) = splits.find(|(_, rest)| first_segment(rest).0 == Adapter::ForwardAuth.name()) else {
         return (None, path);
-    }
+    };
     let names = percent_decode_str(names).decode_utf8_lossy();
     (Some(DemandedGroups::parse(&names)), rest)
 }

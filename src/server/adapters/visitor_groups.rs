@@ -1,14 +1,33 @@
-//! The groups of a proxy's visitor: whether one of them is demanded, and the header for the application.
+//! The groups and the tenant of a proxy's visitor: whether one of the groups is demanded, and the headers for the application.
 
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use portcullis_model::auth::{ClientIdentity, RequestedNamespace};
 
 pub(super) const GROUPS_HEADER: &str = "remote-groups";
+pub(super) const TENANT_HEADER: &str = "remote-tenant";
 /// nginx fails a request if the head of our response has more than 4 KiB.
 const MAX_HEADER_BYTES: usize = 2048;
 /// A list without items (RFC 9110 §5.6.1.2). For an empty value, Caddy 2.10 would pass on the header of the visitor.
-const NO_GROUPS: &str = ",";
+const EMPTY_LIST: &str = ",";
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
+
+/// The value of [`TENANT_HEADER`].
+pub(super) fn tenant_header(identity: &ClientIdentity, namespace_of_key: Option<&str>) -> String {
+    const IN_TENANT: &AsciiSet = &ESCAPED.add(b',');
+    let namespace = namespace_of(identity, namespace_of_key);
+    if namespace.is_empty() {
+        return EMPTY_LIST.to_owned();
+    }
+    utf8_percent_encode(&namespace, IN_TENANT).to_string()
+}
+
+fn namespace_of(identity: &ClientIdentity, namespace_of_key: Option<&str>) -> String {
+    let requested = RequestedNamespace {
+        name: namespace_of_key.unwrap_or_default().to_owned(),
+        is_from_key: namespace_of_key.is_some(),
+    };
+    identity.namespace(&requested).to_owned()
+}
 
 /// A proxy admits only the members of one of these groups. An empty list admits no visitor.
 pub(super) struct DemandedGroups(Vec<String>);
@@ -27,13 +46,9 @@ pub(super) struct VisitorGroups(Vec<String>);
 impl VisitorGroups {
     /// A tenant chooses the names of its groups. So they begin with its namespace, unless the key of the proxy is limited to that.
     pub(super) fn of(identity: &ClientIdentity, namespace_of_key: Option<&str>) -> Self {
-        let requested = RequestedNamespace {
-            name: namespace_of_key.unwrap_or_default().to_owned(),
-            is_from_key: namespace_of_key.is_some(),
-        };
-        let namespace = identity.namespace(&requested);
+        let namespace = namespace_of(identity, namespace_of_key);
         let groups = identity.groups();
-        if namespace == requested.name {
+        if namespace == namespace_of_key.unwrap_or_default() {
             return Self(groups);
         }
         Self(groups.iter().map(|group| format!("{namespace}:{group}")).collect())
@@ -70,7 +85,7 @@ impl VisitorGroups {
             names.push(name);
         }
         if names.is_empty() {
-            return NO_GROUPS.to_owned();
+            return EMPTY_LIST.to_owned();
         }
         names.join(",")
     }

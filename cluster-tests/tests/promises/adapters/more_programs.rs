@@ -357,7 +357,7 @@ static_resources:
 
 const ENVOY_STAFF_ROUTE: &str = r#"route: { cluster: app }, typed_per_filter_config: { envoy.filters.http.ext_authz: {
               "@type": type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute,
-              check_settings: { context_extensions: { group: "admins,staff" } } } }"#;
+              check_settings: { context_extensions: { group: "/ops/admins,staff" } } } }"#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn envoy_checks_its_visitors_over_grpc_and_http() -> Result<()> {

@@ -1,6 +1,6 @@
 //! What every proxy must do with Portcullis, and nginx.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use anyhow::{Context as _, Result};
 use cluster_tests::auth_server::{AuthServer, Reply};
@@ -9,7 +9,7 @@ use cluster_tests::guesses::set_limits;
 use cluster_tests::manual::Page;
 use cluster_tests::servers::Nginx;
 use cluster_tests::token_fixtures::{hs256_authenticator, hs256_token};
-use cluster_tests::{TIMEOUT, wait_for};
+use cluster_tests::{Options, TIMEOUT, node_binary, wait_for};
 use reqwest::{Client, Method, RequestBuilder, Url};
 use serde_json::{Value, json};
 
@@ -18,12 +18,14 @@ use super::setup::{ADA, AdapterTest, LOGINS};
 use crate::shell::Shell;
 
 /// The application behind the proxy, and its port. It responds with all `Remote-User` headers that it gets, or at `/groups`
-/// with all `Remote-Groups` headers.
+/// and `/tenant` with all headers of that name.
 pub(super) async fn application() -> Result<(AuthServer, u16)> {
     let server = AuthServer::start(|request| {
         let head = request.head.to_lowercase();
         let name = if request.line().contains("/groups") {
             "remote-groups:"
+        } else if request.line().contains("/tenant") {
+            "remote-tenant:"
         } else {
             "remote-user:"
         };
@@ -79,6 +81,16 @@ pub(super) async fn check_proxy(proxy: SocketAddr, undecided: u16) -> Result<()>
         visit_in_groups(proxy, &["a b", "c"]).await?,
         (200, "a%20b,c".to_owned())
     );
+    for (attributes, tenant) in [(json!({"tns": "acme"}), "acme"), (json!({}), ",")] {
+        let request = Client::new().get(format!("http://{proxy}/tenant")).timeout(TIMEOUT);
+        let token = hs256_token(&json!({"sub": "billing", "client_attrs": attributes}));
+        let response = request
+            .header("remote-tenant", "zeta")
+            .bearer_auth(token)
+            .send()
+            .await?;
+        assert_eq!(response.error_for_status()?.text().await?, tenant);
+    }
     Ok(())
 }
 
@@ -93,14 +105,16 @@ async fn visit_in_groups(proxy: SocketAddr, groups: &[&str]) -> Result<(u16, Str
 
 /// Changes the lines of a proxy as the manual says under "Demand a group".
 pub(super) fn demanding_staff(lines: &str) -> String {
-    lines.replace("/forward-auth", "/group/admins,staff/forward-auth")
+    lines.replace("/forward-auth", "/group//ops/admins,staff/forward-auth")
 }
 
-/// Checks a proxy that demands the group `admins` or `staff`.
+/// Checks a proxy that demands the group `/ops/admins` or `staff`.
 pub(super) async fn check_demanded_group(proxy: SocketAddr) -> Result<()> {
     assert_eq!(visit(proxy).send().await?.status(), 401);
     assert_eq!(visit(proxy).basic_auth(ADA.0, Some(ADA.1)).send().await?.status(), 403);
+    assert_eq!(visit_in_groups(proxy, &["ops/admins"]).await?.0, 403);
     assert_eq!(visit_in_groups(proxy, &["quarantine"]).await?.0, 403);
+    assert_eq!(visit_in_groups(proxy, &["/ops/admins"]).await?.0, 200);
     assert_eq!(
         visit_in_groups(proxy, &["c", "staff"]).await?,
         (200, "staff,c".to_owned())
@@ -118,7 +132,7 @@ async fn nginx_can_demand_a_group() -> Result<()> {
     check_demanded_group(proxy).await?;
 
     let shell = Shell::new(&test.cluster, 1)?;
-    let why = "the proxy demands the group `admins` or `staff`, and the user is in `quarantine`";
+    let why = "the proxy demands the group `/ops/admins` or `staff`, and the user is in `quarantine`";
     wait_for("the denial is listed", async || {
         Ok(shell.text("denials --output json").await?.contains(why).then_some(()))
     })
@@ -129,6 +143,36 @@ async fn nginx_can_demand_a_group() -> Result<()> {
     // Another adapter would ignore the group.
     let other = Client::new().post(test.url(&format!("/key/{}/group/staff/rabbitmq/user", test.key)));
     assert_eq!(other.send().await?.status(), 404);
+    test.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nginx_before_emqx_and_portcullis_lets_no_caller_name_its_address() -> Result<()> {
+    let options = Options::new(node_binary!(), 1).set("http", "trusted_proxies", vec!["127.0.0.1"]);
+    let mut test = AdapterTest::start_with(options).await?;
+    let proxy = test.ports.take()?;
+    let (_broker, port) = application().await?;
+    let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/emqx-api.md"))?;
+    let lines = manual
+        .split("```")
+        .find_map(|block| block.strip_prefix("nginx"))
+        .context("no nginx")?;
+    let lines = lines.replace("127.0.0.1:7602", &test.cluster.node(1)?.http.to_string());
+    let _nginx = Nginx::start(proxy, &lines.replace(":18083", &format!(":{port}"))).await?;
+
+    let shell = Shell::new(&test.cluster, 1)?;
+    let office = shell.with_new_key("office --role editor --from 127.0.7.1").await?;
+    for (method, path) in [(Method::GET, "banned"), (Method::DELETE, "authorization/cache")] {
+        for (last_byte, is_admitted) in [(1, true), (2, false)] {
+            let caller = Client::builder()
+                .local_address(IpAddr::from([127, 0, 7, last_byte]))
+                .build()?;
+            let request = caller.request(method.clone(), format!("http://{proxy}/api/v5/{path}"));
+            let request = request.bearer_auth(office.key()).header("x-forwarded-for", "127.0.7.1");
+            let status = request.timeout(TIMEOUT).send().await?.status();
+            assert_eq!(status.is_success(), is_admitted, "{path}: {status}");
+        }
+    }
     test.passed()
 }
 
