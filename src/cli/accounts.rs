@@ -38,7 +38,7 @@ pub(super) enum AccountCommand {
     /// Create an account; asks for its password
     #[command(after_help = "Example:\n  portcullis operator account create ann@example.com --role editor")]
     Create {
-        /// Account name: letters, digits and `._@-`
+        /// Account name: letters, digits and `._@+-`
         name: String,
         /// `viewer` can read, `editor` also change users and authenticators, `admin` do everything
         #[arg(long, value_parser = one_of(["viewer", "editor", "admin"], Role::from_str_name))]
@@ -53,7 +53,7 @@ pub(super) enum AccountCommand {
     /// Print a link with which a colleague chooses the password of a new or existing account
     #[command(after_help = "Example:\n  portcullis operator account invite ann@example.com --role editor")]
     Invite {
-        /// Account name: letters, digits and `._@-`
+        /// Account name: letters, digits and `._@+-`
         name: String,
         /// Create the account with this role. Without it, an existing account gets a new link
         #[arg(long, value_parser = one_of(["viewer", "editor", "admin"], Role::from_str_name))]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_model::auth::{ClusterSettings, KeyScope, PasswordRecord, Since, Timestamp, is_unset};
+use portcullis_model::auth::{ClusterSettings, Feature, KeyScope, PasswordRecord, Since, Timestamp, is_unset};
 use serde::{Deserialize, Serialize};
 
 use super::actor::Actor;
@@ -11,6 +11,7 @@ use super::key;
 use super::second_factor::SecondFactorRecord;
 use super::seen_by::SeenBy;
 use super::sign_in::{ProviderIdentity, ProviderLink};
+use super::version::NEWEST_VERSION;
 
 /// What an operator may do. Each role includes those before it, except that a viewer may not log clients in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -308,9 +309,20 @@ const MAX_ACCOUNT_NAME: usize = 64;
 
 /// Why an account cannot have this name. Names appear in URLs and commands, so they contain nothing that needs escaping there.
 pub fn account_name_error(name: &str) -> Option<&'static str> {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._@-".contains(&byte);
+    name_error_at(NEWEST_VERSION, name)
+}
+
+/// Nodes of an earlier release refuse a plus sign, and those of the first one compare the text of the refusal.
+pub(super) fn name_error_at(cluster_version: u32, name: &str) -> Option<&'static str> {
+    let allows_plus = Feature::PlusInAccountNames.is_in(cluster_version);
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._@-".contains(&byte) || allows_plus && byte == b'+';
     let begins_well = name.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
-    if name.len() > MAX_ACCOUNT_NAME || !begins_well || !name.bytes().all(is_plain) {
+    let is_malformed = name.len() > MAX_ACCOUNT_NAME || !begins_well || !name.bytes().all(is_plain);
+    if is_malformed && allows_plus {
+        Some(
+            "must have 1 to 64 letters, digits, dots, underscores, hyphens, plus signs or at signs, and begin with a letter or a digit",
+        )
+    } else if is_malformed {
         Some(
             "must have 1 to 64 letters, digits, dots, underscores, hyphens or at signs, and begin with a letter or a digit",
         )
@@ -330,11 +342,11 @@ pub(super) fn session_id(hash: &SecretHash) -> String {
 mod tests {
     use std::time::Duration;
 
-    use super::{ClusterSettings, SessionRecord, Timestamp, account_name_error};
+    use super::{ClusterSettings, SessionRecord, Timestamp, account_name_error, name_error_at};
 
     #[test]
     fn names_of_accounts_need_no_escaping_in_urls_and_commands() {
-        for name in ["a", "Ann.Lee_2@example-1.org", "0", &"a".repeat(64)] {
+        for name in ["a", "Ann.Lee_2+ops@example-1.org", "0", &"a".repeat(64)] {
             assert_eq!(account_name_error(name), None, "{name}");
         }
         for name in [
@@ -353,6 +365,7 @@ mod tests {
         ] {
             assert!(account_name_error(name).is_some(), "{name}");
         }
+        assert!(name_error_at(4, "ann+ops@example.org").is_some());
     }
 
     #[test]

@@ -45,7 +45,10 @@ async fn invite_and_require_a_second_factor(test: &BrowserTest) -> Result<String
     let browser = &test.browser;
     let ada = test.sign_in(Role::Admin).await?;
     let page = ada
-        .post("/operators/accounts", &[("name", "bob"), ("role", "admin")])
+        .post(
+            "/operators/accounts",
+            &[("name", "bob"), ("role", "admin"), ("confirmation", PASSWORD)],
+        )
         .await?;
     let (_, link) = page.body.split_once("id=\"link\">").context("no link")?;
     let (link, _) = link.split_once('<').context("no link")?;

@@ -71,6 +71,9 @@ async fn pages_stay_below_the_path(test: &mut BrowserTest, proxy: SocketAddr) ->
         ensure!(outside == json!([]), "{page}: {outside}");
     }
 
+    browser.open(&format!("http://{proxy}/portcullis/cluster")).await?;
+    ensure!(!browser.driver().source().await?.contains("/portcullis/metrics"));
+
     // A form returns to its page with a message, and the scripts find their URLs. A wrong one would be an error in the console.
     browser.open(&format!("http://{proxy}/portcullis/account")).await?;
     browser.submit("End all others").await?;

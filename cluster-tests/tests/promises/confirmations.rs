@@ -53,6 +53,44 @@ async fn dangerous_changes_cause_a_warning_or_need_a_confirmation() -> Result<()
     cluster.passed()
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_session_gives_lasting_access_as_admin_only_with_the_password() -> Result<()> {
+    let cluster = Cluster::start(node_binary!(), 1).await?;
+    ensure_account(&cluster.client(1).await?, "bob", Role::Viewer, PASSWORD).await?;
+    let forms = [
+        (
+            "/operators/keys",
+            "key_confirmation",
+            &[("key_name", "mine"), ("key_role", "admin")][..],
+        ),
+        (
+            "/operators/accounts",
+            "confirmation",
+            &[("name", "eve"), ("role", "admin")],
+        ),
+        ("/operators/accounts/bob", "confirmation", &[("role", "admin")]),
+        ("/operators/accounts/bob/invitation", "link_confirmation", &[]),
+        (
+            "/operators/accounts/ada",
+            "confirmation",
+            &[("password", "a new long password")],
+        ),
+    ];
+    for (page, field, fields) in forms {
+        let admin = web_client(&cluster, 1, Role::Admin).await?;
+        for (typed, error) in [("", "is required"), ("wrong", "is wrong")] {
+            let refused = admin.post(page, &[fields, &[(field, typed)]].concat()).await?;
+            ensure!(
+                refused.status == 422 && refused.body.contains(error),
+                "{page}: {refused:?}"
+            );
+        }
+        let done = admin.post(page, &[fields, &[(field, PASSWORD)]].concat()).await?;
+        ensure!(done.status < 400, "{page}: {done:?}");
+    }
+    cluster.passed()
+}
+
 async fn doubtful_bans_need_a_confirmation_or_return_a_warning(cluster: &Cluster) -> Result<()> {
     let editor = web_client(cluster, 1, Role::Editor).await?;
     let ban = async |value: &str, confirmed: &str| {

@@ -40,7 +40,7 @@ pub(crate) async fn page(session: Session) -> Response {
         section.stack { h2 { "Backends by node" } (backends_by_node(&rows)) }
         (security(&session))
         p.small.muted {
-            "Cluster " code { (list.cluster_id) } ". For monitoring: " a href="/healthz" { "/healthz" } " · " a href="/readyz" { "/readyz" } " · " a href="/metrics" { "/metrics" }
+            "Cluster " code { (list.cluster_id) } ". " (monitoring(&session))
         }
     };
     session.page(
@@ -49,6 +49,18 @@ pub(crate) async fn page(session: Session) -> Response {
             .actions(actions(&list, why_disabled))
             .live("cluster", state_hash(&list, &rows)),
     )
+}
+
+/// These paths are at the root of a node, so a dashboard below a path cannot link to them.
+fn monitoring(session: &Session) -> Markup {
+    let is_at_root = session.context.app.settings.base_path().is_empty();
+    html! {
+        @if is_at_root { "For monitoring: " } @else { "For monitoring, at the root of each node: " }
+        @for (at, path) in ["/healthz", "/readyz", "/metrics"].into_iter().enumerate() {
+            @if at > 0 { " · " }
+            @if is_at_root { a href=(path) { (path) } } @else { code { (path) } }
+        }
+    }
 }
 
 /// Hash of the data that table rows and buttons depend on.

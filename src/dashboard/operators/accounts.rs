@@ -21,6 +21,7 @@ use crate::ui::{
     Button, Field, FormErrors, Tone, format, hidden, link, link_unless, password, pill, select, table, text,
 };
 use crate::urls;
+use crate::web::confirmation::ConfirmationField;
 use crate::web::flash::Flash;
 use crate::web::page_error::PageError;
 use crate::web::request::{Session, role_name};
@@ -31,6 +32,19 @@ pub(crate) const ROLES: &[(&str, &str)] = &[
     ("editor", "Editor: changes authenticators and users"),
     ("admin", "Admin: changes everything"),
 ];
+
+const FOR_NEW_ADMIN: ConfirmationField = ConfirmationField {
+    name: "confirmation",
+    purpose: "for the role admin",
+};
+const FOR_CHANGE: ConfirmationField = ConfirmationField {
+    name: "confirmation",
+    purpose: "to set a password or to give the role admin",
+};
+pub(super) const FOR_LINK: ConfirmationField = ConfirmationField {
+    name: "link_confirmation",
+    purpose: "for a link",
+};
 
 /// Accounts cannot have the role `client`.
 fn account_roles() -> &'static [(&'static str, &'static str)] {
@@ -48,19 +62,18 @@ pub(crate) async fn page(session: Session) -> Result<Response, PageError> {
     Ok(operators_page(&session, &FormData::default(), &FormErrors::default()))
 }
 
-/// `new_key`: the input of the form for a new API key.
-pub(crate) fn operators_page(session: &Session, new_key: &FormData, errors: &FormErrors) -> Response {
+/// `input` is that of the form for a new account, or of the one for a new API key.
+pub(crate) fn operators_page(session: &Session, input: &FormData, errors: &FormErrors) -> Response {
     let why_no_deletion = session.why_disabled(op::DeleteAccount);
-    let why_no_creation = session.why_disabled(op::CreateAccount);
     let body = html! {
         (errors.summary())
-        section.stack.folding { h2 { "Accounts" } (accounts(session, why_no_deletion)) (new_account(errors, why_no_creation)) }
+        section.stack.folding { h2 { "Accounts" } (accounts(session, why_no_deletion)) (new_account(session, input, errors)) }
         section.stack {
             h2 { "Sign-in" }
             p.muted { "Single sign-on, passwords and the second factor." }
             div { (link(SIGN_IN, "Sign-in settings")) }
         }
-        section.stack.folding { h2 { "API keys" } (api_keys::list(session)) (api_keys::new_key_form(session, new_key, errors)) }
+        section.stack.folding { h2 { "API keys" } (api_keys::list(session)) (api_keys::new_key_form(session, input, errors)) }
     };
     session.page(
         DashboardPage::new(Section::Operators, "Operators", body)
@@ -109,17 +122,19 @@ fn method(session: &Session, account: &AccountRecord) -> Markup {
     }
 }
 
-fn new_account(errors: &FormErrors, why_disabled: Option<&str>) -> Markup {
+fn new_account(session: &Session, input: &FormData, errors: &FormErrors) -> Markup {
+    let why_disabled = session.why_disabled(op::CreateAccount);
     let is_disabled = why_disabled.is_some();
     html! {
-        details.folded open[["name", "password", "namespace"].iter().any(|name| errors.field(name).is_some())] {
+        details.folded open[input.has("role")] {
             summary { "Add an account" }
             form.form method="post" action="/operators/accounts" {
-                (text(Field::new("name", "Name").required().disabled(is_disabled).errors(errors)))
-                (select(Field::new("role", "Role").value("viewer").disabled(is_disabled), account_roles()))
+                (text(Field::new("name", "Name").value(input.text("name")).required().disabled(is_disabled).errors(errors)))
+                (select(Field::new("role", "Role").value(input.filled("role").unwrap_or("viewer")).disabled(is_disabled), account_roles()))
                 (password(Field::new("password", "Password").autocomplete("new-password").disabled(is_disabled).errors(errors)
                     .help("Leave empty to get a link with which your colleague chooses it. Otherwise at least 12 characters.")))
-                (text(Field::new("namespace", "Namespace").placeholder("Any").disabled(is_disabled).errors(errors).help("For a tenant. Not for the role admin.")))
+                (text(Field::new("namespace", "Namespace").value(input.text("namespace")).placeholder("Any").disabled(is_disabled).errors(errors).help("For a tenant. Not for the role admin.")))
+                (session.optional_confirmation(FOR_NEW_ADMIN, errors))
                 div { (Button::new("Add account").disabled(why_disabled)) }
             }
         }
@@ -130,6 +145,11 @@ fn new_account(errors: &FormErrors, why_disabled: Option<&str>) -> Markup {
 pub(crate) async fn add_account(session: Session, input: FormData) -> Result<Response, PageError> {
     let call = session.call(op::CreateAccount, WholeCluster)?;
     let role = parse_role(input.text("role")).ok_or_else(unknown_role)?;
+    if role == Role::Admin
+        && let Err(errors) = session.confirm_with(FOR_NEW_ADMIN, &input).await
+    {
+        return Ok(operators_page(&session, &input, &errors));
+    }
     let name = input.text("name").trim();
     let namespace = input.text("namespace").trim();
     let Some(password) = input.filled("password") else {
@@ -137,7 +157,7 @@ pub(crate) async fn add_account(session: Session, input: FormData) -> Result<Res
         let invited = session.admin().invite_account(&call, name, Some(role), namespace).await;
         return Ok(match invited {
             Ok(invitation) => link_page(&session, &invitation),
-            Err(error) => operators_page(&session, &FormData::default(), &FormErrors::from(&error)),
+            Err(error) => operators_page(&session, &input, &FormErrors::from(&error)),
         });
     };
     let created = session
@@ -149,7 +169,7 @@ pub(crate) async fn add_account(session: Session, input: FormData) -> Result<Res
             Flash::warning(format!("{} exists, but passwords are turned off.", account.name)).redirect("/operators")
         }
         Ok(account) => Flash::new(format!("{} can sign in.", account.name)).redirect("/operators"),
-        Err(error) => operators_page(&session, &FormData::default(), &FormErrors::from(&error)),
+        Err(error) => operators_page(&session, &input, &FormErrors::from(&error)),
     })
 }
 
@@ -160,7 +180,7 @@ pub(crate) fn unknown_role() -> PageError {
 /// `GET /operators/accounts/{name}`.
 pub(crate) async fn account(session: Session, Path(name): Path<String>) -> Result<Response, PageError> {
     session.require(op::UpdateAccount)?;
-    account_page(&session, &name, &FormErrors::default())
+    account_page(&session, &name, &FormData::default(), &FormErrors::default())
 }
 
 pub(super) fn find_account(session: &Session, name: &str) -> Result<Arc<AccountRecord>, PageError> {
@@ -169,7 +189,12 @@ pub(super) fn find_account(session: &Session, name: &str) -> Result<Arc<AccountR
     account.ok_or_else(PageError::no_such_page)
 }
 
-fn account_page(session: &Session, name: &str, errors: &FormErrors) -> Result<Response, PageError> {
+pub(super) fn account_page(
+    session: &Session,
+    name: &str,
+    input: &FormData,
+    errors: &FormErrors,
+) -> Result<Response, PageError> {
     let account = find_account(session, name)?;
     if let Some(link) = &account.provider {
         return Ok(provider_account_page(session, &account, &link.identity));
@@ -178,14 +203,16 @@ fn account_page(session: &Session, name: &str, errors: &FormErrors) -> Result<Re
         (errors.summary())
         form.form method="post" action=(urls::account(&account.name, "")) {
             (hidden("revision", &account.revision.to_string()))
-            (select(Field::new("role", "Role").value(role_name(account.role)).errors(errors), account_roles()))
+            (select(Field::new("role", "Role").value(input.filled("role").unwrap_or(role_name(account.role))).errors(errors), account_roles()))
             (password(Field::new("password", "New password").autocomplete("new-password").errors(errors)
                 .help("Leave empty to keep the password. A new one ends the account's sessions.")))
+            (session.optional_confirmation(FOR_CHANGE, errors))
             div.foot { (Button::primary("Save").disabled(session.why_disabled(op::UpdateAccount))) (link("/operators", "Cancel")) }
         }
         form.form method="post" action=(urls::account(&account.name, "/invitation")) {
             h2 { "Invitation" }
             p.muted { "With a link, the owner chooses a new password. An earlier link stops working." }
+            (session.optional_confirmation(FOR_LINK, errors))
             div { (Button::new("Create link").disabled(session.why_disabled(op::InviteAccount))) }
         }
         (reset_section(&account))
@@ -222,6 +249,12 @@ pub(crate) async fn update_account(
         role: parse_role(input.text("role")),
         password: password.map(Secret::new),
     };
+    let is_promotion = patch.role == Some(Role::Admin) && find_account(&session, &name)?.role != Role::Admin;
+    if (is_promotion || password.is_some())
+        && let Err(errors) = session.confirm_with(FOR_CHANGE, &input).await
+    {
+        return account_page(&session, &name, &input, &errors);
+    }
     let call = call.if_revision(input.number("revision"));
     match session.admin().update_account(&call, &name, patch).await {
         Ok(_) => {
@@ -229,6 +262,6 @@ pub(crate) async fn update_account(
             let message = Flash::new(format!("{name} is saved.")).with_warnings(&warnings);
             Ok(message.redirect("/operators"))
         }
-        Err(error) => account_page(&session, &name, &FormErrors::from(&error)),
+        Err(error) => account_page(&session, &name, &input, &FormErrors::from(&error)),
     }
 }

@@ -22,6 +22,7 @@ use crate::ui::{
 };
 use crate::urls;
 use crate::urls::ApiKeyInUrl;
+use crate::web::confirmation::ConfirmationField;
 use crate::web::page_error::PageError;
 use crate::web::request::{Session, role_name};
 use crate::web::time_zone;
@@ -35,6 +36,10 @@ const CONTROLS: [(&str, &str); 6] = [
     ("scope.namespace", "key_namespace"),
     ("certificate_sha256", "certificate"),
 ];
+const FOR_ADMIN_KEY: ConfirmationField = ConfirmationField {
+    name: "key_confirmation",
+    purpose: "for the role admin",
+};
 pub(crate) const OVERLAPS: [(&str, &str); 4] = [
     ("1h", "For 1 hour"),
     ("1d", "For 1 day"),
@@ -164,6 +169,7 @@ pub(crate) fn new_key_form(session: &Session, form: &FormData, errors: &FormErro
                 (text(field("key_namespace", "Namespace", "For a tenant. Not for the role admin.").placeholder("Any")))
                 (text(field("key_networks", "Addresses", "Such as `10.0.0.0/8, 192.0.2.7`.").placeholder("Any")))
                 (text(field("certificate", "Certificate", "Optional, for the role client. The SHA-256 of a TLS client certificate that replaces the key.")))
+                (session.optional_confirmation(FOR_ADMIN_KEY, errors))
                 div { (Button::new("Add key").disabled(why_disabled)) }
             }
         }
@@ -217,6 +223,11 @@ async fn create(
 pub(crate) async fn add(session: Session, input: FormData) -> Result<Response, PageError> {
     let call = session.call(op::CreateKey, WholeCluster)?;
     let role = parse_role(input.text("key_role")).ok_or_else(unknown_role)?;
+    if role == Role::Admin
+        && let Err(errors) = session.confirm_with(FOR_ADMIN_KEY, &input).await
+    {
+        return Ok(operators_page(&session, &input, &errors));
+    }
     Ok(match create(&session, &call, role, &input).await {
         Ok(created) => secret_page(&session, &created),
         Err(error) => operators_page(&session, &input, &FormErrors::from(&error).at_controls(&CONTROLS)),

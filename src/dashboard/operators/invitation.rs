@@ -8,6 +8,7 @@ use portcullis_model::auth::Secret;
 use portcullis_server::admin::{Invitation, WholeCluster, invitation_link, op};
 use portcullis_store::account_name_error;
 
+use super::accounts::{FOR_LINK, account_page};
 use super::sign_in::{Browser, plain_http_warning, try_password};
 use crate::form::FormData;
 use crate::ui::navigation::Section;
@@ -18,8 +19,11 @@ use crate::web::page_error::PageError;
 use crate::web::request::{RequestContext, Session};
 
 /// `POST /operators/accounts/{name}/invitation`: gives an existing account a new link.
-pub(crate) async fn renew(session: Session, Path(name): Path<String>) -> Result<Response, PageError> {
+pub(crate) async fn renew(session: Session, Path(name): Path<String>, input: FormData) -> Result<Response, PageError> {
     let call = session.call(op::InviteAccount, WholeCluster)?;
+    if let Err(errors) = session.confirm_with(FOR_LINK, &input).await {
+        return account_page(&session, &name, &input, &errors);
+    }
     let invitation = session.admin().invite_account(&call, &name, None, "").await?;
     Ok(link_page(&session, &invitation))
 }

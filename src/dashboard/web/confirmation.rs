@@ -1,13 +1,22 @@
-//! Asks for the password before irreversible actions, unless it was entered recently. An account without one asks its provider.
+//! Asks for the password before actions that are irreversible or give lasting access, unless it was entered recently. An account without one asks its provider.
 
 use maud::{Markup, html};
 use portcullis_model::auth::Secret;
 use portcullis_server::admin::SignInError;
 
 use super::request::Session;
+use crate::form::FormData;
 use crate::operators::single_sign_on::BEGIN;
 use crate::ui::{Field, FormErrors, Tone, banner, format, link, password};
 use crate::urls;
+
+/// A field for the operator's own password. Each form of a page has its own.
+#[derive(Clone, Copy)]
+pub(crate) struct ConfirmationField {
+    pub(crate) name: &'static str,
+    /// This continues "It is required".
+    pub(crate) purpose: &'static str,
+}
 
 impl Session {
     /// The password field, if a confirmation is needed.
@@ -16,9 +25,12 @@ impl Session {
             return html! {};
         }
         if self.operator.account.provider.is_some() {
-            let url = urls::with(BEGIN, &[("purpose", "confirmation"), ("next", &self.context.page_url)]);
             let text = html! { "First confirm who you are. You then come back to this page." };
-            return banner(Tone::Info, &text, Some(link(&url, "Confirm at the provider")));
+            return banner(
+                Tone::Info,
+                &text,
+                Some(link(&self.confirmation_url(), "Confirm at the provider")),
+            );
         }
         password(
             Field::new("password", "Your password")
@@ -27,6 +39,38 @@ impl Session {
                 .errors(errors)
                 .help("Required for sensitive or irreversible actions."),
         )
+    }
+
+    /// Like [`Self::password_confirmation`], for a form in which only some inputs need it.
+    pub(crate) fn optional_confirmation(&self, field: ConfirmationField, errors: &FormErrors) -> Markup {
+        if self.admin().is_confirmed(&self.secret) {
+            return html! {};
+        }
+        if self.operator.account.provider.is_some() {
+            return html! { p.muted { "A " a href=(self.confirmation_url()) { "confirmation at the provider" } " is required " (field.purpose) "." } };
+        }
+        let help = format!("Required {}.", field.purpose);
+        password(
+            Field::new(field.name, "Your password")
+                .autocomplete("current-password")
+                .errors(errors)
+                .help(&help),
+        )
+    }
+
+    /// Checks the field of [`Self::optional_confirmation`]. An empty one counts as no wrong password.
+    pub(crate) async fn confirm_with(&self, field: ConfirmationField, input: &FormData) -> Result<(), FormErrors> {
+        let password = input.text(field.name);
+        let is_asked = !self.admin().is_confirmed(&self.secret) && self.operator.account.provider.is_none();
+        if is_asked && password.is_empty() {
+            return Err(FormErrors::new(field.name, format!("is required {}", field.purpose)));
+        }
+        let confirmed = self.confirm(password).await;
+        confirmed.map_err(|errors| errors.at_controls(&[("password", field.name)]))
+    }
+
+    fn confirmation_url(&self) -> String {
+        urls::with(BEGIN, &[("purpose", "confirmation"), ("next", &self.context.page_url)])
     }
 
     /// Checks the entered password.

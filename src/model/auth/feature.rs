@@ -90,6 +90,7 @@ pub enum Feature {
     UnattendedSites,
     /// Each secret of an operator records who has seen it.
     SeenSecrets,
+    PlusInAccountNames,
 }
 
 impl Feature {
@@ -137,7 +138,7 @@ impl Feature {
             | Self::EmqxSources
             | Self::OutageAdmission
             | Self::Sites => 4,
-            Self::Twins | Self::WrongClocks | Self::UnattendedSites | Self::SeenSecrets => 5,
+            Self::Twins | Self::WrongClocks | Self::UnattendedSites | Self::SeenSecrets | Self::PlusInAccountNames => 5,
         }
     }
 

@@ -9,7 +9,7 @@ use crate::error::StoreError;
 use crate::history::{ChangeSummary, named, role_detail};
 use crate::operators::{
     AccountChange, AccountRecord, NewAccount, NewSession, OperatorRecord, Role, SecretHash, SetupTokenRecord,
-    account_name_error,
+    name_error_at,
 };
 use crate::reply::{Refusal, Reply};
 use crate::secrets::SecretField;
@@ -156,7 +156,7 @@ fn creation(account: &NewAccount) -> ChangeSummary {
 }
 
 fn create(tx: &mut Transaction<'_>, account: &NewAccount) -> ApplyResult {
-    check_name(&account.name)?;
+    check_name(tx, &account.name)?;
     let record = AccountRecord {
         password: account.password.clone(),
         lacks_password: false,
@@ -167,8 +167,8 @@ fn create(tx: &mut Transaction<'_>, account: &NewAccount) -> ApplyResult {
     insert(tx, &record)
 }
 
-pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
-    match account_name_error(name) {
+pub(super) fn check_name(tx: &Transaction<'_>, name: &str) -> Result<(), Refusal> {
+    match name_error_at(tx.version, name) {
         Some(error) => Err(Refusal::invalid("name", error)),
         None => Ok(()),
     }

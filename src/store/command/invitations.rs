@@ -46,7 +46,7 @@ impl Definition for InviteAccount {
             seen_by: tx.options.seen_by.clone(),
         });
         if let Some(role) = self.role {
-            accounts::check_name(name)?;
+            accounts::check_name(tx, name)?;
             let mut account = accounts::without_password(tx, name, role, self.namespace.clone());
             account.invitation = invitation;
             return accounts::insert(tx, &account);

@@ -182,10 +182,10 @@ impl Admin {
             other => other,
         };
         self.audit_sign_in(&account.name, browser, result.as_ref().err());
-        if matches!(result, Err(SignInError::Wrong)) {
+        if let Some(reason) = result.as_ref().err().and_then(audited_reason) {
             audit::annotate(|event| {
                 event.outcome = AuditOutcome::Denied.into();
-                event.reason = "WRONG_CODE".into();
+                event.reason = reason.into();
             });
         }
         result
@@ -203,6 +203,9 @@ impl Admin {
             self.write(&options, command::RecordWrongCode { account }).await?;
             return Err(SignInError::Wrong);
         };
+        if matches!(code, RightCode::Recovery(_)) {
+            audit::annotate(|event| event.detail = "with a recovery code".to_owned());
+        }
         let (cookie, hash) = new_token("")?;
         let command = command::OpenSessionWithCode {
             account: account.name.clone(),
@@ -248,5 +251,20 @@ impl Admin {
         SignInError::TooMany {
             retry_after: Duration::from_millis(until.0.saturating_sub(self.clock.now().0)),
         }
+    }
+}
+
+/// Why a code has opened no session. Returns `None` if the cluster could not decide.
+fn audited_reason(error: &SignInError) -> Option<&'static str> {
+    match error {
+        SignInError::Wrong => Some("WRONG_CODE"),
+        SignInError::TooMany { .. } => Some("TOO_MANY_ATTEMPTS"),
+        SignInError::Expired => Some("SIGN_IN_EXPIRED"),
+        SignInError::Unavailable(AdminError::Invalid(violations))
+            if violations.iter().any(|one| one.field == "code") =>
+        {
+            Some("USED_CODE")
+        }
+        SignInError::Unavailable(_) => None,
     }
 }

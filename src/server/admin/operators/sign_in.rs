@@ -112,8 +112,7 @@ impl Admin {
                 event.actor.clone_from(&account);
                 event.role = role;
             }
-            Some(SignInError::Wrong) => event.name.clone_from(&account),
-            Some(_) => {}
+            Some(_) => event.name.clone_from(&account),
         });
         let address = &browser.address;
         match error {

@@ -37,6 +37,18 @@ async fn only_the_newest_link_sets_a_password_once_within_a_week() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_address_with_a_plus_sign_can_be_invited() {
+    let (node, _) = TestNode::with_ann().await;
+    let name = "bob+ops@example.com";
+    let token = invite(&node.admin, "ann", name, Some(Role::Viewer)).await;
+    node.admin
+        .accept_invitation(name, &token, &secret(PASSWORD))
+        .await
+        .unwrap();
+    assert!(node.sign_in(name, PASSWORD).await.is_ok());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_link_replaces_a_password_only_when_it_is_used() {
     let (node, cookie) = TestNode::with_ann().await;
     let token = invite(&node.admin, "ann", "ann", None).await;

@@ -3,6 +3,7 @@
 use futures_util::future::join_all;
 
 use super::*;
+use crate::audit::{self, AuditClass};
 
 /// The admin ann with a second factor.
 pub(super) struct Enrolled {
@@ -148,4 +149,30 @@ async fn an_invitation_keeps_the_second_factor_and_a_reset_removes_it() {
     admin.reset_second_factor(&call(), "ann").await.unwrap();
     assert!(admin.sessions_of("ann").is_empty());
     assert!(ann.node.sign_in("ann", PASSWORD).await.is_ok());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_audit_log_names_a_recovery_code_and_the_account_of_each_refused_code() {
+    let ann = Enrolled::start().await;
+    let ticket = ann.ticket().await;
+    let audited = async |code: &str| {
+        let mut seen = String::new();
+        let sign_in = async {
+            ann.send(&ticket, code).await.ok();
+            audit::annotate(|event| seen = [&*event.actor, &event.name, &event.reason, &event.detail].join("|"));
+        };
+        let log = &ann.node.admin.audit;
+        log.record_call(AuditClass::Change, Default::default(), sign_in).await;
+        seen
+    };
+    assert_eq!(
+        audited(ann.recovery_codes[0].reveal()).await,
+        "ann|||with a recovery code"
+    );
+    assert_eq!(audited(&ann.code()).await, "|ann|USED_CODE|");
+    assert_eq!(audited("wrong").await, "|ann|WRONG_CODE|");
+    for _ in 0..10 {
+        audited("wrong").await;
+    }
+    assert_eq!(audited("wrong").await, "|ann|TOO_MANY_ATTEMPTS|");
 }
