@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 use super::operators::AccountRecord;
 use super::sign_in::ProviderIdentity;
 
+/// The list grows only while admins keep passwords that other admins have set for them.
+const MAX_WITH_PASSWORD: usize = 32;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SeenBy {
     /// The secret is from before cluster version 5, or a node has made it.
@@ -39,6 +42,8 @@ pub struct Colleague {
     pub account: String,
     pub account_created_at: Timestamp,
     pub provider: Option<ProviderIdentity>,
+    /// The others who could sign in to the account at that time, because they had set its password. Their own lists are empty.
+    pub with_password: Vec<Self>,
 }
 
 impl Colleague {
@@ -47,7 +52,26 @@ impl Colleague {
             account: account.name.clone(),
             account_created_at: account.created_at,
             provider: account.provider.as_ref().map(|link| link.identity.clone()),
+            with_password: Self::knowing_password_of(account),
         }
+    }
+
+    /// The other admin who has set the password of an account, and those who could sign in as that admin.
+    pub fn knowing_password_of(account: &AccountRecord) -> Vec<Self> {
+        let setter = account.password_seen_by.colleague();
+        let Some(mut setter) = setter.filter(|setter| !setter.owns(account)).cloned() else {
+            return Vec::new();
+        };
+        let mut all = std::mem::take(&mut setter.with_password);
+        all.retain(|other| !other.owns(account));
+        all.insert(0, setter);
+        all.truncate(MAX_WITH_PASSWORD);
+        all
+    }
+
+    /// This person, and those who could act in their name.
+    pub fn with_others(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(&self.with_password)
     }
 
     /// A later account with the same name can belong to another person. Only a provider says that a person has returned.

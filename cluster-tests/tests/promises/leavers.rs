@@ -175,3 +175,22 @@ async fn a_previous_secret_is_named_and_makes_no_lasting_one() -> Result<()> {
     ensure!(refused.body.contains("no admin any more"), "{refused:?}");
     team.cluster.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_that_was_made_with_a_password_of_the_colleague_is_named_and_kept() -> Result<()> {
+    let mut team = Team::start().await?;
+    let key = team.key_of_bob("own").await?;
+    key.text(&format!("operator account update ann --password-stdin <<< {PASSWORD}"))
+        .await?;
+    team.bob = team.bob.sign_in("ann", PASSWORD).await?;
+    let as_ann = team.key_of_bob("as-ann").await?;
+    team.admin.text("operator account delete bob --delete-keys").await?;
+    team.admin
+        .text("operator account update ann --password-stdin <<< known only to ann")
+        .await?;
+
+    let expected = ["API key as-ann: `bob` can have seen it with the password of `ann`, and is gone"];
+    assert_eq!(team.findings().await?, expected);
+    ensure!(works(&as_ann).await?);
+    team.cluster.passed()
+}

@@ -8,7 +8,8 @@ use maud::{Markup, html};
 use portcullis_model::auth::{Adapter, Timestamp};
 use portcullis_model::fields::parse_duration;
 use portcullis_server::admin::{
-    AdminError, Call, KEY_WARNING, KeyLimits, NewOperator, WholeCluster, certificate_fingerprint, key_scope, op,
+    AdminError, Call, Departure, KEY_WARNING, KeyLimits, NewOperator, WholeCluster, certificate_fingerprint, key_scope,
+    op,
 };
 use portcullis_server::words;
 use portcullis_store::{AccountRecord, OperatorRecord, Role};
@@ -93,7 +94,7 @@ fn creator(session: &Session, key: &OperatorRecord, accounts: &[Arc<AccountRecor
         @if let Some(rotation) = &key.rotation { ", rotated by " (admin.event_by(&rotation.to).actor) }
         @if let Some(colleague) = colleague { ", a key of " (colleague.account) }
         @if let Some(former) = admin.former_holder(key, accounts) {
-            " " (pill(Tone::Warn, if former.is_gone { "Gone" } else { "No admin" }))
+            " " (pill(Tone::Warn, if former.departure == Departure::LowerRole { "No admin" } else { "Gone" }))
         }
     }
 }

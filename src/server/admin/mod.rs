@@ -69,7 +69,7 @@ pub use self::nodes::status::{ClusterStatus, StatusRow};
 pub use self::operators::accounts::AccountPatch;
 pub use self::operators::api_keys::NewOperator;
 pub(crate) use self::operators::api_keys::shown_key_id;
-pub use self::operators::exposed_secrets::FormerAdmin;
+pub use self::operators::exposed_secrets::{Departure, FormerAdmin};
 pub use self::operators::invitations::{Invitation, invitation_link};
 pub use self::operators::key_holders::SeenKeys;
 pub use self::operators::key_limits::{KeyLimits, certificate_fingerprint, key_scope};

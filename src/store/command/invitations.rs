@@ -12,6 +12,7 @@ use crate::key;
 use crate::operators::{AccountRecord, InvitationRecord, OperatorRecord, Role, SecretHash};
 use crate::reply::{Refusal, Reply};
 use crate::secrets::SecretField;
+use crate::seen_by::Colleague;
 use crate::transaction::{ApplyError, Transaction};
 
 /// Creates an account without a password, or replaces the invitation of an existing account. That keeps its password for now.
@@ -126,8 +127,10 @@ pub(super) fn end_those_of_key(tx: &mut Transaction<'_>, id: &str, until: Timest
 
 fn is_still_admin(tx: &Transaction<'_>, invitation: &InvitationRecord) -> Result<bool, StoreError> {
     if let Some(colleague) = invitation.seen_by.colleague() {
-        let mut accounts = tx.list::<AccountRecord>(key::ACCOUNTS)?.into_iter();
-        if !accounts.any(|(_, account)| colleague.owns(&account) && account.role == Role::Admin) {
+        let mut admins = tx.list::<AccountRecord>(key::ACCOUNTS)?;
+        admins.retain(|(_, account)| account.role == Role::Admin);
+        let is_admin = |one: &Colleague| admins.iter().any(|(_, account)| one.owns(account));
+        if !colleague.with_others().all(is_admin) {
             return Ok(false);
         }
     }

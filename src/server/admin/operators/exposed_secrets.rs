@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
-use portcullis_store::{AccountRecord, Actor, Colleague, OperatorRecord, Role};
+use portcullis_store::{AccountRecord, Actor, Colleague, OperatorRecord, Role, SeenBy};
 
 use crate::admin::access::{Call, Operation, op};
 use crate::admin::handle::Admin;
@@ -20,30 +20,66 @@ const MAX_NAMED_SITES: usize = 20;
 pub struct FormerAdmin {
     /// The name of an account, or the id of an API key.
     pub name: String,
-    /// Otherwise the person still has an account, with a lower role.
-    pub is_gone: bool,
+    pub departure: Departure,
+    /// The secret was made by this other account, to which the operator had the password.
+    signed_in_as: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Departure {
+    LowerRole,
+    DeletedAccount,
+    /// Another person has an account with the same name by now.
+    ReplacedAccount,
+    DeletedKey,
 }
 
 impl FormerAdmin {
-    /// Returns `None` while the colleague is an admin.
-    fn of(colleague: &Colleague, accounts: &[Arc<AccountRecord>]) -> Option<Self> {
-        let account = accounts.iter().find(|account| colleague.owns(account));
-        if account.is_some_and(|account| account.role == Role::Admin) {
-            return None;
+    /// Returns `None` while the colleague is an admin, and so are all who could sign in as that colleague.
+    fn behind(colleague: &Colleague, accounts: &[Arc<AccountRecord>]) -> Option<Self> {
+        if let Some(former) = Self::of(colleague, accounts) {
+            return Some(former);
         }
+        let other = colleague
+            .with_password
+            .iter()
+            .find_map(|other| Self::of(other, accounts))?;
         Some(Self {
-            name: account.map_or(&colleague.account, |account| &account.name).clone(),
-            is_gone: account.is_none(),
+            signed_in_as: Some(colleague.account.clone()),
+            ..other
+        })
+    }
+
+    fn of(colleague: &Colleague, accounts: &[Arc<AccountRecord>]) -> Option<Self> {
+        let own = accounts.iter().find(|account| colleague.owns(account));
+        let is_name_used = accounts
+            .iter()
+            .any(|account| account.name.eq_ignore_ascii_case(&colleague.account));
+        let departure = match own {
+            Some(account) if account.role == Role::Admin => return None,
+            Some(_) => Departure::LowerRole,
+            None if is_name_used => Departure::ReplacedAccount,
+            None => Departure::DeletedAccount,
+        };
+        Some(Self {
+            name: own.map_or(&colleague.account, |account| &account.name).clone(),
+            departure,
+            signed_in_as: None,
         })
     }
 
     fn has_seen(&self, what: &str) -> String {
-        let state = if self.is_gone {
-            "is gone"
-        } else {
-            "is no admin any more"
+        let name = &self.name;
+        let seen = match &self.signed_in_as {
+            Some(account) => format!("can have seen {what} with the password of `{account}`"),
+            None => format!("has seen {what}"),
         };
-        format!("`{}` has seen {what}, and {state}", self.name)
+        match self.departure {
+            Departure::LowerRole => format!("`{name}` {seen}, and is no admin any more"),
+            Departure::DeletedAccount => format!("`{name}` {seen}, and is gone"),
+            Departure::ReplacedAccount => format!("an earlier account with the name `{name}` {seen}, and is gone"),
+            Departure::DeletedKey => format!("the API key `{name}` has made {what}, and is gone"),
+        }
     }
 }
 
@@ -79,12 +115,19 @@ impl Admin {
         if key.certificate.is_some() || key.scope.has_expired(self.clock.now()) {
             return None;
         }
-        let colleague = self.colleague_behind(key);
-        if let Some(former) = colleague.as_ref().and_then(|one| FormerAdmin::of(one, accounts)) {
+        self.former_admin(self.colleague_behind(key), key.handover().to, accounts)
+    }
+
+    /// `maker` is the account or the API key that has made a secret. A person can also have had only such a key.
+    fn former_admin(
+        &self,
+        colleague: Option<Colleague>,
+        maker: String,
+        accounts: &[Arc<AccountRecord>],
+    ) -> Option<FormerAdmin> {
+        if let Some(former) = colleague.as_ref().and_then(|one| FormerAdmin::behind(one, accounts)) {
             return Some(former);
         }
-        // A person can also have had only an API key.
-        let maker = key.handover().to;
         let is_account = colleague.is_some_and(|colleague| colleague.account == maker);
         let is_key = !is_account && !maker.is_empty() && maker != Actor::SYSTEM_NAME;
         if !is_key || self.store.operator(&maker).is_some() {
@@ -92,7 +135,8 @@ impl Admin {
         }
         Some(FormerAdmin {
             name: maker,
-            is_gone: true,
+            departure: Departure::DeletedKey,
+            signed_in_as: None,
         })
     }
 
@@ -127,7 +171,13 @@ impl Admin {
 
     fn exposed_previous_secret(&self, key: &OperatorRecord, accounts: &[Arc<AccountRecord>]) -> Option<ExposedSecret> {
         key.end_of_overlap(self.clock.now())?;
-        let to = FormerAdmin::of(&self.colleague_behind_previous(key)?, accounts)?;
+        let colleague = self.colleague_behind_previous(key);
+        // Without a record, the secret counts as the first one of the key.
+        let to = if key.previous_seen_by == SeenBy::NotRecorded {
+            self.former_admin(colleague, key.created_by.clone(), accounts)?
+        } else {
+            FormerAdmin::behind(&colleague?, accounts)?
+        };
         let advice = format!(
             "It works until the overlap ends. To end it now, run `portcullis operator rotate {}` once more.",
             key.id
@@ -147,14 +197,15 @@ impl Admin {
                 seen_tokens.push((&site.previous_key_seen_by, format!("`{}` (previous token)", site.name)));
             }
             for (seen_by, name) in seen_tokens {
-                if let Some(former) = seen_by.colleague().and_then(|one| FormerAdmin::of(one, accounts)) {
+                if let Some(former) = seen_by.colleague().and_then(|one| FormerAdmin::behind(one, accounts)) {
                     sites_by_admin.entry(former).or_default().push(name);
                 }
             }
         }
         let exposed = |(to, sites): (FormerAdmin, Vec<String>)| {
             let found = to.has_seen(&format!("the token of {}", first_sites(sites)));
-            let advice = "A token reads password hashes. Run `portcullis site rotate` for each site.";
+            let advice = "A token reads password hashes. Run `portcullis site rotate` for each site. The previous token works for \
+                another day, unless you add `--overlap 0s`.";
             let finding = Finding::new(Severity::Warning, "keys", "tokens of sites", found, advice);
             ExposedSecret { to, finding }
         };
@@ -172,11 +223,8 @@ fn severity_of(key: &OperatorRecord) -> Severity {
 }
 
 fn exposed_password(account: &AccountRecord, accounts: &[Arc<AccountRecord>]) -> Option<ExposedSecret> {
-    let colleague = account.password_seen_by.colleague()?;
-    if colleague.owns(account) {
-        return None;
-    }
-    let to = FormerAdmin::of(colleague, accounts)?;
+    let others = Colleague::knowing_password_of(account);
+    let to = others.iter().find_map(|other| FormerAdmin::of(other, accounts))?;
     let advice = "Let its owner change the password, or delete the account.";
     let about = format!("account {}", account.name);
     let finding = Finding::new(Severity::Warning, "keys", &about, to.has_seen("its password"), advice);

@@ -135,6 +135,7 @@ impl Admin {
             account: name,
             account_created_at: Timestamp::default(),
             provider: None,
+            with_password: Vec::new(),
         })
     }
 }

@@ -4,7 +4,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use portcullis_client::pb::v1::Site;
+use portcullis_client::pb::v1::{Finding, Site};
 use portcullis_model::auth::{KeyScope, Timestamp};
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -41,7 +41,7 @@ fn actions() -> impl Strategy<Value = Action> {
         10 => (any::<Index>(), overlap(), lifetime()).prop_map(|(key, overlap, end)| Action::RotateKey(key, overlap, end)),
         3 => any::<Index>().prop_map(Action::DeleteKey),
         5 => (name(), prop::option::of(role(Role::Viewer))).prop_map(|(name, role)| Action::Invite(name, role)),
-        1 => name().prop_map(Action::SetPassword),
+        2 => name().prop_map(Action::SetPassword),
         2 => (name(), prop::sample::select(vec![Role::Viewer, Role::Admin])).prop_map(|(name, role)| Action::SetRole(name, role)),
         2 => name().prop_map(Action::DeleteAccount),
         2 => Just(Action::CreateSite),
@@ -65,6 +65,8 @@ struct MadeSecret {
     text: String,
     /// The number of a person.
     seen_by: Option<usize>,
+    /// The people who could sign in as that person when the secret was made.
+    with_password: Vec<usize>,
     /// When its overlap ends, once a later secret has replaced it.
     replaced_until: Option<Timestamp>,
 }
@@ -79,6 +81,7 @@ struct Person {
 struct Author {
     caller: Caller,
     person: Option<usize>,
+    with_password: Vec<usize>,
     replaced_until: Option<Timestamp>,
 }
 
@@ -98,7 +101,8 @@ impl Company {
             secrets: Vec::new(),
         };
         let first = company.node.admin.authenticate(&first_key, ADDRESS).unwrap();
-        company.add(SecretKind::Key, &first.id, &first_key, None, Duration::ZERO);
+        let ann = company.by_account("ann", None);
+        company.add(SecretKind::Key, &first.id, &first_key, &ann, Duration::ZERO);
         for name in NAMES {
             let role = Some(Role::Admin);
             company
@@ -112,7 +116,7 @@ impl Company {
         company
     }
 
-    fn add(&mut self, kind: SecretKind, owner: &str, text: &str, seen_by: Option<usize>, overlap: Duration) {
+    fn add(&mut self, kind: SecretKind, owner: &str, text: &str, author: &Author, overlap: Duration) {
         let until = self.node.clock.now().plus(overlap);
         for older in self
             .secrets
@@ -125,7 +129,8 @@ impl Company {
             kind,
             owner: owner.to_owned(),
             text: text.to_owned(),
-            seen_by,
+            seen_by: author.person,
+            with_password: author.with_password.clone(),
             replaced_until: None,
         });
     }
@@ -144,17 +149,31 @@ impl Company {
             .position(|one| one.name == name && one.role.is_some())
     }
 
-    /// Each admin account, and each secret of an admin key that still works.
-    fn authors(&self) -> Vec<Author> {
-        let by_account = |name: &str, person| Author {
+    fn by_account(&self, name: &str, person: Option<usize>) -> Author {
+        let is_password = |made: &&MadeSecret| made.kind == SecretKind::Password && made.owner == name;
+        let password = self
+            .secrets
+            .iter()
+            .filter(is_password)
+            .find(|made| made.replaced_until.is_none());
+        let mut with_password = Vec::new();
+        if let Some(password) = password {
+            with_password.extend(password.seen_by.iter().chain(&password.with_password));
+        }
+        Author {
             caller: Caller::account(name.to_owned(), Role::Admin),
             person,
+            with_password,
             replaced_until: None,
-        };
-        let mut authors = vec![by_account("ann", None)];
+        }
+    }
+
+    /// Each admin account, and each secret of an admin key that still works.
+    fn authors(&self) -> Vec<Author> {
+        let mut authors = vec![self.by_account("ann", None)];
         for (number, person) in self.people.iter().enumerate() {
             if person.role == Some(Role::Admin) {
-                authors.push(by_account(person.name, Some(number)));
+                authors.push(self.by_account(person.name, Some(number)));
             }
         }
         for secret in &self.secrets {
@@ -162,6 +181,7 @@ impl Company {
             authors.extend(caller.filter(|caller| caller.role == Role::Admin).map(|caller| Author {
                 caller,
                 person: secret.seen_by,
+                with_password: secret.with_password.clone(),
                 replaced_until: secret.replaced_until,
             }));
         }
@@ -186,13 +206,7 @@ impl Company {
                 let name = format!("key-{known_secrets}");
                 let made = admin.create_operator(&call, &name, role, scope, None).await?;
                 let key = made.api_key.unwrap();
-                self.add(
-                    SecretKind::Key,
-                    &made.operator.id,
-                    key.reveal(),
-                    author.person,
-                    Duration::ZERO,
-                );
+                self.add(SecretKind::Key, &made.operator.id, key.reveal(), author, Duration::ZERO);
             }
             Action::RotateKey(key, overlap, lifetime) => {
                 let call = admin.call(op::RotateKey, caller, WholeCluster)?;
@@ -200,13 +214,7 @@ impl Company {
                 let wanted = lifetime.map(|lifetime| now.plus(lifetime));
                 let made = admin.rotate_operator(&call, &id, overlap, wanted).await?;
                 expires_at = made.operator.scope.expires_at;
-                self.add(
-                    SecretKind::Key,
-                    &id,
-                    made.api_key.unwrap().reveal(),
-                    author.person,
-                    overlap,
-                );
+                self.add(SecretKind::Key, &id, made.api_key.unwrap().reveal(), author, overlap);
             }
             Action::DeleteKey(key) => {
                 let call = admin.call(op::DeleteKey, caller, WholeCluster)?;
@@ -215,13 +223,7 @@ impl Company {
             Action::Invite(name, role) => {
                 let call = admin.call(op::InviteAccount, caller, WholeCluster)?;
                 let token = admin.invite_account(&call, name, role, "").await?.token;
-                self.add(
-                    SecretKind::Invitation,
-                    name,
-                    token.reveal(),
-                    author.person,
-                    Duration::ZERO,
-                );
+                self.add(SecretKind::Invitation, name, token.reveal(), author, Duration::ZERO);
                 if role.is_some() {
                     self.people.push(Person { name, role });
                 }
@@ -234,9 +236,15 @@ impl Company {
                     password: Some(secret(&password)),
                 };
                 admin.update_account(&call, name, patch).await?;
-                // The owner of an account may know its password.
-                let other = author.person.filter(|person| Some(*person) != self.person_with(name));
-                self.add(SecretKind::Password, name, &password, other, Duration::ZERO);
+                // The owner of an account may know its password, and one that the owner sets is theirs alone.
+                let owner = self.person_with(name);
+                let mut others = self.by_account("ann", None);
+                if author.person != owner {
+                    others.person = author.person;
+                    others.with_password = author.with_password.clone();
+                    others.with_password.retain(|person| Some(*person) != owner);
+                }
+                self.add(SecretKind::Password, name, &password, &others, Duration::ZERO);
             }
             Action::SetRole(name, role) => {
                 let call = admin.call(op::UpdateAccount, caller, WholeCluster)?;
@@ -250,8 +258,7 @@ impl Company {
             Action::DeleteAccount(name) => {
                 let call = admin.call(op::DeleteAccount, caller, WholeCluster)?;
                 admin.delete_account(&call, name, Vec::new()).await?;
-                let person = self.person_with(name).unwrap();
-                self.people[person].role = None;
+                self.forget_account(self.person_with(name).unwrap());
             }
             Action::CreateSite => {
                 let call = admin.call(op::ManageSites, caller, WholeCluster)?;
@@ -260,13 +267,13 @@ impl Company {
                     ..Site::default()
                 };
                 let token = admin.create_site(&call, &site).await?.token;
-                self.add(SecretKind::SiteToken, &site.name, &token, author.person, Duration::ZERO);
+                self.add(SecretKind::SiteToken, &site.name, &token, author, Duration::ZERO);
             }
             Action::RotateSite(site, overlap) => {
                 let call = admin.call(op::ManageSites, caller, WholeCluster)?;
                 let name = self.owner(SecretKind::SiteToken, site);
                 let token = admin.rotate_site(&call, &name, overlap).await?.token;
-                self.add(SecretKind::SiteToken, &name, &token, author.person, overlap);
+                self.add(SecretKind::SiteToken, &name, &token, author, overlap);
             }
             Action::Wait(time) => self.node.clock.advance(time),
         }
@@ -295,48 +302,48 @@ impl Company {
         }
     }
 
-    /// Whether `doctor` says that this person has seen the secret.
-    fn is_named(&self, made: &MadeSecret, person: &Person) -> bool {
-        let admin = &self.node.admin;
+    /// Whether `doctor` says that a person has seen the secret, or can have.
+    fn is_named(&self, made: &MadeSecret, findings: &[Finding]) -> bool {
         let is_previous = made.replaced_until.is_some();
         let owner = &made.owner;
-        let key_name = admin
-            .store
-            .operator(owner)
-            .map(|key| key.name.clone())
-            .unwrap_or_default();
-        let findings = admin.diagnose();
-        let mut of_person = findings
-            .iter()
-            .filter(|finding| finding.found.starts_with(&format!("`{}` has seen", person.name)));
-        of_person.any(|finding| match made.kind {
-            SecretKind::Key if is_previous => finding.about == format!("previous secret of API key {key_name}"),
-            SecretKind::Key => finding.about == format!("API key {key_name}"),
-            SecretKind::Password => finding.about == format!("account {owner}"),
-            SecretKind::SiteToken if is_previous => finding.found.contains(&format!("`{owner}` (previous token)")),
-            SecretKind::SiteToken => finding.found.contains(&format!("`{owner}`,")),
-            SecretKind::Invitation => false,
+        let key = self.node.admin.store.operator(owner);
+        let key_name = key.map(|key| key.name.clone()).unwrap_or_default();
+        let mut of_people = findings.iter().filter(|finding| finding.found.contains(" seen "));
+        of_people.any(|finding| {
+            let has_previous_token = finding.found.contains(&format!("`{owner}` (previous token)"));
+            match made.kind {
+                SecretKind::Key if is_previous => finding.about == format!("previous secret of API key {key_name}"),
+                SecretKind::Key => finding.about == format!("API key {key_name}"),
+                SecretKind::Password => finding.about == format!("account {owner}"),
+                SecretKind::SiteToken if is_previous => has_previous_token,
+                SecretKind::SiteToken => [",", " with"]
+                    .iter()
+                    .any(|next| finding.found.contains(&format!("`{owner}`{next}"))),
+                SecretKind::Invitation => false,
+            }
         })
     }
 
-    /// Each secret of a person who is no admin is dead or named, and `doctor` names no other secret for a person.
+    /// Each secret that a person without the role admin can know is dead or named, and `doctor` blames nobody for another one.
     async fn check_secrets(&self) {
+        let findings = self.node.admin.diagnose();
         for made in &self.secrets {
-            let Some(person) = made.seen_by.map(|number| &self.people[number]) else {
-                assert!(!self.people.iter().any(|person| self.is_named_as_newest(made, person)));
-                continue;
-            };
-            if person.role == Some(Role::Admin) {
-                assert!(!self.is_named_as_newest(made, person), "{} is an admin", person.name);
-            } else if self.works(made).await {
-                let MadeSecret { kind, owner, .. } = made;
-                assert!(self.is_named(made, person), "{} keeps {kind:?} {owner}", person.name);
+            let MadeSecret { kind, owner, .. } = made;
+            let mut people = made
+                .seen_by
+                .iter()
+                .chain(&made.with_password)
+                .map(|number| &self.people[*number]);
+            let is_named = self.is_named(made, &findings);
+            match people.find(|person| person.role != Some(Role::Admin)) {
+                Some(person) => assert!(
+                    is_named || !self.works(made).await,
+                    "{} keeps {kind:?} {owner}",
+                    person.name
+                ),
+                None => assert!(!is_named || made.replaced_until.is_some(), "{kind:?} {owner} is named"),
             }
         }
-    }
-
-    fn is_named_as_newest(&self, made: &MadeSecret, person: &Person) -> bool {
-        made.replaced_until.is_none() && self.is_named(made, person)
     }
 
     /// Does what `operator account delete NAME --delete-keys` does.
@@ -366,7 +373,19 @@ impl Company {
         }
         assert_eq!(ids(), others, "exactly the keys of {name} are deleted");
         if let Some(person) = present {
-            self.people[person].role = None;
+            self.forget_account(person);
+        }
+    }
+
+    fn forget_account(&mut self, person: usize) {
+        let name = self.people[person].name;
+        self.people[person].role = None;
+        for made in self
+            .secrets
+            .iter_mut()
+            .filter(|made| made.kind == SecretKind::Password && made.owner == name)
+        {
+            made.replaced_until.get_or_insert_default();
         }
     }
 }

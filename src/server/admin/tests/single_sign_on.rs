@@ -240,6 +240,7 @@ async fn a_person_keeps_their_keys_over_a_lost_account_and_a_new_name() {
 
     test.account_with(json!({"sub": "another bob"})).await;
     assert_eq!(admin.keys_of_account(&creation, "sso:bob").len(), 0);
+    assert!(found()[0].starts_with("an earlier account with the name `sso:bob`"));
     test.account_with(json!({"preferred_username": "robert"})).await;
     assert_eq!(admin.keys_of_account(&creation, "sso:robert").len(), 1);
     assert_eq!(found(), [""; 0]);
