@@ -10,6 +10,7 @@ use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 use serde_json::Value;
 use tokio::task::spawn_blocking;
 
+use super::flow::ProviderFailure;
 use super::settings::OpenIdSettings;
 use crate::SecretFolder;
 use crate::discovery::{DiscoveryDocument, document_url};
@@ -94,11 +95,17 @@ impl Connection {
         request.send().await.map_err(describe)
     }
 
-    /// Returns a JSON object, or a signed token.
-    pub(super) async fn user_info(&self, access_token: &str) -> Result<Vec<u8>, String> {
+    /// Returns a JSON object, or a signed token. ADFS refuses most access tokens here, which is no outage.
+    pub(super) async fn user_info(&self, access_token: &str) -> Result<Vec<u8>, ProviderFailure> {
+        let failed = |why: String| format!("the provider's `userinfo_endpoint` has failed: {why}");
         let request = self.requests.get(&self.document.url("userinfo_endpoint")?).await?;
-        let body = read(request.bearer_auth(access_token)).await;
-        body.map_err(|why| format!("the provider's `userinfo_endpoint` has failed: {why}"))
+        let response = send(request.bearer_auth(access_token)).await.map_err(failed)?;
+        let is_refused = response.status().is_client_error() && response.status() != StatusCode::TOO_MANY_REQUESTS;
+        match body_of(response).await.map_err(failed) {
+            Ok(body) => Ok(body),
+            Err(why) if is_refused => Err(ProviderFailure::Refused(why)),
+            Err(why) => Err(ProviderFailure::Unavailable(why)),
+        }
     }
 }
 
@@ -148,12 +155,19 @@ impl Requests {
 }
 
 async fn read(request: RequestBuilder) -> Result<Vec<u8>, String> {
-    let response = request.send().await.map_err(|error| {
+    body_of(send(request).await?).await
+}
+
+async fn send(request: RequestBuilder) -> Result<Response, String> {
+    request.send().await.map_err(|error| {
         if error.is_timeout() {
             return format!("no response within {REQUEST_TIMEOUT:?}");
         }
         describe(error)
-    })?;
+    })
+}
+
+async fn body_of(response: Response) -> Result<Vec<u8>, String> {
     if response.status() != StatusCode::OK {
         return Err(format!("the server returned status {}", response.status().as_u16()));
     }

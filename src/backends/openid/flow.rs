@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 
 use super::connection::{Connection, SecretAccess, refuses_client};
-use super::roles::{RoleError, RoleGrant, find_role, needs_user_info};
+use super::roles::{GrantedRole, RoleError, RoleGrant, RoleLine, find_role, needs_user_info};
 use super::settings::OpenIdProvider;
 use super::{scopes, user_info};
 use crate::discovery::DiscoveryDocument;
@@ -62,6 +62,15 @@ pub struct Person {
     pub name: String,
     pub role: Result<RoleGrant, RoleError>,
     pub claims: Map<String, Value>,
+    /// While the `userinfo_endpoint` is down: the lines that the ID token does not rule out.
+    open_lines: Vec<RoleLine>,
+}
+
+impl Person {
+    /// Whether only an outage of the provider can have kept the person from proving these rights.
+    pub fn can_still_have(&self, role: GrantedRole, namespace: Option<&str>) -> bool {
+        self.open_lines.iter().any(|line| line.can_give(role, namespace))
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -152,11 +161,20 @@ impl OpenIdProvider {
             && (needs_user_info(lines, &token.claims) || self.name_in(&token.claims).is_none())
         {
             let body = connection.user_info(access_token).await;
-            let info = body.and_then(|body| user_info::parse(&body, &keys, &expected, now));
-            user_info_failure = info.and_then(|info| user_info::add_to(&mut token, info)).err();
+            let added = body.and_then(|body| {
+                let info = user_info::parse(&body, &keys, &expected, now).map_err(ProviderFailure::Refused)?;
+                user_info::add_to(&mut token, info).map_err(ProviderFailure::Refused)
+            });
+            user_info_failure = added.err();
         }
+        let mut open_lines = Vec::new();
+        if matches!(user_info_failure, Some(ProviderFailure::Unavailable(_))) {
+            open_lines.extend(lines.iter().filter(|line| line.can_match(&token.claims)).cloned());
+        }
+        let user_info_failure = user_info_failure.map(|failure| failure.to_string());
         Ok(Person {
             issuer,
+            open_lines,
             name: self.name_in(&token.claims).unwrap_or_default().to_owned(),
             role: find_role(lines, &token.claims, user_info_failure.as_deref()),
             subject: token.subject,

@@ -162,6 +162,20 @@ impl RoleLine {
         }))
     }
 
+    /// Whether the line matches, or could with further claims.
+    pub(super) fn can_match(&self, claims: &Claims) -> bool {
+        self.lacks_claim(claims) || matches!(self.grant(claims), Ok(Some(_)))
+    }
+
+    pub(super) fn can_give(&self, role: GrantedRole, namespace: Option<&str>) -> bool {
+        let has_namespace = match &self.tenant {
+            Tenant::Any => namespace.is_none(),
+            Tenant::Named(name) => namespace == Some(name),
+            Tenant::OfClaim(_) => namespace.is_some(),
+        };
+        has_namespace && self.role == role
+    }
+
     /// Whether the line would give all the rights of a grant, if it matched.
     fn includes(&self, grant: &RoleGrant) -> bool {
         let has_namespace = match &self.tenant {

@@ -368,7 +368,9 @@ impl Admin {
         let grant = match &person.role {
             Ok(grant) => grant,
             Err(why) => {
-                set_rights(None).await.map_err(overtaken)?;
+                if !known.is_some_and(|account| can_keep(person, account)) {
+                    set_rights(None).await.map_err(overtaken)?;
+                }
                 return Err(why.clone().into());
             }
         };
@@ -441,6 +443,16 @@ pub fn granted_role(grant: &RoleGrant) -> Role {
         GrantedRole::Editor => Role::Editor,
         GrantedRole::Admin => Role::Admin,
     }
+}
+
+/// An outage of the provider is no refusal. It ends only the rights that the ID token rules out.
+fn can_keep(person: &Person, account: &AccountRecord) -> bool {
+    let role = match account.role {
+        Role::Client | Role::Viewer => GrantedRole::Viewer,
+        Role::Editor => GrantedRole::Editor,
+        Role::Admin => GrantedRole::Admin,
+    };
+    person.can_still_have(role, account.namespace.as_deref())
 }
 
 fn rights_of(grant: &RoleGrant) -> AccountRights {

@@ -222,6 +222,24 @@ async fn each_refused_sign_in_ends_the_account_and_its_sessions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_outage_of_the_user_info_ends_only_the_rights_that_the_token_rules_out() {
+    let test = WithProvider::start().await;
+    test.provider.0.lock().floods_at = "/userinfo";
+    for (claims, is_refused_there, stays) in [
+        (json!({"groups": null}), false, true),
+        (json!({"groups": ["tenants"]}), false, false),
+        (json!({"groups": null}), true, false),
+    ] {
+        test.provider.set_claims(json!({}));
+        let cookie = test.sign_in().await.unwrap();
+        test.provider.set_claims(claims);
+        test.provider.0.lock().refusals.refuses_user_info = is_refused_there;
+        assert!(test.refusal().await.contains("`userinfo_endpoint` has failed"));
+        assert_eq!(test.node.is_open(&cookie), stays);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_person_keeps_their_keys_over_a_lost_account_and_a_new_name() {
     let test = WithProvider::start().await;
     let admin = &test.node.admin;
