@@ -26,7 +26,7 @@ pub(super) struct DeletionOptions {
     /// Also delete its API keys, even those of brokers
     #[arg(long, conflicts_with = "keep_keys")]
     delete_keys: bool,
-    /// Keep its API keys without a question
+    /// Keep its API keys without asking
     #[arg(long)]
     keep_keys: bool,
     #[command(flatten)]

@@ -214,7 +214,7 @@ fn next_steps(report: &MigrationReport, folder: &Path) -> String {
         return "Do not switch the broker yet: no client could work. The causes are at the top.".to_owned();
     }
     format!(
-        "Next:\n  1. portcullis apply -f {}\n  2. Give the broker the lines in `{}`.",
+        "Next:\n  1. portcullis apply -f {}\n  2. Add `{}` to the broker's configuration.",
         shown_path(folder),
         shown_path(&folder.join(BROKER_FILE))
     )

@@ -172,7 +172,7 @@ pub(super) async fn run(command: ClusterCommand, global: &GlobalOptions) -> anyh
         } => {
             if compromised {
                 if confirmation.will_ask() {
-                    warn(&["All tickets and remembered logins end, so their clients must log in again.".to_owned()]);
+                    warn(&["All tickets and login records end, so their clients must log in again.".to_owned()]);
                 }
                 confirm_saved_root_key(confirmation)?;
             }

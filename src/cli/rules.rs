@@ -83,7 +83,7 @@ pub(super) struct RuleChanges {
     /// Result if no rule matches
     #[arg(long, value_name = "RESULT", value_parser = one_of(["allow", "deny"], Decision::from_str_name), conflicts_with_all = ["group", "username", "client_id", "namespace"])]
     no_match: Option<Decision>,
-    /// What a client without a ticket may do if its login is forgotten
+    /// What a client without a ticket may do if no node has a record of its login
     #[arg(long, value_name = "RIGHTS", value_parser = ["least", "deny"], conflicts_with_all = ["group", "username", "client_id", "namespace"])]
     forgotten: Option<String>,
     /// How the client IDs of each namespace must begin, such as '${namespace}:'; '' removes it

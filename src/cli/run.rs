@@ -99,7 +99,7 @@ Exit codes: 0 stopped by a signal, 1 cannot start, 70 failed while running, 78 i
     /// Form a cluster, and manage its nodes
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Manage sites, which decide at the edge while their line is down
+    /// Manage sites, which decide at the edge without a network link
     #[command(subcommand)]
     Site(SiteCommand),
     /// Show and change the settings of the cluster

@@ -144,6 +144,7 @@ async fn adding_a_node_by_its_address_explains_join_tokens() -> Result<()> {
     assert!(!String::from_utf8_lossy(&help.stdout).contains("  add "));
 
     let request = v1::AddNodeRequest { id: 2, peer_address };
+    #[expect(deprecated, reason = "released programs can still call this method")]
     let refused = cluster.client(1).await?.nodes().add_node(request).await.unwrap_err();
     assert_eq!(refused.code(), tonic::Code::FailedPrecondition);
     assert!(refused.message().contains("CreateJoinToken"), "{refused}");

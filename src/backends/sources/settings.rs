@@ -28,7 +28,7 @@ pub(crate) const EMQX_SOURCES_SINCE: VersionedSetting = VersionedSetting {
 #[schemars(transform = marked(KEEPS_SECRETS, &["use_sent_username"]))]
 pub(crate) struct SourceSettings {
     /// # Unproven user names
-    /// `${username}` is the name that the client sends, also if its login has not checked that name.
+    /// `${username}` is the name that the client sends, also if its login has not checked that name. Such a client can get the rules of any user.
     use_sent_username: bool,
 }
 
@@ -126,11 +126,11 @@ pub(crate) fn for_rules(texts: &'static [(&'static str, &'static str)]) -> impl 
         set("/cache/properties/enable/default", json!(true));
         set(
             "/cache/properties/enable/description",
-            json!("Without it, each question needs a lookup."),
+            json!("Without it, each authorization request needs a lookup."),
         );
         set(
             "/max_waiting/description",
-            json!("Lookups that may wait on each node. Further questions fail at once."),
+            json!("Lookups that may wait on each node. Further requests fail at once."),
         );
         for (name, text) in texts {
             set(&format!("/{name}/description"), json!(text));

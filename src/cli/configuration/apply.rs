@@ -58,7 +58,7 @@ pub(in crate::cli) struct ApplyOptions {
     /// Make users, the rules of names and bans equal to their files: replace and delete them too
     #[arg(long)]
     sync: bool,
-    /// Also replace what somebody has changed since the dump
+    /// Also replace what an operator has changed since the dump
     #[arg(long)]
     overwrite: bool,
     /// The files take the conflicting change with this revision into account (repeatable)

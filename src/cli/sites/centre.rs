@@ -33,7 +33,7 @@ pub(in crate::cli) struct TermOptions {
     /// Send the secrets of this authenticator; can be repeated
     #[arg(long, value_name = "ID")]
     secrets_of: Vec<String>,
-    /// How long the site decides without its line; a new site has 30d
+    /// How long the site decides while it is offline; a new site has 30d
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     max_offline: Option<Duration>,
 }

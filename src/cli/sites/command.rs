@@ -37,7 +37,7 @@ Example:
         #[command(flatten)]
         terms: TermOptions,
     },
-    /// Change what a site gets, or how long it decides without its line
+    /// Change what a site gets, or how long it decides while it is offline
     #[command(after_help = "\
 An option replaces its whole list, and an empty value clears it.
 

@@ -32,7 +32,7 @@ pub(super) const SCRAM_DATABASE: &str = "scram:built_in_database";
 Examples:
   portcullis user create ann
   portcullis user create sensor-1 --generate --group sensors
-  portcullis user create ann --scram --attribute site=berlin
+  portcullis user create ann --scram --attribute region=east
   portcullis user create ann --hash-stdin --algorithm sha256 --salt 5f3a <hash
   portcullis user create ann --keys-stdin --authenticator scram <keys.json")]
 #[command(mut_arg("password_length", |length| length.requires("generate").conflicts_with_all(["password_stdin", "certificate", "hash_stdin", "keys_stdin"])))]

@@ -42,7 +42,7 @@ pub(crate) fn offer(session: &Session) -> Markup {
     html! {
         @if session.may(op::CreateKey) && has_no_broker(session.admin()) {
             div.offer {
-                p { strong { "No broker is connected yet." } " Get a key and the lines to paste, and see the first login arrive." }
+                p { strong { "No broker is connected yet." } " Get a key and the configuration to paste, and see the first login arrive." }
                 a.button.primary href="/connect" { (icon("plug")) "Choose your broker" }
             }
         }
@@ -298,7 +298,7 @@ impl<'a> Guide<'a> {
                     li.stack {
                         h2 { "Create a key" }
                         @if let Some(problem) = problem { (banner(Tone::Warn, &with_code(problem), None)) }
-                        @if key.is_some() { p { (pill(Tone::Ok, "The key is in the lines below.")) " " strong { "It is shown once." } } }
+                        @if key.is_some() { p { (pill(Tone::Ok, "The key is in the configuration below.")) " " strong { "It is shown once." } } }
                         @else { (self.key_form(form, errors)) }
                     }
                 }
@@ -307,7 +307,7 @@ impl<'a> Guide<'a> {
                     @if needs_key && key.is_none() { p.muted { code { (KEY_PLACEHOLDER) } " stands for the key." } }
                     @for (number, (step, lines)) in (1..).zip(program.steps.iter().zip(&lines)) {
                         p { (with_code(step)) }
-                        (copyable(&format!("lines-{number}"), &format!("Lines {number}"), lines))
+                        (copyable(&format!("lines-{number}"), &format!("Configuration {number}"), lines))
                     }
                     @if needs_key && addresses.iter().any(|address| address.has_tls) { p { (with_code(program.tls_advice())) } }
                 }

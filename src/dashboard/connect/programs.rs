@@ -114,7 +114,7 @@ pub(super) static PROGRAMS: [Program; 11] = [
         adapter: Some(Adapter::FreeRadius),
         summary: "PAP and EAP-TTLS with PAP",
         steps: &[
-            "Install `freeradius-rest`, and write this to `mods-enabled/portcullis`. Add `portcullis` to the section `authorize` of your site, and restart FreeRADIUS.",
+            "Install `freeradius-rest`, and write this to `mods-enabled/portcullis`. Add `portcullis` to the section `authorize` of your virtual server, and restart FreeRADIUS.",
         ],
     },
 ];

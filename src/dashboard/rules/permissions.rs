@@ -72,7 +72,7 @@ fn rules_page(session: &Session, chain: &str, revision: u64, form: &FormData, er
     let no_match = Field::new("no_match", "No match").value(form.text("no_match"));
     let forgotten = Field::new("forgotten", "Forgotten clients")
         .value(form.text("forgotten"))
-        .help("Some brokers ask about a topic with the client’s names alone. This applies if no node remembers its login.");
+        .help("A connected client is forgotten if its broker keeps no ticket, and no node has a record of its login.");
     let prefix = Field::new("client_id_prefix", "Client ID prefix")
         .value(form.text("client_id_prefix"))
         .help("Optional. With `${namespace}:`, the client IDs of the namespace acme must begin with `acme:`.");

@@ -104,7 +104,7 @@ fn facts(session: &Session, site: &Site) -> Markup {
             dt { "Scope" } dd { (words::capitalized(&words::site_scope(site))) }
             dt { "Users" } dd { (format::count(site.users())) }
             dt { "Secrets of" } dd { @if site.secrets_of.is_empty() { "No authenticator" } @else { (site.secrets_of.join(", ")) } }
-            dt { "Time without the line" } dd { (max_offline(site)) }
+            dt { "Longest time offline" } dd { (max_offline(site)) }
             @if let Some(at) = site.last_contact {
                 dt { "Last contact" } dd { (format::ago(now, millis(at))) " from " (site.address) }
                 dt { "Release" } dd { (site.release) }

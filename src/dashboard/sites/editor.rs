@@ -35,7 +35,7 @@ fn term_fields(session: &Session, form: &FormData, errors: &FormErrors) -> Marku
         (textarea(field("groups", "Groups", "One on each line. The site gets only their members. With none, it gets all users.")))
         (text(field("namespace", "Namespace", "The site gets only this tenant, and limits its brokers to it.").placeholder("Any")))
         (textarea(field("secrets_of", "Secrets of", "The ids of authenticators, one on each line. Any other that has a secret fails at the site.")))
-        (text(field("max_offline", "Time without the line", "After this time the site decides no login. Until then it can miss a ban.").required()))
+        (text(field("max_offline", "Longest time offline", "After this time the site decides no login. Until then it can miss a ban.").required()))
         (session.password_confirmation(errors))
     }
 }

@@ -35,7 +35,7 @@ pub(crate) async fn page(session: Session, Query(query): Query<FormData>) -> Res
     let found = session.admin().list_sites(&call, &filter).await?;
     let add = primary_link("/sites/new", "Add site", session.why_disabled(op::ManageSites));
     if found.counts.is_empty() {
-        let why = "A site is a Portcullis beside a broker at the edge. It keeps a copy of its own devices, and decides while its line is down.";
+        let why = "A site is a Portcullis beside a broker at the edge. It keeps a copy of its own devices, and decides while its network link is down.";
         let body = empty_state("No sites yet", why, &add);
         return Ok(session.page(DashboardPage::new(Section::Sites, "Sites", body)));
     }

@@ -47,7 +47,7 @@ pub(super) fn page(session: &Session, copy: &SiteCopy) -> Response {
                     dt { "Scope" } dd { (words::capitalized(&words::site_scope(&site))) }
                     dt { "Records" } dd { (format::count(copy.records)) }
                     dt { "Age of the copy" } dd { (format::rounded(age)) }
-                    dt { "Time without the line" } dd { (max_offline(&site)) }
+                    dt { "Longest time offline" } dd { (max_offline(&site)) }
                     dt { "Revision of the centre" } dd { (copy.centre_revision) }
                 }
             }

@@ -110,7 +110,7 @@ impl UserListQuery {
         if !self.attribute.is_empty() && !may_see_attributes {
             errors.add("attribute", "needs the role editor");
         } else if !self.attribute.is_empty() && self.attributes().is_empty() {
-            errors.add("attribute", "must be a name and a value, such as `site=east`");
+            errors.add("attribute", "must be a name and a value, such as `region=east`");
         }
         if !self.group.is_empty() && self.group.trim().is_empty() {
             errors.add("group", "must not be only spaces");
@@ -171,7 +171,7 @@ impl UserListQuery {
         let field = |name, label, value| Field::new(name, label).value(value).errors(errors);
         html! {
             (text(field("group", "Group", &self.group)))
-            (text(field("attribute", "Attribute", &self.attribute).help("Such as `site=east`.")))
+            (text(field("attribute", "Attribute", &self.attribute).help("Such as `region=east`.")))
             (text(field("days", "No login for", &self.days).help("In days.")))
             (textarea(field("names", "Names", &self.names).help("One on each line, such as a column from a spreadsheet.")))
         }

@@ -60,7 +60,7 @@ reasons! {
     Banned = "BANNED": "an operator has banned the user name, the client ID or the address",
     NamespaceDeleted = "NAMESPACE_DELETED": "an operator has deleted the client's namespace",
     TicketInvalid = "TICKET_INVALID": "the ticket is damaged, or belongs to other names, another scope or another cluster",
-    LoginForgotten = "LOGIN_FORGOTTEN": "the nodes do not remember the client's login",
+    LoginForgotten = "LOGIN_FORGOTTEN": "the nodes have no record of the client's login",
     ClientUncertain = "CLIENT_UNCERTAIN": "the names can mean several clients, and not all of them may do this",
     RequestRefused = "REQUEST_REFUSED": "the request of a broker is invalid, or its API key does not allow it",
 }

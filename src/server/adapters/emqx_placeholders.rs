@@ -74,7 +74,7 @@ pub(super) fn remove_unfilled(call: &AdapterCall<'_>, fields: &mut RequestFields
         fields.0.remove(field.name);
         if let Some(need) = need_for(field.name, call, fields, request)? {
             let why = format!(
-                "is an unfilled placeholder, but {need}. {}: use the lines for your version from docs/emqx.md",
+                "is an unfilled placeholder, but {need}. {}: use the configuration for your version from docs/emqx.md",
                 field.requirement
             );
             return Err(CallError::malformed(field.name, &why));

@@ -76,7 +76,7 @@ impl LoginCaches {
             return false;
         };
         if let Err(error) = files.logins.load(self, &key) {
-            tracing::warn!(%error, "remembered logins not loaded");
+            tracing::warn!(%error, "login records not loaded");
         }
         if self.passwords.saved.is_none() {
             if let Err(error) = files.passwords.remove() {
@@ -93,7 +93,7 @@ impl LoginCaches {
     pub fn save(&self, store: &Store) -> bool {
         let saved = self.memory.key(store).map_or(Ok(()), |key| self.saved.save(self, &key));
         if let Err(error) = &saved {
-            tracing::warn!(%error, "remembered logins not saved");
+            tracing::warn!(%error, "login records not saved");
         }
         saved.is_ok()
     }

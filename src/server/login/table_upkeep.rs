@@ -29,7 +29,7 @@ impl LoginCaches {
             if !self.is_table_full() {
                 tracing::warn!(
                     setting = "node.remembered_logins_mib",
-                    "table of logins is full, forgetting idle clients"
+                    "table of login records is full, dropping those of idle clients"
                 );
             }
             reported = table.displaced();

@@ -94,7 +94,7 @@ impl Basis {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Ticket => "ticket",
-            Self::RememberedLogin => "remembered login",
+            Self::RememberedLogin => "login record",
             Self::Names => "names",
             Self::NoTicket => "no ticket",
         }

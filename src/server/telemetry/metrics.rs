@@ -35,8 +35,8 @@ portcullis_audit_events_lost_total counter Audit events that were dropped becaus
 portcullis_audit_failing gauge Whether this node cannot write its audit files.
 portcullis_authenticator_duration_seconds{chain,authenticator} histogram Duration of authenticator decisions.
 portcullis_authenticator_reasons_total{chain,authenticator,reason} counter Denials and failures of authenticators by reason.
-portcullis_authenticator_results_total{chain,authenticator,result} counter Decisions of authenticators: success, failed, nomatch (unknown client) or failure.
-portcullis_authorizations_total{decision} counter Decisions about topics.
+portcullis_authenticator_results_total{chain,authenticator,result} counter Decisions of authenticators: success (allowed), failed (denied), nomatch (unknown client) or failure (error).
+portcullis_authorizations_total{decision} counter Decisions of authorization requests.
 portcullis_backend_failing{chain,authenticator} gauge Whether the logins of an enabled authenticator fail although this node reaches its backend.
 portcullis_backend_logins{chain,authenticator,state} gauge Logins that the backend is checking (asking) and that wait for it (waiting).
 portcullis_backend_up{chain,authenticator} gauge Whether this node can use the backend of an enabled authenticator.
@@ -76,8 +76,8 @@ portcullis_ready gauge Whether this node answers logins.
 portcullis_readmissions_total counter Logins of returning devices that Mosquitto has allowed without a request. The other metrics count them too.
 portcullis_refused_keys_total counter Calls of services and brokers that were refused because of their API key.
 portcullis_rehashes_total{result} counter Password hashes replaced by stronger ones (done) and postponed to the next login (dropped).
-portcullis_remembered{kind} gauge Verified passwords, logins for later questions about topics (rules), and clients that have logged in before, in the memory of this node.
-portcullis_remembered_logins_dropped_total counter Logins that this node has forgotten early, because their table was full.
+portcullis_remembered{kind} gauge Cached passwords, login records (rules), and clients that have logged in before, in the memory of this node.
+portcullis_remembered_logins_dropped_total counter Login records that this node has dropped early, because their table was full.
 portcullis_sealed gauge Whether this node lacks the root key.
 portcullis_site_copy_age_seconds{site} gauge Time since the copy of a site was last up to date, in seconds. A site without a copy reports +Inf.
 portcullis_site_findings{site,severity} gauge Failures and warnings of a site, as `site get` shows them. A site without any has no series.

@@ -156,7 +156,7 @@ enum Section {
     /// `--users` is 150 ms away on 1 Mbit/s, which breaks for two seconds in each thirty. The bytes are those of both directions,
     /// without TLS and the headers of TCP and IP. Then come the figures of `site-updates`.
     Sites,
-    /// Large updates of a site, and revocations on a thin line
+    /// Large updates of a site, and revocations on a slow link
     ///
     /// A site with a fifth of `--users` gets its first copy, and then a rotation of all passwords in one switch, while one
     /// device logs in again and again. Another has a fiftieth, and is 150 ms away on 128 kbit/s, with ten new users a second.

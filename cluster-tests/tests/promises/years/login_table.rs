@@ -44,8 +44,9 @@ async fn a_full_table_keeps_the_busy_client_and_refuses_the_idle_one() -> Result
         assert!(test.may_publish(1, "busy", "own").await?, "round {round}");
     }
     assert!(metric(&test.cluster, 1, "portcullis_remembered_logins_dropped_total").await? > 100.0);
-    test.wait_for_finding(1, "the table of logins is full").await?;
-    test.wait_for_finding(1, "its forgotten clients are denied").await?;
+    test.wait_for_finding(1, "the table of login records is full").await?;
+    test.wait_for_finding(1, "its clients without a login record are denied")
+        .await?;
 
     test.restart(&[1]).await?;
     test.cluster.add_learner(2).await?;

@@ -143,7 +143,7 @@ impl Routine {
     async fn expect_full_login_table(&self, is_full: bool) -> Result<()> {
         wait_for("the report about the table of logins", async || {
             let findings = self.test.findings(OLDEST_NODE).await?;
-            Ok((findings.contains("the table of logins is full") == is_full).then_some(()))
+            Ok((findings.contains("the table of login records is full") == is_full).then_some(()))
         })
         .await
     }

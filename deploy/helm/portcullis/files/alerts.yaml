@@ -96,7 +96,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} forgets logins early. Raise `node.remembered_logins_mib`."
+          summary: "{{ $labels.instance }} drops login records early. Raise `node.remembered_logins_mib`."
       - alert: PortcullisBackendWarning
         expr: max by (job, chain, authenticator) (portcullis_backend_warning) == 1
         for: 1h
@@ -122,7 +122,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The site {{ $labels.site }} has used half of its time without the line. Run `portcullis site get`."
+          summary: "The site {{ $labels.site }} has been offline for half of its `max_offline`. Run `portcullis site get`."
       - alert: PortcullisSiteFailing
         expr: max by (job, site) (portcullis_site_findings{severity="failure"}) > 0
         for: 5m

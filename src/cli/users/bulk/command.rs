@@ -38,7 +38,7 @@ can be repeated.
 
 Examples:
   portcullis user bulk rotate --group meters --overlap 7d --passwords new.csv
-  portcullis user bulk add-group beta --attribute site=east
+  portcullis user bulk add-group beta --attribute region=east
   portcullis user bulk disable --unused-for 180d --dry-run
   portcullis user bulk delete --names scrapped.txt")]
 pub(in crate::cli) enum BulkCommand {

@@ -9,7 +9,7 @@ use portcullis_server::admin::attribute_name;
 pub(super) fn column(text: &str) -> anyhow::Result<(String, String)> {
     let (name, meaning) = text
         .rsplit_once('=')
-        .context("`=` is missing, as in `Site=attribute`")?;
+        .context("`=` is missing, as in `Region=attribute`")?;
     ensure!(!name.trim().is_empty(), "the name of the column is missing");
     Ok((name.to_owned(), meaning.to_owned()))
 }

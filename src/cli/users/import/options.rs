@@ -18,7 +18,7 @@ use crate::cli::users::offers::TwinOptions;
   portcullis user import users.xlsx --dry-run
   portcullis user import passwords.csv --on-conflict merge
   portcullis user import devices.xlsx --generate-passwords new.csv \
-    --column 'Serial No=user_id' --column Group=groups --column Site=attribute
+    --column 'Serial No=user_id' --column Group=groups --column Region=attribute
   portcullis user import users.csv --column Expiry=expires_at:day-first
   portcullis user import /etc/mosquitto/passwd
   portcullis user import emqx.csv --algorithm sha256 --salt-position suffix

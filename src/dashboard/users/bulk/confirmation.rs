@@ -210,7 +210,7 @@ impl PlannedChange {
                 form.form method="post" action=(url("/bulk/passwords.csv")) data-download {
                     (self.hidden_fields(input))
                     h2 { "1. Save the new passwords" }
-                    p { "They do not work yet. Once they are set, nobody can show them again." }
+                    p { "They do not work yet. Once they are set, they cannot be shown again." }
                     div.actions { (Button::new("Download passwords")) }
                 }
             }

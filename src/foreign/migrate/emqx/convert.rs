@@ -98,7 +98,7 @@ pub fn emqx(files: &EmqxFiles, output: &mut MigrationOutput, progress: Progress<
     authenticators.list_bootstrap_files(output)?;
     output.loss(
         "A subscription is denied if it overlaps with a rule that denies, also if it is wider. A rule for `a/+` \
-         does not allow `a/#`. With the new lines, EMQX disconnects a client that is denied a topic.",
+         does not allow `a/#`. With the new configuration, EMQX disconnects a client that is denied a topic.",
     )?;
     let remains = Remains {
         settings: &settings,

@@ -89,7 +89,7 @@ impl Remains<'_> {
         if self.authenticators.has_users() {
             output.must_remove(
                 "The built-in users. They can log in again as soon as EMQX has a built-in authenticator, as with \
-                 the lines for ExHook.",
+                 the configuration for ExHook.",
             )?;
         }
         for root in ["authorization", "authentication_settings"] {

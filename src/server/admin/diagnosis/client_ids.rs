@@ -79,9 +79,9 @@ impl Admin {
         let mut chains: BTreeSet<_> = records.map(|record| record.key.chain).collect();
         chains.retain(|chain| !self.store.chain_rules(chain).denies_forgotten);
         let finding = |chain: String| {
-            let found = "if the nodes forget a login, some brokers cannot tell them the rules from its token or backend, and the other rules decide";
+            let found = "with RabbitMQ, VerneMQ, go-auth or ExHook, a client that stays connected through a restore loses the deny rules of its token or backend";
             let advice = format!(
-                "This matters only if your tokens or backends deny topics. Then read docs/tickets.md, or run `portcullis rules set --chain {chain} --forgotten deny`."
+                "This matters only if you use such a broker, and your tokens or backends deny topics. Then read docs/tickets.md, or run `portcullis rules set --chain {chain} --forgotten deny`."
             );
             Finding::new(Severity::Ok, "security", &chain, found, advice)
         };

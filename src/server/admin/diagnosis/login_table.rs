@@ -16,7 +16,7 @@ impl Admin {
             .map(|report| report.id)
             .collect();
         if !full.is_empty() {
-            let found = "the table of logins is full, so idle clients are forgotten early";
+            let found = "the table of login records is full, so the records of idle clients are dropped early";
             let advice = "Raise `node.remembered_logins_mib` on all nodes, or give the clients fixed client IDs.";
             findings.push(Finding::new(
                 Severity::Warning,
@@ -31,7 +31,7 @@ impl Admin {
         };
         for key in self.operators() {
             if caches.memory.table.has_dropped_limits_of(&key.id) {
-                let found = "its forgotten clients are denied, because a full table has dropped a login with limits";
+                let found = "its clients without a login record are denied, because a full table has dropped a record with deny rules, groups or an expiry";
                 let advice = "They must log in again. If its broker admits clients by itself, give it a new API key and restart it.";
                 findings.push(Finding::new(
                     Severity::Ok,

@@ -22,7 +22,7 @@ pub(super) const ADMIN_TRIAL: Seal = Seal {
     purpose: "portcullis provider trial 1",
     lifetime: Duration::from_secs(30 * 60),
 };
-const NEEDS_TRIAL: &str = "passwords are off, so a mistake in the provider would lock everybody out: \
+const NEEDS_TRIAL: &str = "passwords are off, so a mistake in the provider would lock all operators out: \
     first try a sign-in with these settings that gives the role admin";
 
 /// The sign-in settings to change.

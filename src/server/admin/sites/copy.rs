@@ -89,7 +89,7 @@ impl Admin {
     fn copy_warnings(&self, endpoints: &[String]) -> Vec<String> {
         let mut warnings = Vec::new();
         if endpoints.iter().any(|endpoint| is_plain_and_remote(endpoint)) {
-            warnings.push("the token and the password hashes cross the line without TLS: use `https://`".to_owned());
+            warnings.push("the token and the password hashes cross the network without TLS: use `https://`".to_owned());
         }
         let withheld = limits_of_copy(&self.store)
             .into_iter()
@@ -194,12 +194,12 @@ pub fn copy_finding(copy: &pb::SiteCopy) -> Finding {
         let limit = rough_duration(limit);
         let found =
             format!("its copy is {shown_age} old, beyond the limit of {limit}, so it decides no login{details}");
-        let advice = "Check the line and the clock. `portcullis site unfollow` makes the copy the site's own.";
+        let advice = "Check the network link and the clock. `portcullis site unfollow` makes the copy the site's own.";
         return finding(Severity::Failure, found, advice);
     }
     if details.is_empty() {
         let found = format!(
-            "its copy was up to date {shown_age} ago, and lasts {} without the line",
+            "its copy was up to date {shown_age} ago, and lasts {} offline",
             rough_duration(limit)
         );
         return finding(Severity::Ok, found, "");

@@ -183,7 +183,7 @@ impl LoginCaches {
                     tracing::warn!(
                         node = peer.id,
                         error,
-                        "remembered logins not copied, asking the other nodes"
+                        "login records not copied, asking the other nodes"
                     );
                 }
                 None

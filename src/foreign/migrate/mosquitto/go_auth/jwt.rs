@@ -24,7 +24,7 @@ pub(super) fn convert(
             return http::convert(options, ClientProof::Token, draft, output);
         }
         Some("local") if backends(options.settings).count() > 1 => {
-            "its users would get the topics of their namesakes in the other backends"
+            "its users would get the topics of the users with the same names in the other backends"
         }
         Some("local") => return convert_local(options, draft, output),
         _ => "only the modes `remote` and `local` are converted",

@@ -142,7 +142,7 @@ pub(super) fn attributes(value: Value) -> Result<BTreeMap<String, String>, &'sta
         Value::String(text) => attribute_pairs(&text),
         other => serde_json::from_value(other).ok(),
     };
-    read.ok_or("must be a JSON object whose values are text, or pairs such as `site=east; floor=2`")
+    read.ok_or("must be a JSON object whose values are text, or pairs such as `region=east; floor=2`")
 }
 
 /// Reads a JSON list, or names with commas or semicolons between them.
