@@ -1,5 +1,6 @@
 # Mosquitto's own image, which is based on Alpine, with the plugin. In the source of Portcullis, run:
 #   docker build -t mosquitto-with-portcullis -f deploy/mosquitto/alpine.Dockerfile deploy/mosquitto
+# `--build-arg MOSQUITTO=eclipse-mosquitto:2.0` selects another version.
 ARG MOSQUITTO=eclipse-mosquitto:2.1.2-alpine
 
 FROM $MOSQUITTO AS build

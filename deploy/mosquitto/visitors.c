@@ -2,7 +2,9 @@
  *
  * Each such listener has a thread of its own. For each request, that thread checks a login, and then the right to
  * receive the path as a topic. The code here runs beside the broker's thread, so it reads only the options and the
- * addresses of the nodes. It neither logs nor changes the connection. The broker waits for it only when it stops. */
+ * addresses of the nodes. It neither logs nor changes the connection. The broker waits for it only when it stops.
+ *
+ * A visitor gets status 401 if it is denied, and also if no node answers in time. */
 
 #include "plugin.h"
 

@@ -182,8 +182,8 @@ async fn create_example_data(test: &BrowserTest) -> Result<AuthServer> {
 async fn create_fleet(client: &Client) -> Result<()> {
     let rule = |permission, action, topic| json!({"permission": permission, "action": action, "topic": topic});
     let meters = [
-        rule("allow", "publish", "data/${client_attrs.site}/${username}/#"),
-        rule("allow", "subscribe", "tariffs/${client_attrs.site}/#"),
+        rule("allow", "publish", "data/${client_attrs.region}/${username}/#"),
+        rule("allow", "subscribe", "tariffs/${client_attrs.region}/#"),
     ];
     let sets: v1::SetRuleSetsRequest = message(json!({"sets": [
         {"name": "meters", "acl": meters},
@@ -199,7 +199,7 @@ async fn create_fleet(client: &Client) -> Result<()> {
         } else {
             &["meters"]
         };
-        users.push(json!({"userId": format!("meter-{number:03}"), "groups": groups, "attributes": {"site": "east"}}));
+        users.push(json!({"userId": format!("meter-{number:03}"), "groups": groups, "attributes": {"region": "east"}}));
     }
     for user in users {
         let request: v1::CreateUserRequest = message(json!({"user": user, "password": {"password": "its password"}}))?;

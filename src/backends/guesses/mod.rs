@@ -6,6 +6,9 @@
 //! 2. `admission` reserves a guess in each of them, or says where the login must end.
 //! 3. `reservation` counts the guess where an authenticator has compared the password, and releases the other reservations.
 //!
+//! `docs/guesses.md` lists what the limits cannot do. Two further limits are known. A lock can reveal that a user exists if several
+//! authenticators check its name. A query that matches either the user name or the client ID is limited by the user name only.
+//!
 //! The memory is at most 100 MiB: 68 for known clients, 24 for names, 4 for addresses and 4 for the events that other nodes copy.
 
 mod addresses;

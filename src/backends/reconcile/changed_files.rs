@@ -1,6 +1,7 @@
 //! Reopens the authenticators whose files have changed, and those that could not be opened.
 //!
 //! A new key, CA or CRL can withdraw trust, so it applies at once. A new credential applies when the backend has accepted it.
+//! An HTTP service that answers the made-up client of the test with 401 or 403 cannot show that, so its new secret applies untested.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

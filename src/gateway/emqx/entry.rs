@@ -20,6 +20,7 @@ const MAX_ATTEMPTS: usize = 10;
 
 const HIDDEN: &str = "******";
 const HASH: &str = "password_hash_algorithm";
+/// After a move, these paths show this algorithm of EMQX, and imports read hashes with it. New passwords get Argon2id.
 pub(super) const EMQX_HASH: &str = "emqx_hash_algorithm";
 
 pub(super) fn client(call: &EmqxCall) -> AuthenticatorsClient<Channel> {

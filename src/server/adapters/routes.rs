@@ -1,4 +1,6 @@
 //! The adapters' port: identifies the calling program, and passes its request to an adapter.
+//!
+//! No adapter takes a client's certificate from an HTTP header, because the client could set that header.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

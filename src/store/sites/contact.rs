@@ -69,7 +69,8 @@ impl SiteContact {
             .map_or_else(|| crc32fast::hash(self.cluster_id.as_bytes()), |run| run.id)
     }
 
-    /// Whether the other contact is that of the same machine, in a later run.
+    /// Whether the other contact is that of the same machine, in a later run. A site that starts from a disk image is another machine, if
+    /// the original has called since the image was taken.
     pub fn is_replaced_by(&self, other: &Self) -> bool {
         let Some(run) = self.run else {
             // A request for a page names no cluster.

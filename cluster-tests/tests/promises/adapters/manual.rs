@@ -25,7 +25,7 @@ fn page_of(program: &str) -> Result<Page> {
 /// A code block that configures a program. The first one has the number 0.
 pub(super) fn documented(program: &str, number: usize) -> String {
     let section = match program {
-        "ExHook" => "Details",
+        "ExHook" => "ExHook",
         _ if PROXIES.contains(&program) => program,
         _ => "Configure",
     };

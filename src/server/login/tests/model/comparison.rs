@@ -1,6 +1,6 @@
 //! Takes a step in the model and in the product, and then asks both about each connected client.
 //!
-//! Each place where a caller without a ticket may get another answer is a rule that `docs/tickets.md` states.
+//! Each place where a caller without a ticket may get another answer is a rule of `docs/tickets.md` or of `permissions/mod.rs`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::login::tests::node::{Names, TestNode};
 use crate::permissions::{Asker, PastLogin};
 
 const MAX_CONNECTIONS: usize = 14;
-/// The manual says that the name of a deleted user is denied for a day.
+/// `permissions/removals.rs` denies the name of a deleted user for a day.
 const ALMOST_A_DAY: Duration = Duration::from_secs(23 * 3600);
 
 /// How often the runs have reached each case.

@@ -150,7 +150,7 @@ impl<'a> Run<'a> {
         let account = &self.users[user].account;
         let mut sent = account.device(self.serial);
         self.dice.pick(&SITES).clone_into(&mut sent.address);
-        // The manual states that an outdated SCRAM device with changing IDs can keep out those at its address.
+        // As a known limit, an outdated SCRAM device with changing IDs can keep out those at its address.
         let can_change_id = !matches!(account.database, Database::ByClientId | Database::Scram);
         TrueDevice {
             user,

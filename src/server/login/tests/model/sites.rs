@@ -1,4 +1,5 @@
-//! A site never allows more than its centre did at the copied state, and it allows less only for a reason that `docs/sites.md` states.
+//! A site never allows more than its centre did at the copied state, and it allows less only for a reason that this file names.
+//! `docs/sites.md` has the reasons on which an operator can act.
 //!
 //! The other runs tie the centre to the reference model. Here its changes wait until the site copies, so both always have one state.
 //! Each client that the site admits also logs in at the centre, and then both are asked about it.
