@@ -196,6 +196,16 @@ enum NameSign {
     None,
 }
 
+/// How well the values of a column suit user names, the best first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum NameFit {
+    Good,
+    /// The name of the column is that of an identifier, but some rows repeat it.
+    WithRepeats,
+    /// Display names, the numbers of rows, and columns whose name says nothing.
+    LastResort,
+}
+
 impl<'a> OpenColumn<'a> {
     fn new(name: &'a str, position: usize, sample: &'a Sample) -> Self {
         Self {
@@ -310,20 +320,26 @@ impl<'a> OpenColumn<'a> {
         self.words.joined().ends_with("clientid") && self.values.are_different()
     }
 
-    /// Display names and the numbers of rows come after all others.
-    fn name_rank(&self) -> Option<(bool, NameSign)> {
+    fn name_rank(&self) -> Option<(NameFit, NameSign)> {
         let sign = self.name_sign();
         let is_other_value = |text: &str| is_flag(text) || is_date(text);
         let has_other_values = !self.values.is_empty() && self.values.all(is_other_value);
         // Tenants can have the same names, and the import reports repeated rows.
         let may_repeat = sign == NameSign::Login && !self.values.is_empty();
-        if self.may_be_secret() || has_other_values || !(may_repeat || self.values.can_identify_rows()) {
+        if self.may_be_secret() || has_other_values || self.words.has(words::REMARKS) {
             return None;
+        }
+        if !may_repeat && !self.values.can_identify_rows() {
+            let names_identifier = matches!(sign, NameSign::IdOfSubject | NameSign::Hardware);
+            return (names_identifier && self.values.can_identify_most_rows()).then_some((NameFit::WithRepeats, sign));
         }
         let counts_rows =
             !self.values.is_empty() && self.values.any(|text| text == "1" || text == "2") && self.values.all(is_number);
         let is_for_display = sign != NameSign::Hardware && self.values.any(|text| text.contains(' '));
-        Some((counts_rows || is_for_display || sign == NameSign::None, sign))
+        if counts_rows || is_for_display || sign == NameSign::None {
+            return Some((NameFit::LastResort, sign));
+        }
+        Some((NameFit::Good, sign))
     }
 
     fn name_sign(&self) -> NameSign {

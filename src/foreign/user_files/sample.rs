@@ -67,11 +67,19 @@ impl ColumnValues<'_> {
 
     /// A sheet can have a few rows twice.
     pub(super) fn are_different(&self) -> bool {
-        let different: HashSet<_> = self.filled.iter().collect();
-        different.len() * 10 >= self.filled.len() * 9
+        self.different() * 10 >= self.filled.len() * 9
+    }
+
+    /// In a small sheet, a single repeated row is already too much for `are_different`.
+    pub(super) fn can_identify_most_rows(&self) -> bool {
+        self.different() * 2 > self.rows
     }
 
     pub(super) fn can_identify_rows(&self) -> bool {
         self.filled.len() * 2 >= self.rows && self.are_different()
+    }
+
+    fn different(&self) -> usize {
+        self.filled.iter().collect::<HashSet<_>>().len()
     }
 }

@@ -116,3 +116,12 @@ fn the_names_come_from_a_column_that_identifies_the_rows() {
         ),
     ]);
 }
+
+#[test]
+fn a_repeated_row_does_not_make_another_column_the_names() {
+    check(&[
+        ("Serial No;Notes|a;cellar|b;|c;x|a;twice|;unnamed", "user_id ignore"),
+        ("Room;Device ID|r1;a|r2;b|r3;c|r4;a", "attribute user_id"),
+        ("Serial No;Comment|a;cellar|a;roof|a;yard", "attribute ignore"),
+    ]);
+}
