@@ -91,24 +91,22 @@ class Service:
         self.note_revision(user.revision)
 
     def update_user(self, user: users_pb2.User, fields: list[str]) -> None:
+        """Also changes the SCRAM user of the same name, which is its twin."""
         request = users_pb2.UpdateUserRequest(user=user, request_id=str(uuid.uuid4()))
         request.update_mask.paths.extend(fields)
-        updated = self.cluster.call(lambda c: UsersStub(c).Update, request)
+        updated = self.cluster.call(lambda c: UsersStub(c).UpdateWithTwins, request)
         self.note_revision(updated.revision)
 
     def set_disabled(self, name: str, disabled: bool) -> None:
-        for authenticator in (PASSWORDS, SCRAM):
-            user = users_pb2.User(authenticator=authenticator, user_id=name)
-            user.disabled = disabled
-            self.update_user(user, ["disabled"])
+        user = users_pb2.User(authenticator=PASSWORDS, user_id=name, disabled=disabled)
+        self.update_user(user, ["disabled"])
 
     def delete_user(self, name: str) -> None:
-        for authenticator in (PASSWORDS, SCRAM):
-            request = users_pb2.DeleteUserRequest(
-                authenticator=authenticator, user_id=name, request_id=str(uuid.uuid4())
-            )
-            deleted = self.cluster.call(lambda c: UsersStub(c).Delete, request)
-            self.note_revision(deleted.revision)
+        request = users_pb2.DeleteUserRequest(
+            authenticator=PASSWORDS, user_id=name, request_id=str(uuid.uuid4())
+        )
+        deleted = self.cluster.call(lambda c: UsersStub(c).DeleteWithTwins, request)
+        self.note_revision(deleted.revision)
 
 
 def show(title: str, *responses: AuthenticateResponse) -> None:

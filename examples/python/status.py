@@ -26,7 +26,7 @@ def read_status(cluster: Cluster) -> ClusterStatus:
 def counts(metrics: Metrics) -> str:
     return (
         f"{metrics.success} allowed, {metrics.failed} denied, "
-        f"{metrics.failures} errors, {metrics.rate:.1f}/s"
+        f"{metrics.nomatch} not found, {metrics.failures} errors, {metrics.rate:.1f}/s"
     )
 
 
