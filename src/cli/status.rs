@@ -23,7 +23,8 @@ use super::output::{OutputFormat, exit_code, join, note, print, table, warn};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const NO_CLUSTER: &str = "the cluster is not initialised, or this node has not joined it yet: start all of \
-                          `cluster.initial_nodes`; without that setting, run `portcullis cluster init`";
+                          `cluster.initial_nodes`; without that setting, run `portcullis cluster init` for a new \
+                          cluster, or stop the node and run `portcullis restore` for a backup";
 
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub(super) struct Absence {

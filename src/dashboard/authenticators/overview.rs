@@ -101,7 +101,7 @@ fn node_rows(app: &AppState, step: &AuthenticatorDetails) -> Vec<Markup> {
     for node in &step.status.nodes {
         let name = html! {
             (pill(on_node(health(node)).tone, &node_name(node.node)))
-            div.small.muted { "since " @match node.figures.counted_since {
+            div.small.muted { "counted since " @match node.figures.counted_since {
                 Some(since) => (format::moment(app.clock.now(), since)),
                 None => "its start",
             } }

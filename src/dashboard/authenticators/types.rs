@@ -57,7 +57,7 @@ pub(crate) async fn page(session: Session, Query(query): Query<ChainQuery>) -> R
                         span {
                             strong { (kind.title) } " "
                             span.small.muted {
-                                @if is_in_use(admin, chain, kind) { span.in-use { "In use" } " Another needs a name" } @else { (summary(kind)) }
+                                @if is_in_use(admin, chain, kind) { span.in-use { "In use" } " A second one needs its own name" } @else { (summary(kind)) }
                             }
                         }
                         (icon("next"))

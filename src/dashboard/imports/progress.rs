@@ -7,7 +7,7 @@ use portcullis_client::pb::v1::ImportPreview;
 use portcullis_cluster::{ImportReport, ImportState};
 use portcullis_model::auth::UserOwner;
 use portcullis_server::admin::{ImportOptions, NodeImport, op};
-use portcullis_server::words::capitalized;
+use portcullis_server::words::sentence;
 use serde::Deserialize;
 
 use super::choices::FileRows;
@@ -271,7 +271,7 @@ fn progress(import: &NodeImport) -> Markup {
             @if report.duplicates > 0 {
                 (banner(Tone::Warn, &html! { (count_of(report.duplicates, "row")) " replaced by a later row for the same user." }, None))
             }
-            @for warning in &report.warnings { (banner(Tone::Warn, &with_code(&capitalized(&format!("{}.", warning.trim_end_matches('.')))), None)) }
+            @for warning in &report.warnings { (banner(Tone::Warn, &with_code(&sentence(warning)), None)) }
         }
     }
 }

@@ -166,8 +166,12 @@ fn mark_lines(marks: &[ChangeMark], time: TimeAxis) -> Markup {
 
 fn mark_label(mark: &ChangeMark) -> String {
     // SVG text cannot isolate characters that change its direction.
-    let letters = mark.text.chars().filter(|letter| !is_direction_control(*letter));
-    letters.take(MAX_MARK_CHARS).collect()
+    let mut letters = mark.text.chars().filter(|letter| !is_direction_control(*letter));
+    let mut label: String = letters.by_ref().take(MAX_MARK_CHARS).collect();
+    if letters.next().is_some() {
+        label.push('…');
+    }
+    label
 }
 
 #[cfg(test)]

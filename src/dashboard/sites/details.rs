@@ -49,7 +49,7 @@ pub(super) fn max_offline(site: &Site) -> String {
 }
 
 pub(super) fn warning_banners(warnings: &[String]) -> Markup {
-    html! { @for warning in warnings { (banner(Tone::Warn, &with_code(&format!("{}.", words::capitalized(warning))), None)) } }
+    html! { @for warning in warnings { (banner(Tone::Warn, &with_code(&words::sentence(warning)), None)) } }
 }
 
 pub(super) async fn find(session: &Session, name: &str) -> Result<Site, PageError> {

@@ -10,6 +10,15 @@ pub fn capitalized(text: &str) -> String {
         .collect()
 }
 
+/// The text with a capital letter, and with a full stop unless it has its last mark already.
+pub fn sentence(text: &str) -> String {
+    let mut sentence = capitalized(text);
+    if !sentence.ends_with(['.', '?']) {
+        sentence.push('.');
+    }
+    sentence
+}
+
 /// A number with thousands separators: `1,204,118`.
 pub fn count(number: u64) -> String {
     let digits = number.to_string();

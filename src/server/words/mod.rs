@@ -21,4 +21,4 @@ pub use self::sites::{
     FORGOTTEN_MACHINE, SITE_KEEPS_COPY, has_left_centre, machine_state, site_findings, site_scope, site_state,
     site_state_meaning, sites_by_state,
 };
-pub use crate::admin::{capitalized, count, count_of};
+pub use crate::admin::{capitalized, count, count_of, sentence};
