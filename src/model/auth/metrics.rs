@@ -228,8 +228,6 @@ fn nanos(duration: Duration) -> u64 {
 /// Logins per second. Only whole seconds count.
 #[derive(Debug, Default)]
 struct LoginRate {
-    /// The first second with a login.
-    first: Option<u64>,
     /// Seconds of the last five minutes with their number of logins, without those that had none.
     seconds: VecDeque<LoginsInSecond>,
     /// The highest short average before the latest second.
@@ -244,7 +242,6 @@ struct LoginsInSecond {
 
 impl LoginRate {
     fn record(&mut self, second: u64) {
-        self.first.get_or_insert(second);
         match self.seconds.back_mut() {
             Some(latest) if latest.second >= second => latest.count += 1,
             _ => {
@@ -255,16 +252,13 @@ impl LoginRate {
         }
     }
 
-    /// The average over the `window` seconds before `end`, or since the first login if that is shorter.
+    /// The average over the `window` seconds before `end`.
     fn average(&self, end: u64, window: u64) -> f64 {
-        let window = end.saturating_sub(self.first.unwrap_or(end)).min(window);
-        if window == 0 {
-            return 0.0;
-        }
+        let start = end.saturating_sub(window);
         let seconds = self
             .seconds
             .iter()
-            .filter(|logins| (end - window..end).contains(&logins.second));
+            .filter(|logins| (start..end).contains(&logins.second));
         seconds.map(|logins| logins.count).sum::<u64>() as f64 / window as f64
     }
 
@@ -357,13 +351,23 @@ mod tests {
             clock.advance(Duration::from_secs(1));
         }
         let rates = metrics.snapshot(clock.instant());
-        assert_eq!((rates.rate, rates.rate_last5m, rates.rate_max), (20.0, 20.0, 20.0));
+        assert_eq!((rates.rate, rates.rate_max), (20.0, 20.0));
         clock.advance(Duration::from_secs(290));
         let rates = metrics.snapshot(clock.instant());
         assert_eq!((rates.rate, rates.rate_max), (0.0, 20.0));
         assert!((rates.rate_last5m - 200.0 / 300.0).abs() < 0.01);
         clock.advance(Duration::from_secs(100));
         assert_eq!(metrics.snapshot(clock.instant()).rate_last5m, 0.0);
+    }
+
+    #[test]
+    fn the_first_logins_are_averaged_over_the_whole_window() {
+        let metrics = LoginMetrics::default();
+        let clock = TestClock::at(1_700_000_000_000);
+        record(&metrics, &clock, 30);
+        clock.advance(Duration::from_secs(1));
+        let rates = metrics.snapshot(clock.instant());
+        assert_eq!((rates.rate, rates.rate_last5m, rates.rate_max), (6.0, 0.1, 6.0));
     }
 
     #[test]
