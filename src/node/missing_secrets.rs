@@ -11,6 +11,8 @@ use tokio::time::timeout;
 use super::local_node::LocalNode;
 
 const INTERVAL: Duration = Duration::from_secs(10);
+/// An operator who has added the file expects the warning to end at once.
+const INTERVAL_WHILE_MISSING: Duration = Duration::from_secs(1);
 
 pub(super) async fn keep_checking(node: Arc<LocalNode>, folder: SecretFolder) {
     let mut changes = node.store.watch_authenticators();
@@ -27,7 +29,12 @@ pub(super) async fn keep_checking(node: Arc<LocalNode>, folder: SecretFolder) {
         for name in missing.iter().filter(|name| !known.contains(name)) {
             tracing::warn!(name, "secret of the settings is missing on this node");
         }
-        if let Ok(Err(_closed)) = timeout(INTERVAL, changes.changed()).await {
+        let interval = if missing.is_empty() {
+            INTERVAL
+        } else {
+            INTERVAL_WHILE_MISSING
+        };
+        if let Ok(Err(_closed)) = timeout(interval, changes.changed()).await {
             return;
         }
     }
