@@ -108,7 +108,10 @@ pub(super) async fn restore(options: RestoreOptions) -> anyhow::Result<ExitCode>
         }
         print(&format!("The backup is intact: {description}"))?;
         match secrets {
-            Some(names) => note_secrets(&names),
+            Some(names) => {
+                note("The root key fits.");
+                note_secrets(&names);
+            }
             None => note("Add --root-key to check the key, and to list the secrets that the backup lacks."),
         }
         return Ok(ExitCode::SUCCESS);

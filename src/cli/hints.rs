@@ -208,8 +208,8 @@ fn connection_hint(error: &anyhow::Error, target: &TargetCluster) -> Option<Stri
             "Set PORTCULLIS_API_KEY to the API key of an operator, or save endpoint and key with `portcullis context add`.".into()
         }
         (Code::Unknown | Code::Internal | Code::Unimplemented, _) if !is_from_node => format!(
-            "The connection broke, or `{}` is no gRPC port. The dashboard's port (7602 by default) does not work here: \
-             use that of `api.listen` (7600), with https if the node has TLS.",
+            "The connection to `{}` broke. If the node has TLS, use `--endpoint https://…` and `--ca`. Use the port of \
+             `api.listen` (7600 by default), because the dashboard's port (7602) is no gRPC port.",
             target.context.endpoints.join(",")
         ),
         _ => return None,

@@ -173,13 +173,23 @@ pub(super) async fn run(global: &GlobalOptions, wait: Option<Duration>, absence:
         }
         warn(&status.warnings);
     }
-    for Finding {
-        about, found, advice, ..
-    } in outages.iter().chain(&warnings)
-    {
-        note(format!("{about}: {found}. {advice}").trim_end());
-    }
+    note_problems(&[outages.as_slice(), warnings.as_slice()].concat());
     Ok(exit_code(wait.is_some() || outages.is_empty()))
+}
+
+/// A backend that is down has one finding for each node, so their common advice follows only the last one.
+fn note_problems(findings: &[Finding]) {
+    let mut findings = findings.iter().peekable();
+    while let Some(Finding {
+        about, found, advice, ..
+    }) = findings.next()
+    {
+        if findings.peek().is_some_and(|next| next.advice == *advice) {
+            note(&format!("{about}: {found}."));
+        } else {
+            note(format!("{about}: {found}. {advice}").trim_end());
+        }
+    }
 }
 
 /// Returns when the next node can be stopped safely. Repeats every request that needs a quorum, because a quorum can be lost for a moment.

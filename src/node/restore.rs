@@ -76,7 +76,7 @@ impl PendingRestore {
         let journal = FolderJournal::open(&settings, &data_dir)?;
         if !is_in_place && journal.has_log() {
             return Err(format!(
-                "`{}` already has the data of a cluster: move the folder away, or use an empty one",
+                "`{}` already has the data of a cluster: move all but `secrets` out of it, or use an empty folder",
                 data_dir.display()
             )
             .into());

@@ -213,7 +213,7 @@ impl AuthenticatorDetails {
         } else if denies {
             "Logins that reach this step are denied."
         } else {
-            "Logins that reach this step continue with the next one."
+            "Logins that reach this step fail, unless a later step knows the client."
         };
         html! {
             details.menu.nodes id=(self.part_id("status")) data-say={ (self.name()) ": " (self.status_word().text) } {

@@ -68,7 +68,7 @@ impl LikelyHeader {
 
 /// The error for a table without a header. `limit` is set if the search has ended before the table did, such as "50 rows".
 pub(super) fn no_header(limit: Option<String>) -> UserFileError {
-    let advice = "add a first line that names the columns, such as `user_id,password`, or choose the meanings of its own columns";
+    let advice = "choose the meanings of its columns, or add a first line that names them, such as `user_id,password`";
     bad_header(match limit {
         Some(limit) => format!(
             "has no header with known names in its first {limit}: delete the rows above the header, or {advice}"

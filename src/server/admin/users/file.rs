@@ -296,7 +296,7 @@ fn template(
             user.is_superuser = true;
             user.disabled = true;
             user.expires_at = Some(SAMPLE_EXPIRY);
-            user.attributes.insert("tenant".to_owned(), "a".to_owned());
+            user.attributes.insert("region".to_owned(), "east".to_owned());
             user.acl = SAMPLE_RULE.parse().into_iter().collect();
         }
         file.write(
