@@ -31,7 +31,7 @@ pub(super) fn of_tests(
     } else if wanted.on_failure == OnFailure::Deny {
         "clients that reach it are denied"
     } else {
-        "it is skipped"
+        "logins that reach it fail, unless a later step knows the client"
     };
     Some(format!(
         "The test failed on {}. Until it works, {effect}.",
