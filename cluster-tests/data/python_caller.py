@@ -1,10 +1,12 @@
 """Lets a test call the manual's Python program. Each connection is one call."""
 
 import socketserver
+import uuid
 
 import grpc
 from google.protobuf.json_format import MessageToJson
 from portcullis.v1 import users_pb2
+from portcullis.v1.users_pb2_grpc import UsersStub
 from service import Service
 from status import read_status
 
@@ -13,7 +15,11 @@ service = Service()
 
 def mark(name):
     user = users_pb2.User(user_id=name, attributes={"marked": "yes"})
-    service.update_user(user, ["attributes"])
+    # The test counts the changes, so this leaves the twin alone like the other callers.
+    request = users_pb2.UpdateUserRequest(user=user, request_id=str(uuid.uuid4()))
+    request.update_mask.paths.append("attributes")
+    updated = service.cluster.call(lambda c: UsersStub(c).Update, request)
+    service.note_revision(updated.revision)
 
 
 OPERATIONS = {
