@@ -380,6 +380,8 @@ async fn keeps_first_of_many(first_rule: &str) -> Result<bool> {
     let mut rules = vec![first_rule];
     rules.extend(long_rules.iter().map(String::as_str));
     set_rules(&test.test.cluster.client(1).await?, "", &rules).await?;
+    // All visits can fit between two polls, and only a poll brings the setting to the broker.
+    test.wait_for_polls(0).await?;
     let ids: Vec<_> = (0..DEVICES).map(|number| format!("pump-{number}")).collect();
     let login_of = |number: usize| Connect {
         client_id: &ids[number],
