@@ -30,12 +30,13 @@ fn texts<'a>(json: &'a Value, array: &str, field: &str) -> Vec<&'a str> {
         .collect()
 }
 
-/// Creates a site, and polls once as if it had a copy.
+/// Creates a site, and polls once as if it had a copy and a warning.
 async fn call_as_site(cluster: &Cluster) -> Result<()> {
     let mut sites = cluster.client(1).await?.sites();
     let request: CreateSiteRequest = message(json!({"site": {"name": "plant-7"}}))?;
     let token = sites.create(request).await?.into_inner().token;
-    let poll: PollSiteRequest = message(json!({"digest": "1"}))?;
+    let warning = json!({"severity": "WARNING", "check": "disk", "about": "node 1", "found": "little space"});
+    let poll: PollSiteRequest = message(json!({"digest": "1", "findings": [warning]}))?;
     cluster
         .client_with_key(1, Some(token))
         .await?
@@ -126,16 +127,15 @@ async fn every_query_of_alerts_and_dashboard_returns_data() -> Result<()> {
         })
         .await?;
     }
-    wait_for("no alert except for the missing backup", async || {
+    wait_for("no alert except for the missing backup and the site", async || {
         for query in &alerts {
             ask("query", query).await.context(query.to_string())?;
         }
         // The disk is that of the test machine.
         let active = ask("query", "ALERTS{alertname!='PortcullisDiskFull'}").await?;
-        ensure!(
-            texts(&active, "/data/result", "/metric/alertname") == ["PortcullisBackupMissing"],
-            "{active}"
-        );
+        let mut names = texts(&active, "/data/result", "/metric/alertname");
+        names.sort_unstable();
+        ensure!(names == ["PortcullisBackupMissing", "PortcullisSiteWarns"], "{active}");
         Ok(Some(()))
     })
     .await?;

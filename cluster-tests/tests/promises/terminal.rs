@@ -253,7 +253,7 @@ async fn contexts_keep_their_keys_to_themselves(shell: &Shell<'_>, state: &Value
             0,
         )
         .await?;
-    has(&shell.script("user list", "", 1).await?, "The dashboard's port");
+    has(&shell.script("user list", "", 1).await?, "the dashboard's port");
     has(
         &shell.script(&format!("user list --endpoint {by_name}"), "", 1).await?,
         "UNAUTHENTICATED",
