@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::ban::{ClientSelector, parse_network};
-use crate::text::is_direction_control;
+use crate::text::has_unseen_characters;
 
 /// Why a ban probably matches no client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ impl BanDoubt {
         if name.trim() != name {
             return Some(Self::OuterSpace);
         }
-        if name.contains(is_invisible) {
+        if has_unseen_characters(name) {
             return Some(Self::InvisibleCharacter);
         }
         if name.contains('*') || name.contains("${") || name.starts_with('^') || name.ends_with(['#', '+', '%', '?']) {
@@ -75,7 +75,7 @@ impl ClientSelector {
     /// The name or network. It gets quotes and escapes if a reader could not see all its characters otherwise.
     pub fn visible(&self) -> String {
         let text = self.to_string();
-        if text.trim() != text || text.contains(is_invisible) {
+        if has_unseen_characters(&text) {
             return format!("{text:?}");
         }
         text
@@ -85,13 +85,6 @@ impl ClientSelector {
     pub fn with_kind(&self) -> String {
         format!("{} `{}`", self.kind(), self.visible())
     }
-}
-
-fn is_invisible(letter: char) -> bool {
-    letter.is_control()
-        || is_direction_control(letter)
-        || (letter.is_whitespace() && letter != ' ')
-        || matches!(letter, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}')
 }
 
 const fn is_quote(letter: char) -> bool {

@@ -25,7 +25,9 @@ pub use self::json::{JsonError, Syntax, has_repeated_name, other_syntax, parse_j
 pub use self::lines::{lines, with_line_feeds};
 pub use self::pem::{PemError, PemKind, read_pem_file, repair_pem};
 pub use self::pem_error::pem_error;
-pub use self::printable::{first_chars, is_direction_control, non_empty, printable, printable_lines};
+pub use self::printable::{
+    first_chars, has_unseen_characters, is_direction_control, non_empty, printable, printable_lines,
+};
 pub use self::redact::{shown_address, shown_path, without_value};
 pub use self::secret::{ascii_key, decode_base64, key, password, read_key_file, secret_readings, without_line_end};
 pub use self::time::{DateOrder, TimeError, parse_time, parse_time_in};

@@ -7,6 +7,18 @@ pub const fn is_direction_control(letter: char) -> bool {
     matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
+/// Whether a name begins or ends with a space, or has a character that a reader cannot see.
+pub fn has_unseen_characters(name: &str) -> bool {
+    name.trim() != name || name.contains(is_invisible)
+}
+
+fn is_invisible(letter: char) -> bool {
+    letter.is_control()
+        || is_direction_control(letter)
+        || (letter.is_whitespace() && letter != ' ')
+        || matches!(letter, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}')
+}
+
 /// Replaces control characters, line breaks and direction overrides with `�`.
 pub fn printable(text: &str) -> Cow<'_, str> {
     replace(text, is_unprintable)

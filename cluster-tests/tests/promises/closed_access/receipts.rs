@@ -70,6 +70,18 @@ async fn a_receipt_holds_only_if_the_stored_state_has_what_it_claims() -> Result
     fleet.cluster.passed()
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_user_gets_a_warning_if_its_name_has_unseen_characters() -> Result<()> {
+    let script = "
+user create 'plant/7 ' --generate => 0 ends with a space
+user create ' plant/7' --generate -o json => 0 ends with a space
+user create plant\u{200b}7 --generate => 0 invisible character
+user create 'Zoë Smith' --generate";
+    let fleet = Fleet::start().await?;
+    fleet.play(script).await?;
+    fleet.cluster.passed()
+}
+
 async fn a_key_learns_only_about_its_scope(fleet: &Fleet) -> Result<()> {
     fleet.shell.text("user create both --scram --generate").await?;
     let limited = fleet

@@ -15,6 +15,7 @@ pub(super) enum Gap {
     OverlapGoesOn,
     StaysConnected,
     PlaceholderPassword,
+    UnseenCharacters,
     /// A denial of this group does not hold.
     Denial(String, Override),
     LateRule {
@@ -78,6 +79,10 @@ impl fmt::Display for Gap {
             ),
             Self::PlaceholderPassword => f.write_str(
                 "the password is a placeholder that was not filled in, so others can guess it. Set another one.",
+            ),
+            Self::UnseenCharacters => f.write_str(
+                "the name begins or ends with a space, or has an invisible character. A client must send that too. \
+                 If it was pasted by mistake, delete the user and type the name again.",
             ),
             Self::Denial(group, cause) => cause.describe(group, f),
             Self::LateRule { earlier, denial } => write!(f, "`{earlier}` is checked before `{denial}`. Put the denial first."),

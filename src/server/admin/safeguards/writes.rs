@@ -5,6 +5,7 @@ use portcullis_client::pb::v1::{Claim, UserWarning};
 use portcullis_model::auth::{
     AclRule, KeyScope, NewUser, Secret, StatedFields, Timestamp, UserChange, UserField, UserKey, UserRecord,
 };
+use portcullis_model::text::has_unseen_characters;
 use portcullis_store::LiftedRestrictions;
 
 use super::check::UserCheck;
@@ -73,12 +74,16 @@ impl Admin {
     /// Adds the warnings to the response of a creation. Most creations need no lookup for that.
     pub(in crate::admin) fn review_creation(&self, scope: &KeyScope, user: &mut User, password: Option<&Secret>) {
         let has_placeholder = password.is_some_and(is_placeholder);
-        if user.groups.is_empty() && !has_placeholder {
+        let has_doubtful_name = has_unseen_characters(&user.key.user_id);
+        if user.groups.is_empty() && !has_placeholder && !has_doubtful_name {
             return;
         }
         let mut check = UserCheck::new(self, &user.key.owner(), scope);
         if has_placeholder {
             check.add(&user.key, &Gap::PlaceholderPassword);
+        }
+        if has_doubtful_name {
+            check.add(&user.key, &Gap::UnseenCharacters);
         }
         if let Some(stored) = self.user_record(&user.key) {
             check.review(UserWrite {
