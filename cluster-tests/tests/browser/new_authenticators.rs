@@ -18,6 +18,7 @@ async fn the_form_reports_errors_and_keeps_all_input() -> Result<()> {
     run_browser_test(Options::new(node_binary!(), 1), async |test| {
         test.part(a_second_authenticator_of_a_type_needs_a_name).await?;
         test.part(a_chain_is_created_with_a_body_in_json).await?;
+        test.part(a_creation_shows_the_warnings_of_the_server).await?;
         test.part(form_errors_are_listed_and_keep_all_input).await?;
         test.part(an_expired_draft_is_reported_before_anything_is_stored).await
     })
@@ -121,6 +122,17 @@ async fn a_chain_is_created_with_a_body_in_json(test: &mut BrowserTest) -> Resul
     test.open(1, "/try?chain=tcp:cars&username=ann").await?;
     browser.submit("Try login").await?;
     browser.wait_for_text("Unknown user. The server answered ignore.").await
+}
+
+async fn a_creation_shows_the_warnings_of_the_server(test: &mut BrowserTest) -> Result<()> {
+    test.sign_in(Role::Editor).await?;
+    let browser = &test.browser;
+    test.open(1, "/authenticators/new/jwt/none").await?;
+    browser.fill("Secret", "short").await?;
+    browser.click_button("Create authenticator").await?;
+    browser
+        .wait_for_text("JWT is added. “Secret” has fewer than 32 bytes")
+        .await
 }
 
 async fn a_jwt_secret_is_never_shown_again(test: &mut BrowserTest) -> Result<()> {

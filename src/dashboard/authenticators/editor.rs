@@ -313,11 +313,18 @@ impl Editor {
     async fn create(&self, wanted: AuthenticatorDraft, request_id: String) -> Result<Response, AdminError> {
         let call = self.session.form_call(op::CreateAuthenticator, wanted.key())?;
         let call = call.request_id(request_id);
-        let record = self.session.admin().create_authenticator(&call, wanted).await?.record;
+        let created = self.session.admin().create_authenticator(&call, wanted).await?;
 
-        let name = words::authenticator(&record.key.id);
-        let switched_off = if record.enabled { "" } else { " and switched off" };
-        Ok(Flash::new(format!("{name} is added{switched_off}.")).redirect(&urls::chain(&self.chain)))
+        let name = words::authenticator(&created.record.key.id);
+        let switched_off = if created.record.enabled {
+            ""
+        } else {
+            " and switched off"
+        };
+        let as_sentence = |warning: &String| words::sentence(&words::with_labels(warning));
+        let warnings: Vec<_> = created.warnings.iter().map(as_sentence).collect();
+        let flash = Flash::new(format!("{name} is added{switched_off}.")).with_warnings(&warnings);
+        Ok(flash.redirect(&urls::chain(&self.chain)))
     }
 
     async fn update(
