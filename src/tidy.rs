@@ -32,7 +32,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     ("server/adapters", "admin login permissions telemetry"),
     ("server/cluster_settings", ""),
-    ("server/words", "admin audit login"),
+    ("server/words", "admin audit cluster_settings login"),
     ("config", ""),
     ("node", "config"),
     ("cli", "config node"),

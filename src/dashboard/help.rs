@@ -312,6 +312,7 @@ mod tests {
 
     #[test]
     fn messages_name_settings_and_values_as_the_form_does() {
+        assert_eq!(words::field("guess_limit.unknown"), "Unknown clients");
         assert_eq!(
             words::field("settings.password_hash_algorithm.pbkdf2.mac_fun"),
             "Password hash, pbkdf2, Hash function"

@@ -109,7 +109,7 @@ pub(super) enum TokenField {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-#[schemars(extend("x-labels" = {"": "From the key set", "hmac-based": "Secret (HMAC)", "public-key": "Public key"}))]
+#[schemars(extend("x-labels" = {"": "None (tick “Use a key set”)", "hmac-based": "Secret (HMAC)", "public-key": "Public key"}))]
 pub(super) enum KeyAlgorithm {
     HmacBased,
     PublicKey,

@@ -44,7 +44,7 @@ fn confirmation_page(
     let body = html! {
         (errors.summary())
         (banner(Tone::Error, &html! {
-            "The settings of " (name) " and its counters are deleted on all nodes."
+            "The settings of " (name) " and its counters will be deleted on all nodes."
             @for consequence in &consequences { " " (sentence(consequence)) }
             @if authenticator.is_rule_source() && consequences.is_empty() { " " strong { "The later rules can then allow what this source denies." } }
         }, None))

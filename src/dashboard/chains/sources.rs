@@ -55,7 +55,7 @@ pub(super) fn section(session: &Session, chain: &str, sources: &[AuthenticatorDe
     html! {
         section id="sources" {
             div.section-head { h2 { "Rule sources" } (link_unless(&types, "Add source", why_disabled)) }
-            p.small.muted { (order) " The shares count topics." }
+            p.small.muted { (order) @if !sources.is_empty() { " Each bar is the share of topic checks that ended at that source." } }
             @if !sources.is_empty() {
                 div.chain {
                     (order_form(ORDER_FORM, chain, sources.iter().map(|source| &*source.key().id)))

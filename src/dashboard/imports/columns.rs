@@ -42,7 +42,7 @@ pub(super) fn read(input: &FormData) -> BTreeMap<String, String> {
 pub(super) fn check(options: &ImportOptions, errors: &mut FormErrors) {
     let names = options.columns.values().filter(|meaning| *meaning == "user_id").count();
     if !options.columns.is_empty() && names != 1 {
-        errors.add("", "Choose exactly one column as the username.");
+        errors.add_general("Choose exactly one column as the username.");
     }
 }
 

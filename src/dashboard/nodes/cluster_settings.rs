@@ -67,7 +67,10 @@ fn read_setting(setting: &Setting, input: &FormData, change: &mut SettingsChange
         SettingKind::Limit(_) | SettingKind::Networks(_) if !input.has(setting.path) => {}
         SettingKind::Limit(field) => {
             let Ok(limit) = text.trim().parse() else {
-                return Err(format!("must be a number from 0 to {}", GuessLimit::MAX));
+                return Err(format!(
+                    "must be a number from 0 to {}, in digits only",
+                    GuessLimit::MAX
+                ));
             };
             *field.in_change(change) = Some(limit);
         }
@@ -159,6 +162,6 @@ pub(crate) async fn save(session: Session, input: FormData) -> Result<Response, 
 }
 
 fn not_saved(mut errors: FormErrors) -> FormErrors {
-    errors.add("", "The settings were not saved.");
+    errors.add_general("The settings were not saved.");
     errors
 }

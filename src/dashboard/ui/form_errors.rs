@@ -46,6 +46,10 @@ impl FormErrors {
         });
     }
 
+    pub(crate) fn add_general(&mut self, why: impl Into<String>) {
+        self.general.push(why.into());
+    }
+
     pub(crate) fn add_with_input(&mut self, field: &str, why: impl Into<String>, input: &str) {
         self.add(field, why);
         self.inputs.push(FieldText {

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::capitalized;
+use crate::cluster_settings::SETTINGS;
 
 /// The schema of a setting of any backend, from its path: `ssl.verify`.
 fn setting_schema(path: &str) -> Option<&'static Value> {
@@ -34,15 +35,15 @@ fn value_label(schema: &'static Value, value: &str) -> Option<&'static str> {
 
 /// The label of a field of a form or a version.
 pub fn field(path: &str) -> String {
+    if let Some(setting) = SETTINGS.iter().find(|setting| setting.path == path) {
+        return setting.label.to_owned();
+    }
     let known = [
         ("id", "Name"),
         ("user_id", "Username"),
         ("timeout", "Login timeout"),
         ("on_failure", "While down"),
         ("again", "Repeated password"),
-        ("no_authenticator", "Empty chains"),
-        ("max_staleness", "Maximum staleness"),
-        ("session_idle", "Idle timeout"),
         ("key_name", "Purpose"),
         ("key_role", "Role"),
         ("key_expiry", "Expires"),

@@ -153,7 +153,7 @@ pub(super) async fn confirmations_escape_names(test: &mut BrowserTest) -> Result
         wait_for_text_in(
             browser,
             ".banner",
-            &format!("The settings of {id} and its counters are deleted"),
+            &format!("The settings of {id} and its counters will be deleted"),
         )
         .await?;
         let page = browser.path().await?;
