@@ -8,7 +8,7 @@ use serde_json::json;
 use thirtyfour::{By, Key};
 
 use super::{
-    IDS, NAMES, check_escaping, check_field, click, click_in_row, insert, sign_in_without_content_policy, texts,
+    IDS, MARKS, NAMES, check_escaping, check_field, click, click_in_row, insert, sign_in_without_content_policy, texts,
     wait_for_exact_text, wait_for_message, wait_for_text_in,
 };
 use crate::fixtures::USERS;
@@ -67,7 +67,12 @@ pub(super) async fn user_pages_escape_names(test: &mut BrowserTest) -> Result<()
         insert(browser, "Username", &other).await?;
         browser.fill("Password", "secret").await?;
         browser.click_button("Add user").await?;
-        wait_for_message(browser, &format!("{other} is added.")).await?;
+        if *name == MARKS {
+            let warning = format!("{other} is added. “{other}”: the name");
+            wait_for_text_in(browser, "[data-said] .banner", &warning).await?;
+        } else {
+            wait_for_message(browser, &format!("{other} is added.")).await?;
+        }
     }
     for name in NAMES {
         cluster_tests::calls::login(&client, name, "wrong").await?;
