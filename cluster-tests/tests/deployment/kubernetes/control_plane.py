@@ -77,7 +77,10 @@ def control_plane():
         wait_for("the API server", lambda: run("kubectl", "get", "--raw=/readyz"), "ok")
 
         client = ["--kubeconfig=kubeconfig", "--leader-elect=false", "--secure-port=0"]
-        stack.enter_context(process(folder, "kube-scheduler", *client))
+        # The scheduler can retry a pod before its cache shows that the claim is bound (Kubernetes issue 93552). No event
+        # follows, so the pod would wait five minutes. With this limit, the scheduler's sweep of every 30 seconds finds it.
+        scheduler = ["--pod-max-in-unschedulable-pods-duration=5s"]
+        stack.enter_context(process(folder, "kube-scheduler", *client, *scheduler))
         controllers = ["--controllers=*,-node-lifecycle-controller", "--flex-volume-plugin-dir=plugins"]
         # Claims that compete for a volume would wait 15 seconds for their next attempt.
         controllers.append("--pvclaimbinder-sync-period=2s")

@@ -51,7 +51,7 @@ class Namespace(unittest.TestCase):
         labels = {f"pod-security.kubernetes.io/{mode}": "restricted" for mode in ("enforce", "warn")}
         self.create({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": self.namespace, "labels": labels}})
         self.create(*(volume() for _ in range(6)))
-        wait_for("the default account", lambda: bool(self.kubectl("get", "serviceaccount", "default")))
+        self.wait_for("the default account", lambda: bool(self.kubectl("get", "serviceaccount", "default")))
 
     def tearDown(self):
         self.kubectl("delete", "statefulsets,cronjobs,jobs", "--all")
@@ -60,6 +60,14 @@ class Namespace(unittest.TestCase):
 
     def kubectl(self, *arguments, stdin=""):
         return run("kubectl", "--namespace", self.namespace, *arguments, stdin=stdin)
+
+    def wait_for(self, what, probe, expected=True):
+        """Adds the pods, claims and events of the namespace to a failure, because they end with the control plane."""
+        try:
+            wait_for(what, probe, expected)
+        except AssertionError as error:
+            error.add_note(self.kubectl("get", "pods,pvc,events"))
+            raise
 
     def create(self, *items):
         self.kubectl("create", "--filename=-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
@@ -77,14 +85,14 @@ class Namespace(unittest.TestCase):
         return [pod["spec"]["nodeName"] for pod in self.pods().values() if "nodeName" in pod["spec"]]
 
     def pods_per_machine(self, pod_count):
-        wait_for("pods with a machine", lambda: len(self.places()), pod_count)
+        self.wait_for("pods with a machine", lambda: len(self.places()), pod_count)
         return sorted(Counter(self.places()).values())
 
     def wait_for_a_pending_pod(self, pod_count):
         def refused_by_the_spread_rule():
             return [name for name, pod in self.pods().items() if "topology spread" in str(pod["status"])]
 
-        wait_for("placed and refused pods", lambda: (len(self.places()), len(refused_by_the_spread_rule())), (pod_count - 1, 1))
+        self.wait_for("placed and refused pods", lambda: (len(self.places()), len(refused_by_the_spread_rule())), (pod_count - 1, 1))
 
     def report(self, pod, is_ready):
         address = f"10.244.0.{int(pod.rsplit('-', 1)[1]) + 1}"
@@ -107,7 +115,7 @@ class Admission(Namespace):
         self.assertEqual(self.pods()["portcullis-0"]["spec"]["priority"], 1000)
 
         self.kubectl("create", "job", "now", "--from=cronjob/portcullis-backup-daily")
-        wait_for("the pod of the backup", lambda: len(self.get("pods", "--selector=job-name=now")["items"]), 1)
+        self.wait_for("the pod of the backup", lambda: len(self.get("pods", "--selector=job-name=now")["items"]), 1)
         for restore in ({"from": "stdin", "checkOnly": True}, {"from": "volume"}):
             self.kubectl("create", "--dry-run=server", "--filename=-", stdin=self.restore(EVERYTHING, restore))
         self.assertEqual(len(self.pods()), 3, "the selectors match another pod")
@@ -122,7 +130,7 @@ class Admission(Namespace):
         self.kubectl("delete", "pods", "--all", "--force")
         self.kubectl("delete", "pvc", *(f"data-portcullis-{number}" for number in range(3)))
         self.kubectl("create", "--filename=-", stdin=self.restore(values, {"from": "stdin"}))
-        wait_for("a machine for the restore", lambda: "nodeName" in self.get("pod", "portcullis-restore")["spec"])
+        self.wait_for("a machine for the restore", lambda: "nodeName" in self.get("pod", "portcullis-restore")["spec"])
         restored = self.get("pvc", "data-portcullis-0")["metadata"]["uid"]
         self.kubectl("delete", "pod", "portcullis-restore", "--force")
 
@@ -191,7 +199,7 @@ class Availability(Namespace):
             status = self.get("pdb", "portcullis")["status"]
             return status["expectedPods"], status["currentHealthy"]
 
-        wait_for("expected and healthy pods", counts, (3, healthy))
+        self.wait_for("expected and healthy pods", counts, (3, healthy))
 
     def test_clients_get_the_ready_pods_of_their_release_and_peers_get_all(self):
         self.start({}, release="eu")
@@ -200,8 +208,8 @@ class Availability(Namespace):
         for pod in self.pods():
             self.report(pod, is_ready=pod != "eu-portcullis-1")
         pods = [f"eu-portcullis-{number}" for number in range(3)]
-        wait_for("the Service", lambda: self.endpoints("eu-portcullis"), (pods[::2], {7600, 7602, 7603}))
-        wait_for("the peers", lambda: self.endpoints("eu-portcullis-peers"), (pods, {7601}))
+        self.wait_for("the Service", lambda: self.endpoints("eu-portcullis"), (pods[::2], {7600, 7602, 7603}))
+        self.wait_for("the peers", lambda: self.endpoints("eu-portcullis-peers"), (pods, {7601}))
 
     def test_the_budget_allows_one_eviction(self):
         self.start({})
@@ -235,7 +243,7 @@ class Scaling(Namespace):
     def test_the_claim_of_a_removed_pod_is_not_used_again(self):
         self.start({"replicas": 4})
         self.install({"replicas": 3, "initialNodes": 4})
-        wait_for("the end of the pod", lambda: "deletionTimestamp" in self.pods()["portcullis-3"]["metadata"])
+        self.wait_for("the end of the pod", lambda: "deletionTimestamp" in self.pods()["portcullis-3"]["metadata"])
         self.kubectl("delete", "pod", "portcullis-3", "--force")
         with self.assertRaisesRegex(CommandError, "claim data-portcullis-3 is left"):
             self.install({"replicas": 4})
@@ -247,7 +255,7 @@ class Scaling(Namespace):
         self.start({})
         old = self.get("pvc", "data-portcullis-2")["metadata"]["uid"]
         self.kubectl("delete", "pvc/data-portcullis-2", "pod/portcullis-2", "--force", "--wait=false")
-        wait_for("a new claim", lambda: self.get("pvc", "data-portcullis-2")["metadata"]["uid"] != old)
+        self.wait_for("a new claim", lambda: self.get("pvc", "data-portcullis-2")["metadata"]["uid"] != old)
         self.pods_per_machine(3)
 
 
@@ -270,10 +278,10 @@ class Manifests(Namespace):
     def test_they_apply_over_those_of_the_release(self):
         self.create(*workers(3))
         self.kubectl("apply", "--filename", RELEASED)
-        wait_for("the released pods", self.replace_pods)
+        self.wait_for("the released pods", self.replace_pods)
         before = self.identities()
         self.kubectl("apply", "--warnings-as-errors", "--kustomize", MANIFESTS)
-        wait_for("the rollout", self.replace_pods)
+        self.wait_for("the rollout", self.replace_pods)
         self.assertEqual(self.identities(), before)
         self.assertEqual({pod["spec"]["terminationGracePeriodSeconds"] for pod in self.pods().values()}, {25})
 
