@@ -302,6 +302,9 @@ async fn an_upload_is_checked_first_and_errors_are_listed_without_passwords(test
     browser
         .wait_for_text("4,991 rows can be stored, 9 cannot. Nothing was stored.")
         .await?;
+    browser
+        .wait_for_text("it would not store the valid rows either")
+        .await?;
     upload(test, &file, "Passwords", "Import users").await?;
     browser
         .wait_for_text("Nothing was stored: 9 invalid rows rejected.")

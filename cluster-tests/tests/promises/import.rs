@@ -64,6 +64,41 @@ async fn a_rejected_row_is_reported_with_its_line_and_cancels_an_all_or_nothing_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dry_run_warns_if_a_bad_row_would_cancel_the_import() -> Result<()> {
+    let cluster = Cluster::start(node_binary!(), 1).await?;
+    let client = cluster.client(1).await?;
+    let warns = async |all_or_nothing: bool, rows: &str| {
+        let header = v1::ImportUsersHeader {
+            dry_run: true,
+            all_or_nothing,
+            ..v1::ImportUsersHeader::default()
+        };
+        let done = import(&client, header, format!("user_id,password\n{rows}").into()).await?;
+        anyhow::Ok(done.warnings.concat().contains("would not store the valid rows"))
+    };
+    assert!(warns(true, "ann,a long password\n,no name\n").await?);
+    assert!(!warns(false, "ann,a long password\n,no name\n").await?);
+    assert!(!warns(true, "ann,a long password\n").await?);
+    assert!(!warns(true, ",no name\n").await?);
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_import_counts_its_weak_hashes() -> Result<()> {
+    let cluster = Cluster::start(node_binary!(), 1).await?;
+    let client = cluster.client(1).await?;
+    for (users, expected) in [(1, "1 weak hash ("), (2, "2 weak hashes (")] {
+        let row = |number| format!("user-{users}-{number},{{SHA}}W6ph5Mm5Pz8GgiULbPgzG37mj9g=\n");
+        let rows: String = (0..users).map(row).collect();
+        let file = format!("user_id,password_hash\n{rows}");
+        let done = import(&client, v1::ImportUsersHeader::default(), file.into()).await?;
+        let is_expected = |warning: &String| warning.starts_with(expected);
+        assert!(done.warnings.iter().any(is_expected), "{done:?}");
+    }
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_open_import_ends_when_its_key_is_rotated() -> Result<()> {
     let cluster = Cluster::start(node_binary!(), 1).await?;
     let admin = cluster.client(1).await?;

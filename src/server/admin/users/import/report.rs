@@ -95,6 +95,16 @@ impl ProgressReporter {
         }
     }
 
+    /// For the dry run of an import that is all or nothing: it counts valid rows that a bad row would keep from being stored.
+    pub(super) fn warn_of_withheld_rows(&mut self) {
+        let has_bad_rows = self.progress.failed > 0;
+        let has_valid_rows = self.progress.total > self.progress.failed;
+        if has_bad_rows && has_valid_rows {
+            let warning = "this import is all or nothing, so it would not store the valid rows either";
+            self.progress.warnings.push(warning.to_owned());
+        }
+    }
+
     /// Sends the progress, unless the caller has earlier messages to read: the next message contains everything.
     pub(super) fn send(&mut self) {
         if self.messages.capacity() > 0 {
@@ -107,10 +117,13 @@ impl ProgressReporter {
         let weak: u64 = self.weak_hashes.values().sum();
         if weak > 0 {
             let names: Vec<_> = self.weak_hashes.keys().copied().collect();
-            self.progress.warnings.push(format!(
-                "{weak} weak hashes ({}): these users can log in only while `allow_legacy_hashes` is on",
-                names.join(", ")
-            ));
+            let names = names.join(", ");
+            let users = match weak {
+                1 => format!("1 weak hash ({names}): this user"),
+                _ => format!("{weak} weak hashes ({names}): these users"),
+            };
+            let warning = format!("{users} can log in only while `allow_legacy_hashes` is on");
+            self.progress.warnings.push(warning);
         }
         self.progress.done = result.is_ok();
         self.progress.hashed_passwords = 0;

@@ -96,6 +96,9 @@ impl ImportTask {
         let mut check = UserCheck::new(&self.admin, &self.options.owner, &self.options.scope);
         let written = self.write_all(batches, &mut check, &mut report).await;
         report.progress.warnings.extend(UserWarning::sentences(&check.finish()));
+        if self.options.dry_run && self.options.all_or_nothing {
+            report.warn_of_withheld_rows();
+        }
         let result = match written {
             Ok(()) if self.options.stop.is_cancelled() => Err(AdminError::import_stopped()),
             // A file that was not read to its end is not a shorter file.
