@@ -56,6 +56,7 @@ async fn users_are_created_changed_restored_and_searched() -> Result<()> {
         test.part(users_are_searched_filtered_and_paged).await?;
         test.part(ticked_users_are_disabled_and_deleted).await?;
         test.part(a_new_user_gets_a_generated_password).await?;
+        test.part(more_options_keep_the_typed_name).await?;
         test.part(user_forms::every_name_has_its_own_page).await?;
         test.part(user_forms::saving_a_user_keeps_what_was_not_edited).await?;
         test.part(user_forms::admins_export_users).await?;
@@ -242,6 +243,25 @@ async fn a_new_user_gets_a_generated_password(test: &mut BrowserTest) -> Result<
         !browser.driver().source().await?.contains(&password),
         "the password is shown again"
     );
+    Ok(())
+}
+
+async fn more_options_keep_the_typed_name(test: &mut BrowserTest) -> Result<()> {
+    const NAME: &str = "Zoë & <b>\"+#1%&is_superuser=on";
+    test.sign_in(Role::Editor).await?;
+    let browser = &test.browser;
+    test.open(1, USERS).await?;
+    browser.click("DisclosureTriangle", "Add user").await?;
+    browser.fill("Username", NAME).await?;
+    browser.click_link("More options").await?;
+    browser.wait_for_text("Add a user to").await?;
+    let name = browser.find("textbox", "Username").await?.value;
+    ensure!(name == NAME, "the form has the name {name:?}");
+
+    test.open(1, &format!("{USERS}/new?user_id=ann&is_superuser=on"))
+        .await?;
+    let superuser = browser.find("checkbox", "Superuser").await?;
+    ensure!(!superuser.element().is_selected().await?, "a link has ticked Superuser");
     Ok(())
 }
 

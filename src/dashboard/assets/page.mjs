@@ -96,6 +96,16 @@ addEventListener("pageshow", () => {
   for (const form of document.forms) delete form.dataset.sent; for (const button of document.querySelectorAll("[aria-busy]")) button.removeAttribute("aria-busy");
 });
 
+// A link from a short form to the whole one takes a field along.
+for (const link of document.querySelectorAll("a[data-with-field]")) {
+  const field = link.closest("form").elements[link.dataset.withField];
+  for (const type of ["click", "auxclick"]) link.addEventListener(type, () => {
+    const url = new URL(link.href);
+    url.searchParams.set(field.name, field.value);
+    link.href = url.href;
+  });
+}
+
 // Closes menus after a click elsewhere.
 addEventListener("click", (event) => {
   for (const menu of document.querySelectorAll("details.menu[open]")) if (!menu.contains(event.target)) menu.open = false;

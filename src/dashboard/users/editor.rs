@@ -1,5 +1,6 @@
 //! Creates and changes a user.
 
+use axum::extract::Query;
 use axum::response::Response;
 use maud::html;
 use portcullis_model::auth::UserOwner;
@@ -42,11 +43,15 @@ const CONTROLS_FOR_NEW_USERS: &[(&str, &str)] = &[
     ("namespace", "namespace"),
 ];
 
-/// `GET /authenticators/{id}/users/new`.
-pub(crate) async fn new(session: Session, OwnerInUrl(key): OwnerInUrl) -> Result<Response, PageError> {
+/// `GET /authenticators/{id}/users/new`. A link can fill in the name, but nothing that gives the user rights.
+pub(crate) async fn new(
+    session: Session,
+    OwnerInUrl(key): OwnerInUrl,
+    Query(query): Query<FormData>,
+) -> Result<Response, PageError> {
     session.require(op::CreateUser)?;
     let authenticator = session.database(&key)?;
-    let form = FormData::default();
+    let form = FormData::new(&[("user_id", query.text("user_id"))]);
     let errors = FormErrors::default();
     Ok(new_page(&session, &authenticator, &key, &form, &errors))
 }

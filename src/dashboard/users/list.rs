@@ -193,7 +193,7 @@ fn add_user(owner: &UserOwner) -> Markup {
                 @if owner.namespace().is_empty() {
                     (checkbox(Field::new("is_superuser", "Superuser").help("Bypasses all permission checks."), false))
                 }
-                div.actions { (Button::primary("Add user")) (link(&url, "More options")) }
+                div.actions { (Button::primary("Add user")) a.button href=(url) data-with-field="user_id" { "More options" } }
             }
         }
     }
