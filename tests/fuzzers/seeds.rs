@@ -50,7 +50,7 @@ pub(crate) fn strings_in(paths: &[&str]) -> Result<Seeds> {
 /// Each command, outcome and record of a release, and the records that a centre sends.
 pub(crate) fn encodings() -> Result<Seeds> {
     let mut seeds = Vec::new();
-    for line in fs::read_to_string("cluster-tests/data/releases/format-4/encodings.txt")?.lines() {
+    for line in fs::read_to_string("cluster-tests/data/releases/format-5/encodings.txt")?.lines() {
         let bytes = hex::decode(line.rsplit(' ').next().unwrap())?;
         if let Ok(envelope) = Envelope::decode(&bytes)
             && let Command::UpdateCopy(update) = envelope.command

@@ -131,17 +131,20 @@ fn changes_of_a_copy() -> Vec<Value> {
     ]
 }
 
-/// A centre sends these records to its sites in the same encoding.
-fn each_copied_record() -> Vec<Value> {
-    let moment = json!({"revision": 8, "at": 9});
+pub(crate) fn copied_chain() -> Value {
     let settings = json!({
         "no_authenticator": "deny", "detailed_reasons": true, "max_staleness": seconds(1), "session_idle": seconds(2),
         "session_lifetime": seconds(3), "revision": 4, "updated_at": 5, "updated_by": "x",
     });
-    let chain = json!({
+    json!({
         "scope": {"chain": "copy", "groups": ["sensors"]}, "max_offline_ms": 86_400_000, "order": ["users"],
         "lacking_users": [], "namespaces": [11, 12], "settings": settings,
-    });
+    })
+}
+
+/// A centre sends these records to its sites in the same encoding.
+pub(crate) fn each_copied_record() -> Vec<Value> {
+    let moment = json!({"revision": 8, "at": 9});
     let list = json!({"acl": rules(), "allows_no_match": false, "revision": 1, "updated_at": 2, "updated_by": "x"});
     let mut database = authenticator("users", "Deny")["CreateAuthenticator"].take();
     database["key"]["chain"] = json!("copy");
@@ -153,7 +156,7 @@ fn each_copied_record() -> Vec<Value> {
     let ban = json!({"namespace": "", "subject": {"Username": "mallory"}, "reason": "centre", "created_at": 3, "created_by": ""});
     let deletion = json!({"moment": moment, "is_created_again": false});
     vec![
-        staged("\x24", &json!({"Chain": chain})),
+        staged("\x24", &json!({"Chain": copied_chain()})),
         staged("\x0ecopy", &json!({"ChainRules": ["copy", list]})),
         staged("\x02copy\0users", &json!({"Authenticator": [database, moment]})),
         staged("\x01copy\0users\0meter", &json!({"User": [meter_key, meter]})),
@@ -164,6 +167,6 @@ fn each_copied_record() -> Vec<Value> {
 }
 
 /// A key is the number of its table, and then names with a NUL between them.
-fn staged(key: &str, record: &Value) -> Value {
+pub(crate) fn staged(key: &str, record: &Value) -> Value {
     json!({"key": key.as_bytes(), "new": {"fingerprint": 10, "record": record, "bytes": 100}})
 }

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::sample::{SampleNode, data};
 
-const FORMATS: [&str; 2] = ["format-3", "format-4"];
+const FORMATS: [&str; 3] = ["format-3", "format-4", "format-5"];
 
 /// What brokers have asked the release about their connected clients.
 #[derive(Deserialize)]
@@ -94,7 +94,14 @@ async fn the_recorded_answers_depend_on_the_saved_logins() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_password_that_a_release_has_saved_needs_no_slow_hash() -> Result<()> {
-    let mut node = SampleNode::with_folder("format-4").await?;
+    for format in ["format-4", "format-5"] {
+        check_saved_password(format).await?;
+    }
+    Ok(())
+}
+
+async fn check_saved_password(format: &str) -> Result<()> {
+    let mut node = SampleNode::with_folder(format).await?;
     let process = node.cluster.node_mut(1)?;
     process.set_environment("PORTCULLIS__HASH__CACHE_SAVED", "true".as_ref());
     process.set_environment("PORTCULLIS__HASH__CACHE_TTL_S", "2592000".as_ref());

@@ -12,11 +12,11 @@ use portcullis_model::auth::encoding;
 use portcullis_store::{Command, CommittedEntry, Envelope, Outcome, Payload, Role, Store, WriteOptions};
 use serde_json::{Value, json};
 
-use crate::commands_of_format_4;
 use crate::sample::has_all_lines;
+use crate::{commands_of_format_4, commands_of_format_5};
 
 /// The numbers of commands and tables in each format. Table 0 is not part of a snapshot, and only an upgrade writes table 26.
-const COMMANDS_AND_TABLES: [(usize, usize); 4] = [(37, 19), (44, 25), (48, 29), (71, 37)];
+const COMMANDS_AND_TABLES: [(usize, usize); 5] = [(37, 19), (44, 25), (48, 29), (71, 37), (75, 40)];
 /// The first byte of a record with texts for people.
 const UNHASHED: &str = "82";
 
@@ -319,6 +319,11 @@ fn commands_outcomes_and_records_keep_the_bytes_of_format_4() -> Result<()> {
     has_all_lines("format-4/encodings.txt", &encodings(4)?)
 }
 
+#[test]
+fn commands_outcomes_and_records_keep_the_bytes_of_format_5() -> Result<()> {
+    has_all_lines("format-5/encodings.txt", &encodings(5)?)
+}
+
 /// Applies all samples in a cluster of this version. From version 2 on, texts for people are left out, because they can change.
 fn encodings(version: u32) -> Result<Vec<String>> {
     let folder = tempfile::tempdir()?;
@@ -340,11 +345,19 @@ fn encodings(version: u32) -> Result<Vec<String>> {
         commands_of_format_4::append_accepted(&mut accepted);
         refused.push(commands_of_format_4::refused());
     }
+    let before_version_5 = accepted.len();
+    if version > 4 {
+        commands_of_format_5::append_accepted(&mut accepted);
+        refused.push(commands_of_format_5::refused());
+    }
     let commands = accepted.iter().cloned().chain(refused);
     let mut envelopes: Vec<_> = (1..)
         .zip(commands)
         .map(|(at, command)| envelope(at, &command))
         .collect();
+    for (number, envelope) in (0..).zip(&mut envelopes[before_version_5..accepted.len()]) {
+        commands_of_format_5::add_to_envelope(envelope, number);
+    }
     let deletion = json!({"DeleteUser": {"key": user_key("a"), "can_restore": false}});
     let [mut outdated, mut revoked] = [1, 2].map(|next| envelope(envelopes.len() as u64 + next, &deletion));
     outdated["options"]["if_revision"] = json!(1);

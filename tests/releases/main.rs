@@ -10,10 +10,12 @@
 )]
 
 mod commands_of_format_4;
+mod commands_of_format_5;
 mod connections;
 mod encodings;
 mod format_0;
 mod frozen_files;
+mod log_of_format_5;
 mod moved_from_emqx;
 mod routes;
 mod sample;

@@ -9,12 +9,12 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, StatusCode};
 
 use crate::sample::{RELEASES, SampleNode, data, has_all_lines};
-use crate::site::{CENTRE, SITE};
+use crate::site::FORMAT_5;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(target_os = "linux"), ignore = "three metrics of the process need /proc")]
 async fn the_routes_and_metrics_of_each_release_are_served() -> Result<()> {
-    let mut node = SampleNode::with_folder(CENTRE).await?;
+    let mut node = SampleNode::with_folder(FORMAT_5.centre).await?;
     // Only a port with a certificate has its metrics.
     let (folder, certificate) = (tempfile::tempdir()?, Authority::new("test")?.server(&["localhost"])?);
     for (name, pem) in [("CERT", &certificate.certificate), ("KEY", &certificate.key)] {
@@ -28,7 +28,7 @@ async fn the_routes_and_metrics_of_each_release_are_served() -> Result<()> {
     ensure!(node.is_allowed("ada", "lovelace").await? && !node.is_allowed("ada", "wrong").await?);
     let client = Client::builder().no_proxy().redirect(Policy::none());
     let client = client.tls_danger_accept_invalid_certs(true).build()?;
-    let mut site = SampleNode::with_folder(SITE).await?;
+    let mut site = SampleNode::with_folder(FORMAT_5.site).await?;
     site.start().await?;
     let mut metrics = String::new();
     for source in [&node, &site] {

@@ -12,10 +12,10 @@ use cluster_tests::{Cluster, Options, node_binary, wait_for};
 use serde_json::Value;
 
 /// The folders with the surface, the metrics and the routes of each release.
-pub(crate) const RELEASES: [&str; 4] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
+pub(crate) const RELEASES: [&str; 5] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"];
 
 /// The date of a node with a sample, so that no test changes with time. Saved logins and the copy of a site last 30 days, and
-/// the node of format 3 would guess who a client is for one week after its sample was written.
+/// the node of format 3 would guess who a client is for one week after its sample was written. Format 5 is of 2027-01-04.
 const DATE: &str = "2027-01-07T12:00:00Z";
 
 pub(crate) fn data(name: &str) -> PathBuf {
@@ -83,6 +83,13 @@ impl SampleNode {
         let root_key = format!("file:{}", data(format).join("root-key").display());
         node.restore(&data(format).join("backup.snap"), &["--root-key", &root_key])
             .await?;
+        // No backup has the files that settings name.
+        let authority = data(format).join("ca.pem");
+        if authority.exists() {
+            let secrets = node.folder().join("secrets");
+            fs::create_dir_all(&secrets)?;
+            fs::copy(authority, secrets.join("ca.pem"))?;
+        }
         Ok(node)
     }
 

@@ -15,9 +15,9 @@ use serde_json::Value;
 use crate::encodings::records_in;
 use crate::sample::{SampleNode, data, unpack};
 use crate::second_factor::SecondFactor;
-use crate::site::{CENTRE, SITE};
+use crate::site::{FORMAT_4, FORMAT_5, FORMER_SITE};
 
-const FORMATS: [&str; 4] = ["format-1", "format-2", "format-3", "format-4"];
+const FORMATS: [&str; 5] = ["format-1", "format-2", "format-3", "format-4", "format-5"];
 
 /// What the release has read from its own data.
 #[derive(Deserialize)]
@@ -129,7 +129,7 @@ async fn a_backup_of_each_format_is_restored_with_all_its_records() -> Result<()
 /// Nodes of two releases compare this hash, so apply must write the same bytes.
 #[test]
 fn the_snapshot_and_the_log_of_each_format_give_the_state_that_the_release_had() -> Result<()> {
-    for format in FORMATS.into_iter().chain([SITE]) {
+    for format in FORMATS.into_iter().chain([FORMAT_4.site, FORMAT_5.site, FORMER_SITE]) {
         let (expected, folder) = (Expected::load(format)?, tempfile::tempdir()?);
         let path = |name| folder.path().join(name);
         unpack(format, folder.path())?;
@@ -158,7 +158,11 @@ fn the_backups_have_records_in_every_table() -> Result<()> {
     const STAGED: u8 = 38;
     assert_eq!(empty_tables(&["format-3"], 30)?, [SETUP_TOKEN]);
     assert_eq!(
-        empty_tables(&[CENTRE, SITE], 38)?,
+        empty_tables(&[FORMAT_4.centre, FORMAT_4.site], 38)?,
+        [SETUP_TOKEN, UPGRADED_TO_TICKETS, STAGED]
+    );
+    assert_eq!(
+        empty_tables(&[FORMAT_5.centre, FORMAT_5.site, FORMER_SITE], 41)?,
         [SETUP_TOKEN, UPGRADED_TO_TICKETS, STAGED]
     );
     Ok(())

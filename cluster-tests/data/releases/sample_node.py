@@ -4,7 +4,9 @@ import base64
 import hmac
 import http.client
 import json
+import os
 import socket
+import struct
 import subprocess
 import time
 import urllib.parse
@@ -16,6 +18,7 @@ from typing import Any
 JWT_SECRET = "the secret of the sample, which protects nothing"
 # A sample keeps the addresses of its centre and its provider. No test listens on this one.
 HOST = "127.77.0.1"
+CLOCK_SOURCE = Path(__file__).resolve().parents[2] / "src/shim/clock.c"
 
 
 def free_address() -> str:
@@ -50,6 +53,7 @@ class Node:
         self.program, self.folder, self.data = program, folder, folder / "data"
         self.addresses = {port: free_address() for port in ["api", "peer", "http", "adapters"]}
         self.key = ""
+        self.environment = dict(os.environ)
         self.process: subprocess.Popen[bytes] | None = None
         folder.mkdir()
         config = [f'[node]\ndata_dir = "{self.data}"\nmin_free_bytes = 0']
@@ -61,10 +65,18 @@ class Node:
             config.append(f'initial_nodes = {{ 1 = "{self.addresses["peer"]}" }}')
         (folder / "node.toml").write_text("\n".join(config))
 
+    def set_clock_ahead(self, seconds: int) -> None:
+        """Takes effect at the next start."""
+        library, offsets = self.folder / "clock.so", self.folder / f"offsets{seconds}"
+        if not library.exists():
+            subprocess.run(["cc", "-shared", "-fPIC", "-o", library, CLOCK_SOURCE], check=True)
+        offsets.write_bytes(struct.pack("qq", seconds, 0))
+        self.environment |= {"LD_PRELOAD": str(library), "CLOCK_OFFSET_FILE": str(offsets)}
+
     def start(self, *arguments: str) -> None:
         with (self.folder / "node.log").open("a") as log:
             command = [self.program, "serve", "--config", str(self.folder / "node.toml"), *arguments]
-            self.process = subprocess.Popen(command, stderr=log)
+            self.process = subprocess.Popen(command, stderr=log, env=self.environment)
 
     def found(self) -> None:
         self.start()

@@ -17,6 +17,7 @@ from sample_node import Node, free_address, wait_for
 PASSWORD = "another long sample password"
 VAULT = Path(__file__).resolve().parents[3] / "target/tests-conda/vault/bin/vault"
 PROVIDER = "identity/oidc/provider/sample"
+PROVIDER_ADMIN = "chief"
 
 
 def text_in(page: str, pattern: str) -> str:
@@ -93,13 +94,14 @@ class Vault:
             "client_id": client["client_id"],
             "client_secret": client["client_secret"],
             "dashboard_url": dashboard,
-            "roles": ["viewer in acme if team = operations"],
+            "roles": [f"admin if preferred_username = {PROVIDER_ADMIN}", "viewer in acme if team = operations"],
         }
         file = node.folder / "provider.json"
         file.write_text(json.dumps(settings))
         node.run("operator", "sign-in", "set", "--file", str(file))
 
-    def sign_in(self, node: Node, name: str) -> None:
+    def sign_in(self, node: Node, name: str) -> str:
+        """Returns the cookies of the session."""
         self.call(f"auth/userpass/users/{name}", {"password": PASSWORD})
         person = self.call(f"auth/userpass/login/{name}", {"password": PASSWORD})["auth"]
         self.call(f"identity/entity/id/{person['entity_id']}", {"name": name})
@@ -109,3 +111,4 @@ class Vault:
         end = node.page(f"/login/callback?{urllib.parse.urlencode(grant)}", None, start.cookies)
         if "session=" not in end.cookies:
             raise RuntimeError(f"{name} has got no session: {end.status}")
+        return end.cookies

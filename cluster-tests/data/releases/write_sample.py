@@ -2,7 +2,7 @@
 
 Usage: python3 write_sample.py PROGRAM FOLDER
 
-The sample of a site of that cluster goes to FOLDER-site.
+The sample of a site of that cluster goes to FOLDER-site, and that of a former site to FOLDER-former-site.
 """
 
 import hashlib
@@ -14,10 +14,18 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from sample_colleagues import add_seen_secrets
 from sample_connections import Brokers
 from sample_node import JWT_SECRET, Node, token, wait_for
 from sample_sign_in import Vault, add_second_factor
-from sample_site import add_sites, follow
+from sample_site import (
+    CLOCK_AHEAD_S,
+    add_certificates,
+    add_sites,
+    authority_file,
+    follow,
+    follow_and_leave,
+)
 
 BUILT_IN = "password_based:built_in_database"
 ACCOUNT = ("ann", "a long sample password")
@@ -35,6 +43,17 @@ class Credentials:
 
     client_keys: list[str]
     second_factors: list[dict[str, str]]
+    certificate: str
+
+
+@dataclass
+class Nodes:
+    centre: Node
+    # These two join the centre, and are removed again.
+    second: Node
+    third: Node
+    site: Node
+    former_site: Node
 
 
 def add_authenticators(node: Node) -> None:
@@ -147,6 +166,32 @@ def change_version_4_records(node: Node, vault: Vault, name: str) -> None:
     add_sites(node, name)
 
 
+def change_twins(node: Node, name: str) -> None:
+    """Sends each command that can have twins. Only the dashboard keeps a deleted user and its twin for a while."""
+    twin = f"twin-{name}"
+    for user in [twin, f"deleted-{twin}", f"bulk-{twin}", f"restorable-{twin}"]:
+        node.run("user", "create", user, "--password-stdin", "--scram", "--attribute", f"twin={user}", text="first")
+    node.run("user", "update", twin, "--twins", "--password-stdin", text="second")
+    merge = ["--format", "csv", "--on-conflict", "merge", "--type", "plain", "--yes"]
+    node.run("user", "import", "-", "--twins", *merge, text=f"user_id,password\n{twin},third\n")
+    node.run("user", "rotate", twin, "--twins", "--password-stdin", "--overlap", "366d", text="twin")
+    node.run("user", "bulk", "add-group", "sensors", "--twins", "--attribute", f"twin={twin}", "--yes")
+    node.run("user", "bulk", "delete", "--twins", "--attribute", f"twin=bulk-{twin}", "--yes")
+    node.run("user", "delete", f"deleted-{twin}", "--twins", "--yes")
+    session = node.post("/login", {"username": ACCOUNT[0], "password": ACCOUNT[1]})
+    node.post(f"/authenticators/{BUILT_IN}/users/restorable-{twin}/delete", {"scope": "all"}, session)
+
+
+def change_version_5_records(nodes: Nodes, vault: Vault, name: str) -> None:
+    """Writes the fields and records that format 5 has added. Each write of a single node in its first hour has a doubtful time."""
+    centre = nodes.centre
+    change_twins(centre, name)
+    add_seen_secrets(centre, vault, ACCOUNT, name)
+    centre.run("site", "create", f"tenant-{name}", "--namespace", f"tenant-{name}")
+    centre.run("namespace", "delete", f"tenant-{name}", "--yes")
+    follow_and_leave(centre, nodes.former_site, name)
+
+
 def strengthen_a_hash(node: Node) -> None:
     """A login replaces the weak hash of a user, whose record then has a digest of it."""
     database = {"mechanism": "password_based", "backend": "built_in_database", "chain": "tcp:strong"}
@@ -157,8 +202,9 @@ def strengthen_a_hash(node: Node) -> None:
     wait_for(lambda: "bcrypt" in node.run("user", "get", *user))
 
 
-def fill(node: Node, second: Node, third: Node, vault: Vault) -> Credentials:
+def fill(nodes: Nodes, vault: Vault) -> Credentials:
     """Writes every kind of record."""
+    node = nodes.centre
     add_authenticators(node)
     ada = ["--superuser", "--scram", "--attribute", "site=nörth", "--expires-at", "2200-01-01T00:00:00Z"]
     node.run("user", "create", "ada", "--password-stdin", *ada, text="lovelace")
@@ -182,14 +228,18 @@ def fill(node: Node, second: Node, third: Node, vault: Vault) -> Credentials:
     change_version_4_records(node, vault, "early")
     second_factors = [add_second_factor(node, "bob")]
     strengthen_a_hash(node)
+    certificate = add_certificates(node)
+    change_version_5_records(nodes, vault, "early")
     node.run("cluster", "snapshot")
+    nodes.former_site.run("cluster", "snapshot")
 
-    join(node, second)
-    join(node, third)
-    remove_a_stopped_node(node, third)
-    remove_a_compromised_node(node, second)
+    join(node, nodes.second)
+    join(node, nodes.third)
+    remove_a_stopped_node(node, nodes.third)
+    remove_a_compromised_node(node, nodes.second)
     change_version_3_records(node, "after-snapshot")
     change_version_4_records(node, vault, "after-snapshot")
+    change_version_5_records(nodes, vault, "after-snapshot")
     second_factors.append(add_second_factor(node, "carol"))
     node.run("user", "create", "late", "--password-stdin", text="old")
     node.run("user", "update", "late", "--password-stdin", text="late")
@@ -199,7 +249,7 @@ def fill(node: Node, second: Node, third: Node, vault: Vault) -> Credentials:
     rotated = node.documents("operator", "rotate", broker["operator"]["id"], "--expires", "36500d")[0]
     session = node.post("/login", {"username": ACCOUNT[0], "password": ACCOUNT[1]})
     node.post(f"/authenticators/{BUILT_IN}/users/gone/delete", {}, session)
-    return Credentials([rotated["apiKey"]], second_factors)
+    return Credentials([rotated["apiKey"]], second_factors, certificate)
 
 
 def without_varying(value: Any) -> Any:
@@ -214,6 +264,7 @@ def without_varying(value: Any) -> Any:
 LISTS = [
     "user list",
     "user list --authenticator scram:built_in_database",
+    "user list --authenticator certificate",
     "user list --namespace acme",
     "authenticator list",
     "namespace list",
@@ -237,11 +288,14 @@ LISTS_OF_CENTRE = [
     "settings history",
     "site get early",
     "site get after-snapshot",
+    "site get seen-early",
+    "site get forgotten-early",
+    "site get forgotten-after-snapshot",
     "audit list --actor ann",
 ]
 
 
-def record(node: Node, lists: list[str], client_keys: list[str]) -> list[dict[str, Any]]:
+def record(node: Node, lists: list[str], credentials: Credentials) -> list[dict[str, Any]]:
     """Runs the commands that later releases must answer alike."""
     reads = [(command.split(), "") for command in lists]
     passwords = {"ada": "lovelace", "zoë m": "zwei drei", "off": "off", "argon": "slow", "first": "from the file"}
@@ -252,7 +306,11 @@ def record(node: Node, lists: list[str], client_keys: list[str]) -> list[dict[st
     reads += [([*login, name], password) for name, password in passwords.items()]
     reads += [([*login, "late"], "old"), ([*login, "ada", "--scram", "sha256"], "lovelace")]
     reads.append(([*login, "any", "--client-id", "sensor", "--listener", "tcp:office"], "office"))
-    reads += [(["--api-key", key, *login, "ada"], "lovelace") for key in client_keys]
+    reads += [(["--api-key", key, *login, "ada"], "lovelace") for key in credentials.client_keys]
+    for name in ["twin-early", "twin-after-snapshot"]:
+        reads += [([*login, name], "twin"), ([*login, name, "--scram", "sha256"], "twin")]
+    reads.append(([*login, "revoked"], "revoked"))
+    reads.append((["login", "--certificate", "/dev/stdin"], credentials.certificate))
     for name in ["late", "zoë m"]:
         reads.append((["authorize", "--username", name, "publish", f"devices/{name}/state", "other"], ""))
     recorded = []
@@ -279,9 +337,9 @@ def write_json(file: Path, value: dict[str, Any]) -> None:
 def write_sample(node: Node, lists: list[str], credentials: Credentials, output: Path) -> None:
     output.mkdir(parents=True)
     # A node writes who has logged in when it stops. So the second time changes nothing.
-    record(node, lists, credentials.client_keys)
+    record(node, lists, credentials)
     node.restart()
-    reads = record(node, lists, credentials.client_keys)
+    reads = record(node, lists, credentials)
     status = node.documents("cluster", "status")[0]["nodes"][0]
     node.stop()
     with tarfile.open(output / "data.tar.gz", "w:gz") as archive:
@@ -295,24 +353,34 @@ def write_sample(node: Node, lists: list[str], credentials: Credentials, output:
     (output / "root-key").write_text(node.run("cluster", "export-root-key"))
 
 
-def write_samples(nodes: list[Node], vault: Vault, output: Path) -> None:
-    centre, second, third, site = nodes
+def write_samples(nodes: Nodes, vault: Vault, output: Path) -> None:
+    centre, site = nodes.centre, nodes.site
     centre.found()
-    credentials = fill(centre, second, third, vault)
+    nodes.former_site.set_clock_ahead(CLOCK_AHEAD_S)
+    nodes.former_site.found()
+    credentials = fill(nodes, vault)
     brokers = Brokers(centre)
     brokers.connect_clients()
     site_token = follow(centre, site)
-    site.run("operator", "account", "create", ACCOUNT[0], "--role", "admin", "--password-stdin", text=ACCOUNT[1])
+    for node in [site, nodes.former_site]:
+        node.run("operator", "account", "create", ACCOUNT[0], "--role", "admin", "--password-stdin", text=ACCOUNT[1])
+    # By its slow clock, the certificate would not be valid yet.
+    nodes.former_site.set_clock_ahead(0)
+    nodes.former_site.restart()
+    of_sites = Credentials([], [], credentials.certificate)
+    write_sample(nodes.former_site, LISTS, of_sites, output.with_name(f"{output.name}-former-site"))
+    nodes.former_site.stop()
 
     # Each side is recorded while the other is stopped, so that its state stands still.
     centre.stop()
     site_output = output.with_name(f"{output.name}-site")
-    write_sample(site, LISTS, Credentials([], []), site_output)
+    write_sample(site, LISTS, of_sites, site_output)
     (site_output / "token").write_text(site_token + "\n")
     site.stop()
     centre.restart()
     write_sample(centre, LISTS_OF_CENTRE, credentials, output)
     write_json(output / "connections.json", brokers.record())
+    (output / "ca.pem").write_text(authority_file(centre).read_text())
 
 
 def main() -> None:
@@ -320,11 +388,11 @@ def main() -> None:
     if Path(output).exists():
         sys.exit(f"{output} exists. The sample of a release is never written again: name a new folder.")
     with tempfile.TemporaryDirectory() as folder:
-        is_founder = {"centre": True, "second": False, "third": False, "site": True}
+        is_founder = {"centre": True, "second": False, "third": False, "site": True, "former-site": True}
         nodes = [Node(program, Path(folder) / name, founds) for name, founds in is_founder.items()]
         vault = Vault()
         try:
-            write_samples(nodes, vault, Path(output))
+            write_samples(Nodes(*nodes), vault, Path(output))
         finally:
             vault.stop()
             for node in nodes:

@@ -1,4 +1,4 @@
-//! Consensus between nodes of release 0.4.0 and of this source, which have different versions of openraft.
+//! Consensus between nodes of a release and of this source. Release 0.4.0 has another version of openraft.
 
 use std::time::Duration;
 
@@ -73,8 +73,18 @@ async fn send_snapshot(cluster: &mut Cluster, leader: u64, follower: u64) -> Res
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the build of the release: run cluster-tests/upgrade"]
-async fn both_releases_elect_hand_over_resolve_conflicts_and_send_snapshots() -> Result<()> {
-    let release = format!("{ROOT}/target/releases/portcullis-0.4.0");
+async fn nodes_of_0_4_0_and_newer_ones_elect_hand_over_resolve_conflicts_and_send_snapshots() -> Result<()> {
+    mix_with("0.4.0").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the build of the release: run cluster-tests/upgrade"]
+async fn nodes_of_0_5_0_and_newer_ones_elect_hand_over_resolve_conflicts_and_send_snapshots() -> Result<()> {
+    mix_with("0.5.0").await
+}
+
+async fn mix_with(version: &str) -> Result<()> {
+    let release = format!("{ROOT}/target/releases/portcullis-{version}");
     let mut cluster = Options::new(release, 4).set("raft", "keep_entries", 5).start().await?;
     for id in NEW {
         let node = cluster.node_mut(id)?;

@@ -119,6 +119,16 @@ async fn an_upgrade_from_0_4_0_and_back_under_load_loses_nothing() -> Result<()>
     .await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the build of the release: run cluster-tests/upgrade"]
+async fn an_upgrade_from_0_5_0_and_back_under_load_loses_nothing() -> Result<()> {
+    upgrade_from(Release {
+        name: "0.5.0",
+        cluster_version: 5,
+    })
+    .await
+}
+
 async fn upgrade_from(release: Release) -> Result<()> {
     let old = &*format!("{ROOT}/target/releases/portcullis-{}", release.name);
     let new = node_binary!();

@@ -1,4 +1,4 @@
-//! A site and a centre of release 0.4.0 are upgraded one after the other, in both orders.
+//! A site and a centre of a release are upgraded one after the other, in both orders.
 
 use std::fs;
 
@@ -11,7 +11,7 @@ use serde_json::json;
 use super::{CentreAndSite, follow, restart, wait_for_login, wait_for_output, wait_for_state};
 use crate::shell::Shell;
 
-const RELEASE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/releases/portcullis-0.4.0");
+const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/releases");
 
 type Side = fn(&mut CentreAndSite) -> &mut Cluster;
 const CENTRE: Side = |pair| &mut pair.centre;
@@ -30,8 +30,9 @@ async fn check_both_ways(pair: &CentreAndSite, name: &str) -> Result<()> {
     wait_for_login(at_site, name, "BANNED").await
 }
 
-async fn upgrade(order: [Side; 2]) -> Result<()> {
-    let mut pair = CentreAndSite::prepare_programs(RELEASE, RELEASE, "--group plant-7").await?;
+async fn upgrade(version: &str, order: [Side; 2]) -> Result<()> {
+    let release = &*format!("{RELEASES}/portcullis-{version}");
+    let mut pair = CentreAndSite::prepare_programs(release, release, "--group plant-7").await?;
     let authority = Authority::new("fleet")?;
     for side in order {
         let secrets = side(&mut pair).node(1)?.data_dir().join("secrets");
@@ -46,7 +47,7 @@ async fn upgrade(order: [Side; 2]) -> Result<()> {
     check_both_ways(&pair, "before").await?;
 
     for (number, side) in order.into_iter().enumerate() {
-        for (step, program) in [node_binary!(), RELEASE, node_binary!()].into_iter().enumerate() {
+        for (step, program) in [node_binary!(), release, node_binary!()].into_iter().enumerate() {
             side(&mut pair).node_mut(1)?.binary = program.into();
             restart(side(&mut pair)).await?;
             check_both_ways(&pair, &format!("mixed-{number}-{step}")).await?;
@@ -71,11 +72,23 @@ async fn upgrade(order: [Side; 2]) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the build of the release: run cluster-tests/upgrade"]
 async fn a_site_of_0_4_0_follows_a_newer_centre() -> Result<()> {
-    upgrade([CENTRE, SITE]).await
+    upgrade("0.4.0", [CENTRE, SITE]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the build of the release: run cluster-tests/upgrade"]
 async fn a_newer_site_follows_a_centre_of_0_4_0() -> Result<()> {
-    upgrade([SITE, CENTRE]).await
+    upgrade("0.4.0", [SITE, CENTRE]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the build of the release: run cluster-tests/upgrade"]
+async fn a_site_of_0_5_0_follows_a_newer_centre() -> Result<()> {
+    upgrade("0.5.0", [CENTRE, SITE]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the build of the release: run cluster-tests/upgrade"]
+async fn a_newer_site_follows_a_centre_of_0_5_0() -> Result<()> {
+    upgrade("0.5.0", [SITE, CENTRE]).await
 }
