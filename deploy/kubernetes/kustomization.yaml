@@ -8,4 +8,4 @@ labels:
     includeSelectors: true
 images:
   # Set newName to the image in your registry.
-  - { name: portcullis, newName: portcullis, newTag: 0.5.0 }
+  - { name: portcullis, newName: portcullis, newTag: 0.6.0 }

@@ -54,7 +54,7 @@ spec:
               app.kubernetes.io/name: portcullis
       containers:
         - name: portcullis
-          image: "portcullis:0.5.0"
+          image: "portcullis:0.6.0"
           args: [serve]
           env:
             - { name: SERVICE, valueFrom: { fieldRef: { fieldPath: "metadata.annotations['portcullis/service']" } } }
