@@ -29,6 +29,7 @@ pub mod scram; // a SCRAM client
 pub mod servers; // databases and directories for backends
 mod shim; // compiles the preloaded libraries
 pub mod site_line; // the line from a site to its centre
+pub mod slow_disk; // a disk whose syncs take long
 pub mod small_disk; // a small disk to fill
 pub mod token_fixtures; // keys and tokens made by other implementations
 pub mod wait; // waiting with a timeout

@@ -16,6 +16,7 @@ mod apply;
 mod audit;
 mod authenticators;
 mod authorization;
+mod availability;
 mod backends;
 mod benchmarks;
 mod blocked_log;

@@ -1,0 +1,96 @@
+//! While a fault lasts, a majority of voters that can call each other takes writes and answers logins.
+//!
+//! The nodes have the shipped timing. `AVAILABILITY_SEED` draws other samples, and `AVAILABILITY_CASES` chooses the cases whose
+//! description matches that regular expression.
+
+mod case;
+mod cases;
+mod observer;
+mod trial;
+
+use std::env;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use futures_util::{StreamExt as _, stream};
+use regex::Regex;
+
+use self::case::{Case, Event, FIRST_LEADER};
+use self::trial::{Recoveries, Trial};
+
+/// Two cores run this many unoptimised clusters without a missed heartbeat.
+const CLUSTERS: usize = 3;
+/// The cases of CI share their machine, which can also be slower. Without their fixes, they never recover.
+const SLACK_OF_CI: u32 = 3;
+
+async fn run(case: &Case, slack: u32) -> Result<Recoveries> {
+    Trial::start(case, slack).await?.run().await
+}
+
+#[test]
+fn calls_between_three_voters_can_be_blocked_in_35_ways() {
+    let partitions = cases::partitions_of_three();
+    assert_eq!(partitions.len(), 35);
+    let with_majority = partitions.iter().filter(|case| case.has_connected_majority(&[1, 2, 3]));
+    assert_eq!(with_majority.count(), 20);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_cannot_be_called_is_replaced_although_a_monitor_asks_it() -> Result<()> {
+    let case = Case {
+        blocked_calls: cases::directions_to(FIRST_LEADER, 3),
+        ..Case::without_faults(3)
+    };
+    run(&case, SLACK_OF_CI).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_gets_every_answer_too_late_is_replaced() -> Result<()> {
+    let case = Case {
+        late_packets: cases::directions_to(FIRST_LEADER, 3),
+        ..Case::without_faults(3)
+    };
+    run(&case, SLACK_OF_CI).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slow_disks_elect_a_leader() -> Result<()> {
+    let case = Case {
+        first_event: Some(Event::KillLeader),
+        ..cases::with_syncs(Case::without_faults(3), &[1, 2, 3], 500)
+    };
+    run(&case, SLACK_OF_CI).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_connected_majority_serves_under_every_lasting_fault() -> Result<()> {
+    let seed = env::var("AVAILABILITY_SEED").map_or(Ok(1), |seed| seed.parse())?;
+    let chosen = Regex::new(&env::var("AVAILABILITY_CASES").unwrap_or_default())?;
+    let mut cases = cases::all(seed);
+    cases.retain(|case| chosen.is_match(&case.to_string()));
+    ensure!(!cases.is_empty(), "no case matches `AVAILABILITY_CASES`");
+
+    let trials = stream::iter(&cases).map(async |case| (case, run(case, 1).await));
+    let mut results = trials.buffer_unordered(CLUSTERS);
+    let mut failed = Vec::new();
+    let mut slowest = Duration::ZERO;
+    while let Some((case, result)) = results.next().await {
+        match result {
+            Ok(times) => {
+                let (during, after) = (times.under_faults, times.after_faults);
+                eprintln!("PASSED {case}: a majority after {during:.1?}, all nodes {after:.1?} after the end");
+                slowest = during.into_iter().fold(slowest, Duration::max);
+            }
+            Err(error) => {
+                eprintln!("FAILED {case}: {error:#}");
+                failed.push(case.to_string());
+            }
+        }
+    }
+    eprintln!(
+        "seed {seed}: {} cases, the slowest recovery took {slowest:.1?}",
+        cases.len()
+    );
+    ensure!(failed.is_empty(), "these cases have failed:\n{}", failed.join("\n"));
+    Ok(())
+}
