@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use portcullis_client::pb::v1::NodeRole;
@@ -28,8 +29,8 @@ use super::root_keys::RootKeys;
 use super::settings::Settings;
 use super::silences::Confirmations;
 use super::{
-    freshness, initial_nodes, key_ring, key_rotation, membership, missed_members, readiness, reads, reports, silences,
-    unreached_leader,
+    best_leader, freshness, initial_nodes, key_ring, key_rotation, membership, missed_members, readiness, reads,
+    reports, silences,
 };
 use crate::net::PeerTls;
 use crate::raft;
@@ -135,7 +136,7 @@ impl Cluster {
             reads: ReadState::new(store.watch_applied(), waiting_reads),
             readiness: ReadinessState::new(),
             reports: Reports::default(),
-            links: Links::default(),
+            links: Links::new(Duration::from_millis(raft.settings().election_min_ms)),
             confirmations: Confirmations::default(),
             bulk_writes: BulkWrites::default(),
             waiting_writes: WaitingWrites::default(),
@@ -208,7 +209,7 @@ fn spawn_tasks(inner: &Arc<Inner>, queue: mpsc::Receiver<WaitingRead>) {
     tokio::spawn(supervise("reports", weak(), reports::keep_reporting));
     tokio::spawn(supervise("readiness", weak(), readiness::keep_checking));
     tokio::spawn(supervise("membership", weak(), membership::keep_completing));
-    tokio::spawn(supervise("unreached-leader", weak(), unreached_leader::keep_watching));
+    tokio::spawn(supervise("best-leader", weak(), best_leader::keep_watching));
     tokio::spawn(supervise("missed-members", weak(), missed_members::keep_asking));
     tokio::spawn(supervise("removals", weak(), silences::keep_ending_removals));
     tokio::spawn(supervise("initial-nodes", weak(), initial_nodes::keep_probing));

@@ -6,6 +6,7 @@
 mod admission;
 mod background;
 mod backup;
+mod best_leader;
 mod broadcast;
 mod bulk_writes;
 mod caller;
@@ -46,7 +47,6 @@ mod settings;
 mod silences;
 #[cfg(test)]
 mod tests;
-mod unreached_leader;
 pub mod wire;
 
 pub use portcullis_client::pb::peer::v1::{

@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use portcullis_client::pb::peer::v1::LinkState;
+use tokio::time::Instant;
 
 use super::handle::Inner;
 use super::reports::millis;
@@ -17,33 +19,64 @@ const FAILURES: u32 = 3;
 /// A request passes the link to the leader, waits for a heartbeat that is on its way and for its own, and can follow an earlier
 /// request that does the same.
 const ROUND_TRIPS_OF_A_REQUEST: u32 = 5;
+/// A link counts as working for this time after a delivery, so one missed report does not matter.
+const WORKS_FOR: Duration = Duration::from_millis(2500);
 
-#[derive(Default)]
 pub(super) struct Links {
     by_node: Mutex<BTreeMap<u64, Link>>,
     /// Each write reads this, so it is not computed each time.
     travel_ms: AtomicU64,
+    /// A slower link is of no use to a leader.
+    max_round_trip: Duration,
 }
 
 #[derive(Default)]
 struct Link {
     durations: VecDeque<Duration>,
     failures: u32,
+    /// The end of the last delivery that was quick enough.
+    worked_at: Option<Instant>,
+    /// What the member has said in its last response. Release 0.5.0 says nothing.
+    other_side: Option<LinkState>,
+}
+
+impl Link {
+    fn works(&self) -> bool {
+        self.worked_at.is_some_and(|at| at.elapsed() < WORKS_FOR)
+    }
+}
+
+/// A report that a member has taken.
+pub(super) struct Delivery {
+    pub(super) took: Duration,
+    pub(super) other_side: Option<LinkState>,
 }
 
 impl Links {
-    /// Records how long a delivery has taken, or its error. Logs when the node becomes unreachable or reachable.
-    pub(super) fn record(&self, node: u64, delivery: Result<Duration, PeerError>) {
+    pub(super) fn new(max_round_trip: Duration) -> Self {
+        Self {
+            by_node: Mutex::default(),
+            travel_ms: AtomicU64::new(0),
+            max_round_trip,
+        }
+    }
+
+    /// Records a delivery, or its error. Logs when the node becomes unreachable or reachable.
+    pub(super) fn record(&self, node: u64, delivery: Result<Delivery, PeerError>) {
         let mut links = self.by_node.lock();
         let link = links.entry(node).or_default();
         match delivery {
-            Ok(took) => {
+            Ok(Delivery { took, other_side }) => {
                 if link.failures >= FAILURES {
                     tracing::info!(node, "node reachable again");
                 }
                 link.failures = 0;
                 link.durations.push_front(took);
                 link.durations.truncate(TIMED_DELIVERIES);
+                link.other_side = other_side;
+                if took <= self.max_round_trip {
+                    link.worked_at = Some(Instant::now());
+                }
             }
             Err(error) => {
                 link.failures = link.failures.saturating_add(1);
@@ -67,8 +100,22 @@ impl Links {
             .collect()
     }
 
-    pub(super) fn has_taken_last_report(&self, node: u64) -> bool {
-        self.by_node.lock().get(&node).is_some_and(|link| link.failures == 0)
+    /// Whether the calls of this node to a member work.
+    pub(super) fn works(&self, node: u64) -> bool {
+        self.by_node.lock().get(&node).is_some_and(Link::works)
+    }
+
+    pub(super) fn works_both_ways(&self, node: u64) -> bool {
+        let links = self.by_node.lock();
+        let Some(link) = links.get(&node) else { return false };
+        link.works() && link.other_side.is_none_or(|other| other.reaches_caller)
+    }
+
+    /// Whether this node reaches a member that would serve a majority as the leader.
+    pub(super) fn can_lead(&self, node: u64) -> bool {
+        let links = self.by_node.lock();
+        let Some(link) = links.get(&node) else { return false };
+        link.works() && link.other_side.is_some_and(|other| other.can_lead)
     }
 
     pub(super) fn unreached(&self) -> Vec<u64> {
@@ -98,11 +145,37 @@ impl Inner {
 mod tests {
     use super::*;
 
+    fn delivery(millis: u64, other_side: Option<LinkState>) -> Result<Delivery, PeerError> {
+        let took = Duration::from_millis(millis);
+        Ok(Delivery { took, other_side })
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_link_works_while_both_sides_get_quick_responses() {
+        let links = Links::new(Duration::from_millis(750));
+        let state = |reaches_caller| {
+            Some(LinkState {
+                reaches_caller,
+                can_lead: true,
+            })
+        };
+        links.record(2, delivery(1, state(true)));
+        links.record(3, delivery(1, state(false)));
+        links.record(4, delivery(1000, state(true)));
+        links.record(5, delivery(1, None));
+        let nodes = [2, 3, 4, 5];
+        assert_eq!(nodes.map(|id| links.works_both_ways(id)), [true, false, false, true]);
+        assert_eq!(nodes.map(|id| links.can_lead(id)), [true, true, false, false]);
+
+        tokio::time::advance(WORKS_FOR).await;
+        assert!(!links.works_both_ways(2) && !links.can_lead(2));
+    }
+
     #[test]
     fn load_is_no_distance_and_one_failure_is_no_outage() {
-        let links = Links::default();
+        let links = Links::new(Duration::from_millis(750));
         for millis in [900, 150, 400] {
-            links.record(2, Ok(Duration::from_millis(millis)));
+            links.record(2, delivery(millis, None));
         }
         links.record(2, Err(PeerError::Timeout { id: 2 }));
         assert_eq!(links.round_trips(), [(2, Duration::from_millis(150))].into());

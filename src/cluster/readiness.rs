@@ -26,7 +26,8 @@ pub(super) struct ReadinessState {
     /// This is set when the node first catches up with a leader after its start.
     pub(super) caught_up: SetOnce<()>,
     is_stopping: AtomicBool,
-    pub(super) has_left_as_unreached_leader: AtomicBool,
+    /// Whether another voter is connected to a majority, while this one is not.
+    pub(super) has_better_leader: AtomicBool,
     /// Since when a leader has answered each probe of this node.
     answered_since: Mutex<Option<Instant>>,
     /// When a load balancer has last asked whether this node is ready.
@@ -41,7 +42,7 @@ impl ReadinessState {
             is_ready: watch::Sender::new(false),
             caught_up: SetOnce::new(),
             is_stopping: AtomicBool::new(false),
-            has_left_as_unreached_leader: AtomicBool::new(false),
+            has_better_leader: AtomicBool::new(false),
             answered_since: Mutex::default(),
             asked_at: Mutex::default(),
             join_error: ArcSwapOption::empty(),
@@ -162,17 +163,13 @@ impl Inner {
             .map_err(|stale| ClusterError::NotReady(self.snapshot_transfer().unwrap_or(stale.why)))
     }
 
-    /// Whether the leader answers this node, but has not called it for some time.
+    /// Whether no leader has called this node for some time, although it reaches the leader or a voter that can lead.
     pub(super) fn is_unreached(&self) -> bool {
-        if self.readiness.has_left_as_unreached_leader.load(Ordering::Relaxed) {
-            return true;
-        }
-        let Some(answered_since) = *self.readiness.answered_since.lock() else {
-            return false;
-        };
         let patience = UNREACHED_AFTER.max(2 * Duration::from_millis(self.raft.settings().election_max_ms));
+        let answered_since = *self.readiness.answered_since.lock();
+        let reaches_leader = answered_since.is_some_and(|since| self.clock.instant().since(since) > patience);
         let is_uncalled = self.raft.since_leaders_call().is_none_or(|time| time > patience);
-        is_uncalled && self.clock.instant().since(answered_since) > patience
+        is_uncalled && (reaches_leader || self.readiness.has_better_leader.load(Ordering::Relaxed))
     }
 
     /// How far this node is, while it gets what it has missed before its start.

@@ -22,6 +22,7 @@ use super::background::ticks_every;
 use super::handle::{Cluster, Inner};
 use super::init::FIRST_ADMIN_KEY_FILE;
 use super::join::NO_ID;
+use super::links::Delivery;
 use crate::raft::{Member, Membership, decode, encode};
 use crate::wire::{PeerNode, Peers};
 
@@ -185,6 +186,13 @@ impl Reports {
             .map(|last| last.report.newest_version)
     }
 
+    /// The usual time of a sync on the slowest disk among the nodes that report.
+    fn slowest_sync_ms(&self, now: Instant) -> u64 {
+        let reports = self.by_node.lock();
+        let recent = reports.values().filter(|last| last.is_recent(now));
+        recent.filter_map(|last| last.report.sync_ms).max().unwrap_or(0)
+    }
+
     /// The nodes whose disk is almost full.
     pub(super) fn low_disks(&self) -> BTreeSet<u64> {
         let reports = self.by_node.lock();
@@ -258,6 +266,9 @@ pub(super) async fn keep_reporting(inner: Weak<Inner>) {
         ticks.tick().await;
         let Some(inner) = inner.upgrade() else { return };
         inner.compare_clocks();
+        inner
+            .raft
+            .set_slowest_sync(inner.reports.slowest_sync_ms(inner.clock.instant()));
         let others = inner.other_members();
         inner.links.retain(|id| others.iter().any(|node| node.id == id));
         deliveries.retain(|_, delivery| !delivery.is_finished());
@@ -279,12 +290,16 @@ pub(super) async fn keep_reporting(inner: Weak<Inner>) {
 
 async fn deliver(inner: Weak<Inner>, peers: Peers, node: PeerNode, request: ReportRequest) {
     let sent_at = tokio::time::Instant::now();
-    let delivery = peers.report(&node, request, REPORT_TIMEOUT).await;
+    let response = peers.exchange_reports(&node, request, REPORT_TIMEOUT).await;
+    let delivery = response.map(|response| Delivery {
+        took: sent_at.elapsed(),
+        other_side: response.link,
+    });
     // While the cluster forms, the others refuse reports.
     if let Some(inner) = inner.upgrade()
         && (delivery.is_ok() || inner.store.has_operators())
     {
-        inner.links.record(node.id, delivery.map(|()| sent_at.elapsed()));
+        inner.links.record(node.id, delivery);
         inner.update_travel_time();
     }
 }
@@ -372,6 +387,7 @@ impl Inner {
             disk_bytes: self.store.disk_bytes().saturating_add(self.raft.journal().disk_bytes()),
             disk_free_bytes: self.raft.disk().free_bytes(),
             disk_low: self.raft.disk().state() != DiskState::Sufficient,
+            sync_ms: self.raft.journal().sync_times().usual().map(millis),
             snapshot_error: self.raft.snapshot_error().unwrap_or_default(),
             failed_tasks: failed_tasks(),
             max_files: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),

@@ -157,7 +157,11 @@ impl Peer for Cluster {
                 .spawn(async move { cluster.inner.report_request() });
             report = AbortOnDropHandle::new(own).await.ok();
         }
-        Ok(Response::new(pb::ReportResponse { report }))
+        let link = Some(pb::LinkState {
+            reaches_caller: self.inner.links.works(sender),
+            can_lead: self.inner.can_lead(),
+        });
+        Ok(Response::new(pb::ReportResponse { report, link }))
     }
 }
 

@@ -15,6 +15,7 @@ use openraft::alias::SerdeInstantOf;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::TransferLeaderRequest;
 
+use super::pre_votes::PreVotes;
 use super::settings::Settings;
 use super::types::{Raft, TypeConfig, Vote};
 use crate::wire::Transport;
@@ -30,6 +31,7 @@ pub(super) struct LeaderWatch<T> {
     pub(super) raft: Raft,
     pub(super) transport: T,
     pub(super) settings: Settings,
+    pub(super) pre_votes: PreVotes,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -103,6 +105,7 @@ impl<T: Transport> LeaderWatch<T> {
             }
         }
         tracing::info!(leader, "the leader is silent, and its port is closed");
+        self.pre_votes.end_pause();
         // A hand-over to another node than this one only ends the lease.
         let hand_over = TransferLeaderRequest::new(last.leader, leader, None);
         let _stopped = self.raft.handle_transfer_leader(hand_over).await;

@@ -25,12 +25,14 @@ use super::error::ProposeError;
 use super::log_store::LogStore;
 use super::lost_entries::LostEntries;
 use super::network::ClientFactory;
+use super::pre_votes::PreVotes;
 use super::proposals::{CommittedProposal, Proposals};
 use super::rollback::RollbackGuard;
 use super::settings::Settings;
 use super::snapshots::{Snapshots, newest_intact};
 use super::state_machine::StateMachine;
 use super::status::{Status, has_lost_quorum};
+use super::timeouts::AppendTimeouts;
 use super::types::{Metrics, Proposal, Raft, RaftEntry, decode, revision};
 use super::watchdog::Watchdog;
 use super::{compaction, watchdog};
@@ -60,6 +62,8 @@ pub(super) struct RaftNode {
     pub(super) raft: Raft,
     proposals: Proposals,
     notices: CommitNotices,
+    timeouts: AppendTimeouts,
+    pub(super) pre_votes: PreVotes,
     pub(super) journal: Journal,
     pub(super) store: Store,
     pub(super) snapshots: Snapshots,
@@ -95,10 +99,17 @@ impl RaftNode {
         let machine = StateMachine::open(store.clone(), journal.clone(), snapshots.clone());
         let machine = machine.await.map_err(ProposeError::stopped)?;
 
-        let log = LogStore::new(journal.clone());
+        let election_min = Duration::from_millis(settings.election_min_ms);
+        let pre_votes = PreVotes::new(journal.clone(), election_min);
+        let timeouts = AppendTimeouts::new(election_min);
         let notices = CommitNotices::new();
-        let append_timeout = Duration::from_millis(settings.election_min_ms);
-        let clients = ClientFactory::new(transport.clone(), append_timeout, notices.clone());
+        let log = LogStore::new(journal.clone(), pre_votes.clone());
+        let clients = ClientFactory {
+            transport: transport.clone(),
+            timeouts: timeouts.clone(),
+            notices: notices.clone(),
+            pre_votes: pre_votes.clone(),
+        };
         let raft = Raft::new(journal.identity().node_id, config, clients, log, machine);
         let raft = raft.await.map_err(ProposeError::stopped)?;
         // The metrics are empty until the first response.
@@ -110,6 +121,7 @@ impl RaftNode {
             raft: raft.clone(),
             transport,
             settings: settings.clone(),
+            pre_votes: pre_votes.clone(),
         };
         tokio::spawn(supervise("elections", leader_watch, LeaderWatch::run));
         tokio::spawn(supervise("disk-space", disk.clone(), watchdog::update_disk));
@@ -136,6 +148,8 @@ impl RaftNode {
             threads: runtime::Handle::current(),
             runtime: Mutex::default(),
             notices,
+            timeouts,
+            pre_votes,
             raft,
             journal,
             store,
@@ -230,6 +244,16 @@ impl Handle {
     /// Tells the followers of all commits without delay, because one of them waits for that.
     pub fn announce_commits(&self) {
         self.node.notices.hurry();
+    }
+
+    /// Gives the followers the time that the slowest disk among them needs for entries.
+    pub fn set_slowest_sync(&self, millis: u64) {
+        self.node.timeouts.set_slowest_sync(millis);
+    }
+
+    /// While another voter would serve more nodes as the leader, this one does not campaign.
+    pub fn set_better_candidate(&self, exists: bool) {
+        self.node.pre_votes.set_better_candidate(exists);
     }
 
     /// The encoded envelope that was committed at a revision. `None` if the log no longer has it.

@@ -11,6 +11,7 @@ use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader};
 use portcullis_store::journal::{Journal, JournalContents};
 
+use super::pre_votes::PreVotes;
 use super::types::{LogId, Proposal, RaftEntry, TypeConfig, Vote, decode, decode_optional, encode, revision};
 
 /// How many bytes of log are read at a time.
@@ -21,30 +22,31 @@ const MAX_COLLECTED_BYTES: usize = 4 << 10;
 #[derive(Clone)]
 pub(super) struct LogStore {
     journal: Journal,
+    pre_votes: PreVotes,
 }
 
 impl LogStore {
-    pub(super) fn new(journal: Journal) -> Self {
-        Self { journal }
+    pub(super) fn new(journal: Journal, pre_votes: PreVotes) -> Self {
+        Self { journal, pre_votes }
     }
+}
 
-    /// Reads the proposal of a committed entry, if `entries_stream` has left it out. No real proposal is empty.
-    pub(super) fn complete(&self, entry: RaftEntry) -> io::Result<RaftEntry> {
-        if !matches!(&entry.payload, EntryPayload::Normal(Proposal(bytes)) if bytes.is_empty()) {
-            return Ok(entry);
-        }
-        let index = entry.log_id.index();
-        match self.read(index..index.saturating_add(1))?.pop() {
-            Some(whole) if whole.log_id == entry.log_id => Ok(whole),
-            _ => Err(io::Error::other(format!("the committed entry {index} is missing"))),
-        }
+/// Reads the proposal of a committed entry, if `entries_stream` has left it out. No real proposal is empty.
+pub(super) fn complete(journal: &Journal, entry: RaftEntry) -> io::Result<RaftEntry> {
+    if !matches!(&entry.payload, EntryPayload::Normal(Proposal(bytes)) if bytes.is_empty()) {
+        return Ok(entry);
     }
+    let index = entry.log_id.index();
+    match read(journal, index..index.saturating_add(1))?.pop() {
+        Some(whole) if whole.log_id == entry.log_id => Ok(whole),
+        _ => Err(io::Error::other(format!("the committed entry {index} is missing"))),
+    }
+}
 
-    /// Reads at least one entry of the range, if there is any.
-    fn read(&self, range: Range<u64>) -> io::Result<Vec<RaftEntry>> {
-        let entries = self.journal.read(range, READ_BYTES)?;
-        entries.iter().map(|(_, bytes)| decode(bytes)).collect()
-    }
+/// Reads at least one entry of the range, if there is any.
+fn read(journal: &Journal, range: Range<u64>) -> io::Result<Vec<RaftEntry>> {
+    let entries = journal.read(range, READ_BYTES)?;
+    entries.iter().map(|(_, bytes)| decode(bytes)).collect()
 }
 
 /// The last entry of the log, or the last purged one if the log is empty.
@@ -63,7 +65,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         let mut range = half_open(&range);
         let mut entries = Vec::new();
         loop {
-            let read = self.read(range.clone())?;
+            let read = read(&self.journal, range.clone())?;
             let Some(last) = read.last() else { return Ok(entries) };
             range.start = last.log_id.index().saturating_add(1);
             entries.extend(read);
@@ -71,23 +73,23 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<RaftEntry>> {
-        self.read(start..end)
+        read(&self.journal, start..end)
     }
 
     /// openraft collects these entries before it applies them, whatever their size. So large proposals are left out, and the state
-    /// machine gets each from [`LogStore::complete`].
+    /// machine gets each from [`complete`].
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<RaftEntry>> + OptionalSend
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        let state = (self.clone(), half_open(&range), VecDeque::new());
+        let state = (self.journal.clone(), half_open(&range), VecDeque::new());
         stream::try_unfold(
             state,
-            |(store, mut range, mut read): (Self, _, VecDeque<_>)| async move {
-                if read.is_empty() && range.start < range.end {
-                    read.extend(store.read(range.clone())?);
+            |(journal, mut range, mut waiting): (Journal, _, VecDeque<_>)| async move {
+                if waiting.is_empty() && range.start < range.end {
+                    waiting.extend(read(&journal, range.clone())?);
                 }
-                let Some(mut entry) = read.pop_front() else {
+                let Some(mut entry) = waiting.pop_front() else {
                     return Ok(None);
                 };
                 if let EntryPayload::Normal(proposal) = &mut entry.payload
@@ -96,7 +98,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
                     *proposal = Proposal(Bytes::new());
                 }
                 range.start = entry.log_id.index().saturating_add(1);
-                Ok(Some((entry, (store, range, read))))
+                Ok(Some((entry, (journal, range, waiting))))
             },
         )
     }
@@ -121,8 +123,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.clone()
     }
 
+    /// The winner of an election and its voters save their vote a second time, as committed. If they waited for a slow disk
+    /// then, the new leader would lose its quorum before its first heartbeat. No promise depends on that flag: a node that has
+    /// lost it only has no lease after its start, and no read relies on a lease.
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        Ok(self.journal.save_vote(encode(vote)?).await?)
+        let saved = self.read_vote().await?;
+        if saved.is_some_and(|saved| saved.leader_id == vote.leader_id) {
+            return Ok(self.journal.save_won_vote(encode(vote)?)?);
+        }
+        let write = self.journal.save_vote(encode(vote)?);
+        Ok(self.pre_votes.pause_during(write).await?)
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {

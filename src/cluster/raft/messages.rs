@@ -52,6 +52,10 @@ pub(super) struct AppendedRange {
 }
 
 impl AppendRequest {
+    pub(super) const fn has_entries(&self) -> bool {
+        !self.entries.is_empty()
+    }
+
     pub(super) fn range(&self) -> AppendedRange {
         AppendedRange {
             previous: self.previous,

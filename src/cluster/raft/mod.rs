@@ -12,6 +12,7 @@ mod messages;
 mod network;
 mod partial_snapshot;
 mod pipeline;
+mod pre_votes;
 mod proposals;
 mod quorum;
 mod receiver;
@@ -24,6 +25,7 @@ mod state_machine;
 mod status;
 #[cfg(test)]
 mod tests;
+mod timeouts;
 mod types;
 mod watchdog;
 

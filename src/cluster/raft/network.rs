@@ -24,9 +24,11 @@ use super::commit_notices::CommitNotices;
 use super::compaction;
 use super::messages::{self, HandOverRequest, HandOverResponse, InstallSnapshotRequest, Trailer, message_type};
 use super::partial_snapshot::{FileStart, PartialSnapshot};
+use super::pre_votes::{PreVotes, abstention};
 use super::replication::Follower;
 use super::snapshots::Snapshot;
 use super::status::Member;
+use super::timeouts::{AppendTimeouts, VOTE_TIMEOUT};
 use super::types::{TypeConfig, Vote, decode, encode};
 use crate::wire::{PeerError, PeerNode, Transport};
 
@@ -51,20 +53,10 @@ type AppendResults<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError
 /// Creates a client for each node.
 #[derive(Clone)]
 pub(super) struct ClientFactory<T> {
-    transport: T,
-    /// How long a follower may take to answer entries or a heartbeat.
-    append_timeout: Duration,
-    notices: CommitNotices,
-}
-
-impl<T: Transport> ClientFactory<T> {
-    pub(super) fn new(transport: T, append_timeout: Duration, notices: CommitNotices) -> Self {
-        Self {
-            transport,
-            append_timeout,
-            notices,
-        }
-    }
+    pub(super) transport: T,
+    pub(super) timeouts: AppendTimeouts,
+    pub(super) notices: CommitNotices,
+    pub(super) pre_votes: PreVotes,
 }
 
 impl<T: Transport> RaftNetworkFactory<TypeConfig> for ClientFactory<T> {
@@ -91,7 +83,7 @@ impl<T: Transport> RaftClient<T> {
         Follower {
             transport: self.factory.transport.clone(),
             node: self.to.clone(),
-            timeout: self.factory.append_timeout,
+            timeouts: self.factory.timeouts.clone(),
         }
     }
 
@@ -116,10 +108,10 @@ impl<T: Transport> RaftClient<T> {
         &self,
         message_type: u32,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        timeout: Duration,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = messages::VoteRequest::from(request);
-        let response: messages::VoteResponse = self.send(message_type, &request, option.hard_ttl()).await?;
+        let response: messages::VoteResponse = self.send(message_type, &request, timeout).await?;
         Ok(response.into())
     }
 
@@ -179,9 +171,9 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for RaftClient<T> {
     async fn vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_for_vote(message_type::VOTE, request, option).await
+        self.ask_for_vote(message_type::VOTE, request, VOTE_TIMEOUT).await
     }
 
     /// openraft's default implementation would grant the vote without sending anything.
@@ -190,7 +182,12 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for RaftClient<T> {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_for_vote(message_type::PRE_VOTE, request, option).await
+        if !self.factory.pre_votes.may_ask() {
+            return Ok(abstention());
+        }
+        // A node whose pre-votes take longer would not keep its quorum as a leader.
+        self.ask_for_vote(message_type::PRE_VOTE, request, option.hard_ttl())
+            .await
     }
 
     async fn transfer_leader(

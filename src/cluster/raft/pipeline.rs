@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FusedStream;
@@ -10,6 +9,7 @@ use openraft::raft::{AppendEntriesRequest, AppendResult};
 use tokio::time::{Instant, sleep_until};
 
 use super::messages::{AppendRequest, AppendResponse, AppendedRange};
+use super::timeouts::AppendTimeouts;
 use super::types::{TypeConfig, decode, encode};
 use crate::wire::{AppendStream, transfer_time};
 
@@ -26,17 +26,17 @@ struct SentRequest {
 pub(super) struct Pipeline<S> {
     stream: S,
     /// The time for one response, without that which its request needs on a slow link.
-    timeout: Duration,
+    timeouts: AppendTimeouts,
     unanswered: VecDeque<SentRequest>,
     /// Since when the first of `unanswered` is the first.
     waits_since: Instant,
 }
 
 impl<S: AppendStream> Pipeline<S> {
-    pub(super) fn new(stream: S, timeout: Duration) -> Self {
+    pub(super) fn new(stream: S, timeouts: AppendTimeouts) -> Self {
         Self {
             stream,
-            timeout,
+            timeouts,
             unanswered: VecDeque::new(),
             waits_since: Instant::now(),
         }
@@ -49,7 +49,7 @@ impl<S: AppendStream> Pipeline<S> {
     ) -> io::Result<Option<AppendResult<TypeConfig>>> {
         while !input.is_terminated() || !self.unanswered.is_empty() {
             let oldest_bytes = self.unanswered.front().map_or(0, |oldest| oldest.bytes);
-            let deadline = self.waits_since + self.timeout + transfer_time(oldest_bytes);
+            let deadline = self.waits_since + self.timeouts.entries() + transfer_time(oldest_bytes);
             let takes_more = self.has_room() && !input.is_terminated();
             tokio::select! {
                 biased;
@@ -96,6 +96,8 @@ impl<S: AppendStream> Pipeline<S> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use bytes::Bytes;
     use futures_util::stream;
     use openraft::EntryPayload;
@@ -136,7 +138,7 @@ mod tests {
                 delay,
                 ..SlowFollower::default()
             },
-            TIMEOUT,
+            AppendTimeouts::new(TIMEOUT),
         )
     }
 

@@ -22,12 +22,10 @@ use super::messages::{
     message_type,
 };
 use super::partial_snapshot::{FileStart, PartialSnapshot, SnapshotProgress, TransferError};
+use super::pre_votes::abstention;
 use super::snapshots;
 use super::snapshots::Snapshot;
 use super::types::{SnapshotMeta, TypeConfig, decode, encode, revision};
-
-/// After a disk stall of this length, a follower answers heartbeats with an error, and no longer counts towards the quorum.
-const MAX_DISK_STALL: Duration = Duration::from_secs(1);
 
 impl Handle {
     /// Handles a message and returns the response. The peer port calls it on the threads of consensus.
@@ -74,9 +72,10 @@ impl RaftNode {
             message_type::APPEND_ENTRIES => {
                 let request = self.admit_append(payload)?;
                 let is_heartbeat = request.entries.is_empty();
-                // openraft gets the heartbeat in any case, because a hanging disk is no reason for an election.
+                // openraft gets the heartbeat in any case, because a hanging disk is no reason for an election. But this node no
+                // longer counts towards the quorum.
                 let response = raft.append_entries(request).await;
-                if is_heartbeat && self.journal.stalled_for() > MAX_DISK_STALL {
+                if is_heartbeat && self.journal.hangs() {
                     return Err("its disk hangs".to_owned());
                 }
                 encode_response(response.map(AppendResponse::from))
@@ -87,8 +86,10 @@ impl RaftNode {
                 guard.check_candidate(request.vote.leader_id.node_id, request.last_log_id)?;
                 let response = if message_type == message_type::VOTE {
                     raft.vote(request).await
-                } else {
+                } else if self.pre_votes.may_grant() {
                     raft.pre_vote(request).await
+                } else {
+                    Ok(abstention())
                 };
                 encode_response(response.map(VoteResponse::from))
             }

@@ -15,6 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::messages::{AppendRequest, AppendResponse, message_type};
 use super::pipeline::Pipeline;
+use super::timeouts::AppendTimeouts;
 use super::types::{TypeConfig, decode, encode};
 use crate::wire::{PeerNode, Transport};
 
@@ -27,8 +28,7 @@ type Requests = BoxStream<'static, AppendEntriesRequest<TypeConfig>>;
 pub(super) struct Follower<T> {
     pub(super) transport: T,
     pub(super) node: PeerNode,
-    /// How long it may take to answer entries or a heartbeat.
-    pub(super) timeout: Duration,
+    pub(super) timeouts: AppendTimeouts,
 }
 
 enum Stage<S> {
@@ -46,12 +46,14 @@ struct Series<T: Transport> {
 
 impl<T: Transport> Follower<T> {
     pub(super) async fn append(&self, request: AppendRequest) -> io::Result<AppendResult<TypeConfig>> {
-        let call = self.transport.send(
-            &self.node,
-            message_type::APPEND_ENTRIES,
-            encode(&request)?,
-            self.timeout,
-        );
+        let timeout = if request.has_entries() {
+            self.timeouts.entries()
+        } else {
+            self.timeouts.heartbeat
+        };
+        let call = self
+            .transport
+            .send(&self.node, message_type::APPEND_ENTRIES, encode(&request)?, timeout);
         let response = call.await.map_err(io::Error::other)?;
         decode::<AppendResponse>(&response)?.into_result(request.range())
     }
@@ -91,7 +93,7 @@ impl<T: Transport> Series<T> {
         if let Stage::Opening(opening) = &mut self.stage
             && opening.is_finished()
         {
-            self.stage = Stage::Streaming(Pipeline::new(opening.await?, self.follower.timeout));
+            self.stage = Stage::Streaming(Pipeline::new(opening.await?, self.follower.timeouts.clone()));
         }
         if let Stage::Streaming(pipeline) = &mut self.stage {
             return pipeline.next_result(&mut self.input).await;

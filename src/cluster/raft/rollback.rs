@@ -35,8 +35,6 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(900);
 /// How long the only voter of a cluster waits after its start before it leads. Its data folder may be a copy from before other voters
 /// joined. It does not know them, but each of them sends its marks once a second, or after [`RESPONSE_TIMEOUT`] if a node is down.
 const ONLY_VOTER_DELAY: Duration = Duration::from_secs(2);
-/// Marks are not saved if the disk has been hanging for longer, because the queue of the journal may be full and block the thread.
-const MAX_DISK_DELAY: Duration = Duration::from_secs(1);
 
 /// The marks that concern sender and receiver.
 #[derive(Debug, Serialize, Deserialize)]
@@ -255,9 +253,10 @@ impl RollbackGuard {
         }
     }
 
-    /// Saves changed marks, unless the disk is full: an error of the journal ends the process.
+    /// Saves changed marks, unless the disk is full: an error of the journal ends the process. If the disk hangs, the queue of the
+    /// journal may be full and block the thread.
     async fn save(&self, saved: &mut BTreeMap<u64, LogId>) -> io::Result<()> {
-        if self.disk.state() == DiskState::Full || self.journal.stalled_for() > MAX_DISK_DELAY {
+        if self.disk.state() == DiskState::Full || self.journal.hangs() {
             return Ok(());
         }
         let marks = self.state.lock().marks.clone();

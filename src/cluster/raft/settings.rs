@@ -16,7 +16,8 @@ const SNAPSHOT_TRANSFER_MS: u64 = 600_000;
 pub struct Settings {
     /// How often the leader sends heartbeats, in milliseconds.
     pub heartbeat_ms: u64,
-    /// How long a node waits for the response to a heartbeat, to entries or to a vote, in milliseconds.
+    /// How long a node waits for the response to a heartbeat or a pre-vote, in milliseconds. Entries and votes get more time on
+    /// slow disks.
     pub election_min_ms: u64,
     /// After this time without a call of its leader, a follower starts an election. A failed one is repeated after a random time
     /// between both.
@@ -56,6 +57,9 @@ impl Settings {
             election_timeout_max: self.election_max_ms,
             // A node that was cut off must not depose a working leader when it comes back.
             enable_pre_vote: Some(true),
+            // A leader without a quorum falls silent for this time, because its heartbeats would keep the followers that it still
+            // reaches from electing another one. This is the shortest time that openraft allows.
+            quorum_loss_probe_interval: Some(self.election_max_ms.saturating_mul(2)),
             // A restarted leader would campaign before `RollbackGuard` has checked its log.
             enable_leader_restore: Some(false),
             // `RollbackGuard` enables elections once the log is known to be complete.

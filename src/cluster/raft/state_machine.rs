@@ -14,10 +14,9 @@ use portcullis_store::{
     command,
 };
 
-use super::log_store::LogStore;
-use super::snapshots;
 use super::snapshots::{Snapshot, Snapshots};
 use super::types::{LogId, RaftEntry, SnapshotMeta, StoredMembership, TypeConfig, decode_optional, encode, revision};
+use super::{log_store, snapshots};
 
 /// Committed entries are applied in runs, each as one batch of the store. These are the limits of a run.
 const MAX_ENTRIES: usize = 1024;
@@ -191,7 +190,6 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         Strm: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let log = LogStore::new(self.journal.clone());
         while let Some(first) = stream.next().await {
             let mut entries = Vec::new();
             let mut responders = Vec::new();
@@ -199,7 +197,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let mut next = Some(first);
             while let Some(item) = next {
                 let (entry, responder) = item?;
-                let entry = log.complete(entry)?;
+                let entry = log_store::complete(&self.journal, entry)?;
                 if let EntryPayload::Normal(proposal) = &entry.payload {
                     bytes += proposal.len();
                 }

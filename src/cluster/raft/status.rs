@@ -13,6 +13,9 @@ use super::types::{LogId, Metrics, revision};
 use crate::net::NodeKey;
 use crate::wire::PeerNode;
 
+/// A successor must have answered within this time, which is well after a leader with a hanging disk began to hang.
+const MAX_SUCCESSOR_SILENCE: Duration = Duration::from_secs(3);
+
 /// A member of the cluster, as all nodes know it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
@@ -173,11 +176,16 @@ pub(super) fn entries_behind(metrics: &Metrics, id: u64) -> u64 {
     last_revision(metrics).saturating_sub(revision(matched))
 }
 
-/// The other voter with the longest log, as far as this leader knows.
+/// The other voter with the longest log, as far as this leader knows. One that has answered lately comes first.
 pub(super) fn best_successor(metrics: &Metrics) -> Option<u64> {
     let others = metrics
         .membership_config
         .voter_ids()
         .filter(|voter| *voter != metrics.id);
-    others.min_by_key(|voter| entries_behind(metrics, *voter))
+    others.min_by_key(|voter| (!is_answering(metrics, *voter), entries_behind(metrics, *voter)))
+}
+
+/// A follower does not answer while its disk hangs.
+pub(super) fn is_answering(metrics: &Metrics, id: u64) -> bool {
+    has_answered_within(metrics, id, MAX_SUCCESSOR_SILENCE)
 }

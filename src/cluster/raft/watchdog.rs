@@ -15,13 +15,11 @@ use portcullis_store::journal::Journal;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::watch;
 
-use super::status::{Standing, entries_behind, has_answered_within};
+use super::status::{Standing, best_successor, is_answering};
 use super::types::Raft;
 
 /// A leader that hangs for longer hands over the leadership, because its heartbeats would prevent the election of a working one.
 const HAND_OVER_AFTER: Duration = Duration::from_secs(5);
-/// A successor must have answered within this time, which is well after the leader began to hang.
-const MAX_SUCCESSOR_SILENCE: Duration = Duration::from_secs(3);
 /// So many checks in a row must find a successor, because disks that hang together do not recover at the same moment.
 const SUCCESSOR_CHECKS: u32 = 6;
 /// A node whose disk hangs for longer stops.
@@ -121,16 +119,11 @@ impl ApiThreads {
     }
 }
 
-/// The voter with the longest log among those that answer. A follower does not answer while its disk hangs. So if a write
-/// hangs on all nodes, as on shared storage, the leader stays: an election would only make the pause longer.
+/// If a write hangs on all nodes, as on shared storage, no voter answers, and none could take over.
 fn answering_successor(raft: &Raft) -> Option<u64> {
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();
-    metrics
-        .membership_config
-        .voter_ids()
-        .filter(|voter| *voter != metrics.id && has_answered_within(&metrics, *voter, MAX_SUCCESSOR_SILENCE))
-        .min_by_key(|voter| entries_behind(&metrics, *voter))
+    best_successor(&metrics).filter(|voter| is_answering(&metrics, *voter))
 }
 
 fn hand_over(raft: &Raft, to: Option<u64>, why: &'static str, blocked: Duration) {

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use redb::backends::InMemoryBackend;
@@ -30,6 +31,8 @@ pub(super) enum JournalChange {
     TruncateFrom(u64),
     Purge(PurgedEntry),
     Vote(Bytes),
+    /// The saved vote, with the news that its candidate has won.
+    WonVote(Bytes),
     Committed(Option<Bytes>),
     Identity(NodeIdentity),
     Marks(Bytes),
@@ -139,8 +142,8 @@ impl JournalFile {
         Ok(entries)
     }
 
-    /// Makes all changes in one transaction, in their order. They are on disk when it returns.
-    pub(super) fn commit(&self, changes: &[JournalChange]) -> Result<(), JournalError> {
+    /// Makes all changes in one transaction, in their order. They are on disk when it returns. Returns the time of one sync.
+    pub(super) fn commit(&self, changes: &[JournalChange]) -> Result<Duration, JournalError> {
         commit(&self.database, changes)
     }
 
@@ -149,7 +152,7 @@ impl JournalFile {
     }
 }
 
-fn commit(database: &Database, changes: &[JournalChange]) -> Result<(), JournalError> {
+fn commit(database: &Database, changes: &[JournalChange]) -> Result<Duration, JournalError> {
     // Without a reader, redb frees the replaced pages in a second transaction, for which the acknowledgement would wait. With one, the
     // next commit frees them.
     let _reader = database.begin_read().map_err(redb_error("begin a commit"))?;
@@ -160,9 +163,14 @@ fn commit(database: &Database, changes: &[JournalChange]) -> Result<(), JournalE
     // After a one-phase commit, redb silently falls back to the commit before if the newest one is damaged. A quorum makes up for lost
     // entries, but a lost vote could be given twice. Votes are rare enough for the second sync.
     let is_promise = |change: &JournalChange| matches!(change, JournalChange::Vote(_) | JournalChange::Identity(_));
-    transaction.set_two_phase_commit(changes.iter().any(is_promise));
+    let has_two_phases = changes.iter().any(is_promise);
+    transaction.set_two_phase_commit(has_two_phases);
     write_changes(&transaction, changes)?;
-    transaction.commit().map_err(redb_error("commit"))
+
+    let started = Instant::now();
+    transaction.commit().map_err(redb_error("commit"))?;
+    let syncs = if has_two_phases { 2 } else { 1 };
+    Ok(started.elapsed() / syncs)
 }
 
 fn write_changes(transaction: &redb::WriteTransaction, changes: &[JournalChange]) -> Result<(), JournalError> {
@@ -194,7 +202,7 @@ fn write_changes(transaction: &redb::WriteTransaction, changes: &[JournalChange]
                     .map_err(redb_error("purge"))?;
                 put("purged", &encode(purged)?)?;
             }
-            JournalChange::Vote(vote) => put("vote", vote)?,
+            JournalChange::Vote(vote) | JournalChange::WonVote(vote) => put("vote", vote)?,
             // An empty value means that nothing is committed.
             JournalChange::Committed(committed) => put("committed", committed.as_deref().unwrap_or_default())?,
             JournalChange::Identity(identity) => put("identity", &encode(identity)?)?,

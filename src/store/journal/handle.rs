@@ -16,12 +16,17 @@ use tokio::sync::oneshot;
 use super::error::JournalError;
 use super::file::{JournalChange, JournalFile};
 use super::log_view::{EntryLocation, LogView, PurgedEntry};
+use super::sync_times::SyncTimes;
 use super::writer::{self, WriteJob};
 
 /// A full queue blocks callers until the disk catches up.
 const MAX_QUEUED: usize = 1024;
 /// A commit that takes longer is logged, because all writes have waited for it.
 const SLOW_COMMIT: Duration = Duration::from_millis(500);
+/// The disk hangs if a commit takes this much longer than [`MAX_SYNCS`] usual syncs.
+const HANGS_AFTER: Duration = Duration::from_secs(1);
+/// A vote takes two syncs, and the file may have to grow.
+const MAX_SYNCS: u32 = 3;
 
 /// Limits of the journal.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -88,6 +93,7 @@ pub(super) struct SharedJournal {
     file: RwLock<Option<JournalFile>>,
     /// When the running commit began.
     committing_since: Mutex<Option<Instant>>,
+    sync_times: Mutex<SyncTimes>,
 }
 
 impl Journal {
@@ -118,6 +124,7 @@ impl Journal {
             view: Mutex::new(view),
             file: RwLock::new(Some(file)),
             committing_since: Mutex::new(None),
+            sync_times: Mutex::default(),
         });
         let (jobs, queued) = sync_channel(MAX_QUEUED);
         let journal = Arc::clone(&shared);
@@ -205,6 +212,13 @@ impl Journal {
         self.save(JournalChange::Vote(vote)).await
     }
 
+    /// Replaces the saved vote by one for the same candidate and term. That promises nothing new, so it does not wait for the disk.
+    pub fn save_won_vote(&self, vote: Bytes) -> Result<(), JournalError> {
+        let mut queue = self.open_queue()?;
+        self.shared.view.lock().vote = Some(vote.clone());
+        queue.push(JournalChange::WonVote(vote), None)
+    }
+
     /// Returns when the marks, and all entries that were appended before, are on disk.
     pub async fn save_marks(&self, marks: Bytes) -> Result<(), JournalError> {
         self.save(JournalChange::Marks(marks)).await
@@ -271,6 +285,17 @@ impl Journal {
         since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
+    /// Whether the running commit takes much longer than is usual for this disk.
+    pub fn hangs(&self) -> bool {
+        let stalled_for = self.stalled_for();
+        stalled_for > HANGS_AFTER
+            && stalled_for > HANGS_AFTER + self.sync_times().usual().unwrap_or_default() * MAX_SYNCS
+    }
+
+    pub fn sync_times(&self) -> SyncTimes {
+        self.shared.sync_times.lock().clone()
+    }
+
     pub fn disk_bytes(&self) -> u64 {
         self.shared.with_file(|file| Ok(file.disk_bytes())).unwrap_or(0)
     }
@@ -321,7 +346,8 @@ impl SharedJournal {
     pub(super) fn commit(&self, changes: &[JournalChange]) -> Result<(), JournalError> {
         let started = Instant::now();
         *self.committing_since.lock() = Some(started);
-        self.with_file(|file| file.commit(changes))?;
+        let sync_time = self.with_file(|file| file.commit(changes))?;
+        self.sync_times.lock().record(sync_time);
         *self.committing_since.lock() = None;
         let took = started.elapsed();
         if took > SLOW_COMMIT {

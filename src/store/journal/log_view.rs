@@ -31,7 +31,7 @@ pub(super) enum EntryLocation {
 
 pub(super) struct LogView {
     pub(super) identity: NodeIdentity,
-    /// The vote changes only once it is on disk, like `identity` and `marks`, because a power cut must not undo a vote that was used.
+    /// A new vote shows only once it is on disk, like `identity` and `marks`, because a power cut must not undo a vote that was used.
     pub(super) vote: Option<Bytes>,
     pub(super) marks: Option<Bytes>,
     pub(super) committed: Option<Bytes>,

@@ -4,10 +4,12 @@ mod error;
 mod file;
 mod handle;
 mod log_view;
+mod sync_times;
 #[cfg(test)]
 mod tests;
 mod writer;
 
 pub use self::error::JournalError;
 pub use self::handle::{Journal, JournalContents, NodeIdentity, Settings};
+pub use self::sync_times::SyncTimes;
 pub use self::writer::stop_process;
