@@ -79,6 +79,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.instance }} is almost full, or will be within a day."
+      - alert: PortcullisDiskSlow
+        expr: rate(portcullis_disk_sync_duration_seconds_sum[10m]) / rate(portcullis_disk_sync_duration_seconds_count[10m]) > 0.1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A sync takes {{ $value | humanizeDuration }} at {{ $labels.instance }}, which slows down writes and elections."
       - alert: PortcullisMemoryLow
         expr: process_resident_memory_bytes / portcullis_memory_limit_bytes > 0.75
         for: 15m

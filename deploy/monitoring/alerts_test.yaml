@@ -246,3 +246,15 @@ tests:
       - { series: 'portcullis_backend_warning{job="portcullis",instance="n1"}', values: 0x90 }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="PortcullisBackendWarning"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_disk_sync_duration_seconds_sum{job="portcullis",instance="n1"}', values: 0+4x90 }
+      - { series: 'portcullis_disk_sync_duration_seconds_count{job="portcullis",instance="n1"}', values: 0+10x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisDiskSlow",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_disk_sync_duration_seconds_sum{job="portcullis",instance="n1"}', values: 0+0.2x90 }
+      - { series: 'portcullis_disk_sync_duration_seconds_count{job="portcullis",instance="n1"}', values: 0+10x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisDiskSlow"})', eval_time: 88m, exp_samples: [] }

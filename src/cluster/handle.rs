@@ -9,6 +9,7 @@ use portcullis_client::pb::v1::NodeRole;
 use portcullis_model::auth::{Clock as _, Instant};
 use portcullis_model::tasks::supervise;
 use portcullis_store::Store;
+use portcullis_store::journal::SyncTimes;
 use tokio::sync::mpsc;
 
 use super::broadcast::NodeServices;
@@ -189,6 +190,10 @@ impl Cluster {
 
     pub fn membership(&self) -> raft::Membership {
         self.inner.raft.status().membership
+    }
+
+    pub fn sync_times(&self) -> SyncTimes {
+        self.inner.raft.journal().sync_times()
     }
 
     /// Whether a majority has answered the leader within an election timeout, as far as this node knows.

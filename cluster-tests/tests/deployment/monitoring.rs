@@ -132,7 +132,7 @@ async fn every_query_of_alerts_and_dashboard_returns_data() -> Result<()> {
             ask("query", query).await.context(query.to_string())?;
         }
         // The disk is that of the test machine.
-        let active = ask("query", "ALERTS{alertname!='PortcullisDiskFull'}").await?;
+        let active = ask("query", "ALERTS{alertname!~'PortcullisDiskFull|PortcullisDiskSlow'}").await?;
         let mut names = texts(&active, "/data/result", "/metric/alertname");
         names.sort_unstable();
         ensure!(names == ["PortcullisBackupMissing", "PortcullisSiteWarns"], "{active}");

@@ -33,6 +33,7 @@ mod cluster_status;
 mod confirmations;
 mod connections;
 mod credential_cache;
+mod disk_faults;
 mod doctor;
 mod emqx_paths;
 mod emqx_recordings;

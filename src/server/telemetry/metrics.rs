@@ -55,6 +55,7 @@ portcullis_decisions_total{decision,reason} counter Logins by decision and exact
 portcullis_disk_bytes gauge Disk space used by state and journal, in bytes.
 portcullis_disk_free_bytes gauge Free space on the disk of the data folder, in bytes.
 portcullis_disk_low gauge Whether new data is refused because the disk is almost full.
+portcullis_disk_sync_duration_seconds histogram Duration of the syncs of the journal, for which each write and each election waits.
 portcullis_guesses_total counter Different wrong passwords that this node has checked.
 portcullis_hash_jobs{state} gauge Passwords that are being hashed (running) and that wait for a thread (waiting).
 portcullis_hash_jobs_total{result} counter Passwords that were hashed or verified (done) and refused because of overload (refused).
@@ -200,6 +201,14 @@ impl Sources {
         let report = self.cluster.report();
         add_node(&mut exposition, &report);
         self.add_cluster(&mut exposition);
+        let syncs = self.cluster.sync_times();
+        exposition.add_histogram(
+            "portcullis_disk_sync_duration_seconds",
+            &[],
+            syncs.buckets(),
+            syncs.count,
+            syncs.sum,
+        );
         let audit = report.audit.unwrap_or_default();
         exposition.add("portcullis_audit_events_lost_total", &[], audit.lost);
         exposition.add("portcullis_audit_failing", &[], u8::from(!audit.error.is_empty()));

@@ -8,7 +8,7 @@ use portcullis_client::pb::v1::finding::Severity;
 use portcullis_cluster::{LOST_MAJORITY_ADVICE, NodeReport, NodeRole, NodeStatus};
 use portcullis_model::fields::rough_duration;
 
-use crate::admin::diagnosis::resources::{check_disk, check_files, check_memory};
+use crate::admin::diagnosis::resources::{check_disk, check_files, check_memory, check_syncs};
 use crate::admin::diagnosis::tasks::check_tasks;
 use crate::admin::nodes::health::Quorum;
 
@@ -173,6 +173,7 @@ pub fn check_node(node: &NodeStatus, leader_log_index: u64, max_staleness: Durat
         check_clock(node.clock_offset_ms, report.clock_correction_ms, about),
         check_disk(report, about),
     ];
+    findings.extend(check_syncs(report, about));
     findings.extend(check_memory(report, about));
     if !report.missing_secrets.is_empty() {
         let found = format!("cannot read `{}`", report.missing_secrets.join("`, `"));
@@ -295,7 +296,7 @@ mod tests {
     use portcullis_client::pb::peer::v1::MemoryUse;
 
     use super::*;
-    use crate::admin::diagnosis::resources::{DISK_FAILURE, DISK_WARNING, MIN_FILES};
+    use crate::admin::diagnosis::resources::{DISK_FAILURE, DISK_WARNING, MIN_FILES, SLOW_SYNC_MS};
 
     fn of_a_gibibyte(mib: u64) -> MemoryUse {
         MemoryUse {
@@ -433,7 +434,8 @@ mod tests {
             };
             assert_eq!(check(&wrong), one("clock", severity));
         }
-        let rows: [(fn(&mut NodeReport), _, _); 13] = [
+        let rows: [(fn(&mut NodeReport), _, _); 14] = [
+            (|report| report.sync_ms = Some(SLOW_SYNC_MS), "disk", Warning),
             (|report| report.memory = Some(of_a_gibibyte(770)), "memory", Warning),
             (|report| report.ready = false, "node", Failure),
             (|report| report.staleness_ms = Some(6000), "lag", Warning),

@@ -1,4 +1,4 @@
-//! Checks whether a node has enough disk space, memory and open files.
+//! Checks whether a node has a fast disk, and enough disk space, memory and open files.
 
 use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
@@ -8,6 +8,8 @@ use portcullis_cluster::NodeReport;
 pub(super) const DISK_WARNING: u64 = 1 << 30;
 /// The journal soon outgrows less free space.
 pub(super) const DISK_FAILURE: u64 = 128 << 20;
+/// An SSD needs a few milliseconds, and a hard disk about twenty. Writes begin to time out at twenty times this time.
+pub(super) const SLOW_SYNC_MS: u64 = 100;
 /// A node needs this many open files so that all brokers of a large fleet can connect to it.
 pub(super) const MIN_FILES: u64 = 4096;
 /// A node that installs a snapshot needs up to 1.3 times its usual memory.
@@ -40,6 +42,16 @@ pub(super) fn check_disk(report: &NodeReport, about: &str) -> Finding {
     };
     let advice = "Free some space. Below `node.min_free_bytes` new data is refused.";
     Finding::new(severity, "disk", about, found, advice)
+}
+
+pub(super) fn check_syncs(report: &NodeReport, about: &str) -> Option<Finding> {
+    let millis = report.sync_ms?;
+    if millis < SLOW_SYNC_MS {
+        return None;
+    }
+    let found = format!("its disk is slow: its last syncs took {millis} ms each");
+    let advice = "Give it a faster disk, or take other load off this one. A write waits for up to two syncs, and an election for about ten.";
+    Some(Finding::new(Severity::Warning, "disk", about, found, advice))
 }
 
 pub(super) fn check_files(report: &NodeReport, about: &str) -> Finding {
