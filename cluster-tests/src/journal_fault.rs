@@ -29,6 +29,12 @@ impl JournalFault {
 
     /// Preloads the library at the next start of the node.
     pub fn prepare(&self, node: &mut Node) {
+        self.prepare_for(node, "/journal");
+    }
+
+    /// Like [`Self::prepare`], for the files whose path contains `folder` in place of the journal.
+    pub fn prepare_for(&self, node: &mut Node, folder: &str) {
+        node.set_environment("DISK_FAULT_FOLDER", Path::new(folder));
         node.set_environment("LD_PRELOAD", &self.library());
         node.set_environment("DISK_FAULT_TRIGGER", &self.trigger_file());
     }

@@ -258,3 +258,13 @@ tests:
       - { series: 'portcullis_disk_sync_duration_seconds_count{job="portcullis",instance="n1"}', values: 0+10x90 }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="PortcullisDiskSlow"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_store_failing{job="portcullis",instance="n1"}', values: 1x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisStoreFailing",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_store_failing{job="portcullis",instance="n1"}', values: 0x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisStoreFailing"})', eval_time: 88m, exp_samples: [] }

@@ -287,7 +287,7 @@ fn is_outage(finding: &Finding, members: &ListNodesResponse) -> bool {
     };
     finding.severity() == Severity::Failure
         && match finding.check.as_str() {
-            "node" | "members" | "snapshot" | "audit" | "backend" | "centre" => true,
+            "node" | "members" | "snapshot" | "store" | "audit" | "backend" | "centre" => true,
             "disk" => refuses_writes(),
             "quorum" => members.cut_off,
             "leader" => members.leader == 0 && !members.cut_off,

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -26,6 +27,8 @@ pub(super) struct Database {
     sled: RwLock<Option<sled::Db>>,
     /// Whether the folder is deleted with this value.
     is_temporary: AtomicBool,
+    /// Why a batch was lost. No later one may be written.
+    pub(super) failure: OnceLock<String>,
 }
 
 impl Database {
@@ -38,6 +41,7 @@ impl Database {
             folder,
             sled: RwLock::new(Some(sled)),
             is_temporary: AtomicBool::new(false),
+            failure: OnceLock::new(),
         })
     }
 

@@ -186,7 +186,7 @@ impl Store {
         self.inner.applied.send_replace(writer.view.applied.load().index);
         // The memory of a replaced view is freed before sled needs more.
         drop(before);
-        writer.save(writes)?;
+        writer.save(writes);
         Ok(outcomes)
     }
 
@@ -238,6 +238,11 @@ impl Store {
     pub fn checkpoint(&self) -> Result<(), StoreError> {
         let sync = self.inner.writer.lock().behind.syncer();
         sync()
+    }
+
+    /// Why the database takes no more changes. The state is then only in memory, until the next start builds it from the log.
+    pub fn database_error(&self) -> Option<String> {
+        self.view().database.failure.get().cloned()
     }
 
     /// Syncs and closes the database, so that the folder can be opened again. Blocking.

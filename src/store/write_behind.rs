@@ -1,4 +1,6 @@
 //! Writes applied changes to sled in the background, in one batch about once a second. After a crash, the log has what is missing.
+//!
+//! sled keeps its first error for good. So after an error nothing more is written, and the node goes on from memory.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -42,18 +44,7 @@ struct Backlog {
 struct QueuedWrites {
     values: BTreeMap<Vec<u8>, Option<IVec>>,
     bytes: usize,
-    /// Why a batch was lost. No later one may be written.
-    failure: Option<String>,
     is_stopping: bool,
-}
-
-impl QueuedWrites {
-    fn check(&self) -> Result<(), StoreError> {
-        match &self.failure {
-            Some(why) => Err(StoreError::io("write the database")(io::Error::other(why.clone()))),
-            None => Ok(()),
-        }
-    }
 }
 
 impl WriteBehind {
@@ -73,11 +64,13 @@ impl WriteBehind {
         })
     }
 
-    /// Queues the changes of a run. Fails if an earlier batch could not be written. Blocks if sled is far behind.
-    pub(super) fn add(&self, writes: Writes) -> Result<(), StoreError> {
+    /// Queues the changes of a run, unless an earlier batch was lost. Blocks if sled is far behind.
+    pub(super) fn add(&self, writes: Writes) {
+        if self.backlog.database.failure.get().is_some() {
+            return;
+        }
         let size = |value: &Option<IVec>| value.as_ref().map_or(0, |value| value.len());
         let mut waiting = self.backlog.waiting.lock();
-        waiting.check()?;
         for (key, value) in writes {
             let key_bytes = key.len();
             waiting.bytes += key_bytes + size(&value);
@@ -88,12 +81,10 @@ impl WriteBehind {
         let bytes = waiting.bytes;
         drop(waiting);
         if bytes > MAX_WAITING_BYTES {
-            return self.backlog.flush();
-        }
-        if bytes >= BATCH_BYTES {
+            let _recorded = self.backlog.flush();
+        } else if bytes >= BATCH_BYTES {
             self.backlog.is_due.notify_one();
         }
-        Ok(())
     }
 
     /// Whether a small run can be added without blocking.
@@ -104,7 +95,10 @@ impl WriteBehind {
     /// Returns a function that makes everything durable that was added before its call. It blocks, but needs no lock of the caller.
     pub(super) fn syncer(&self) -> impl FnOnce() -> Result<(), StoreError> + use<> {
         let backlog = Arc::clone(&self.backlog);
-        move || backlog.flush().and_then(|()| backlog.database.sync())
+        move || {
+            backlog.flush()?;
+            backlog.record_failure_of(|| backlog.database.sync())
+        }
     }
 
     /// Gives sled all that waits. Blocking.
@@ -131,11 +125,7 @@ impl Backlog {
             self.is_due.wait_while_for(&mut waiting, must_wait, INTERVAL);
             let is_stopping = waiting.is_stopping;
             drop(waiting);
-            if is_stopping {
-                return;
-            }
-            if let Err(error) = self.flush() {
-                tracing::error!(%error, "database not written; the node stops at its next write");
+            if is_stopping || self.flush().is_err() {
                 return;
             }
         }
@@ -144,16 +134,27 @@ impl Backlog {
     fn flush(&self) -> Result<(), StoreError> {
         let _writing = self.writing.lock();
         let mut waiting = self.waiting.lock();
-        waiting.check()?;
         let bytes = std::mem::take(&mut waiting.bytes);
         let values = std::mem::take(&mut waiting.values);
         drop(waiting);
+        if let Some(why) = self.database.failure.get() {
+            return Err(StoreError::io("write the database")(io::Error::other(why.clone())));
+        }
         if values.is_empty() {
             return Ok(());
         }
-        catch_unwind(AssertUnwindSafe(|| self.write(values, bytes)))
-            .unwrap_or_else(|_| Err(StoreError::damaged("database", "sled panicked while writing it")))
-            .inspect_err(|error| self.waiting.lock().failure = Some(error.to_string()))
+        self.record_failure_of(|| self.write(values, bytes))
+    }
+
+    fn record_failure_of(&self, step: impl FnOnce() -> Result<(), StoreError>) -> Result<(), StoreError> {
+        let result = catch_unwind(AssertUnwindSafe(step));
+        let result = result.unwrap_or_else(|_| Err(StoreError::damaged("database", "sled panicked while writing it")));
+        if let Err(error) = &result
+            && self.database.failure.set(error.to_string()).is_ok()
+        {
+            tracing::error!(%error, "database not written; the node goes on from memory, and keeps its whole log");
+        }
+        result
     }
 
     fn write(&self, mut values: BTreeMap<Vec<u8>, Option<IVec>>, bytes: usize) -> Result<(), StoreError> {
@@ -181,7 +182,7 @@ mod tests {
     fn a_change_reaches_sled_without_a_further_call() {
         let (_dir, database, behind) = start();
         let mut changes = database.read(|db| Ok(db.watch_prefix(b"a"))).unwrap();
-        behind.add(vec![(b"a".to_vec(), Some("1".into()))]).unwrap();
+        behind.add(vec![(b"a".to_vec(), Some("1".into()))]);
         // sled tells subscribers nothing of a batch in some versions, so the timeout only paces the loop.
         let is_stored = (0..600).any(|_| {
             let _ = changes.next_timeout(Duration::from_millis(100));
@@ -195,16 +196,18 @@ mod tests {
         let (_dir, _database, behind) = start();
         let value = IVec::from(vec![0; 8 << 10]);
         let writes = (0..3000_u32).map(|key| (key.to_be_bytes().to_vec(), Some(value.clone())));
-        behind.add(writes.collect()).unwrap();
+        behind.add(writes.collect());
         assert_eq!(behind.backlog.waiting.lock().bytes, 0);
     }
 
     #[test]
-    fn after_a_lost_batch_nothing_more_is_accepted_or_called_durable() {
+    fn after_a_lost_batch_nothing_more_is_queued_or_called_durable() {
         let (_dir, database, behind) = start();
         database.close();
-        behind.add(vec![(b"a".to_vec(), None)]).unwrap();
+        behind.add(vec![(b"a".to_vec(), None)]);
         assert!(behind.flush().is_err());
-        assert!(behind.add(Vec::new()).is_err() && behind.flush().is_err());
+        behind.add(vec![(b"b".to_vec(), None)]);
+        assert_eq!(behind.backlog.waiting.lock().bytes, 0);
+        assert!(behind.syncer()().is_err() && database.failure.get().is_some());
     }
 }

@@ -321,10 +321,9 @@ impl Writer {
     }
 
     /// Queues the writes of a run for the database. Blocks if that is far behind.
-    pub(super) fn save(&mut self, writes: Writes) -> Result<(), StoreError> {
-        self.behind.add(writes)?;
+    pub(super) fn save(&mut self, writes: Writes) {
+        self.behind.add(writes);
         self.has_failed = false;
-        Ok(())
     }
 
     /// Begins a snapshot of the present state. `None` while another one is being written.

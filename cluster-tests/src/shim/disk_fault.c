@@ -1,4 +1,4 @@
-/* Preloaded into a node: once the trigger file exists, the journal's disk fails with EIO.
+/* Preloaded into a node: once the trigger file exists, the files below DISK_FAULT_FOLDER fail with EIO.
  * If the file is not empty, the disk hangs instead, until the file is deleted. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -19,7 +19,7 @@ static int fails(int fd) {
     ssize_t length = readlink(link, path, sizeof path - 1);
     if (length < 0) return 0;
     path[length] = '\0';
-    if (strstr(path, "/journal") == NULL) return 0;
+    if (strstr(path, getenv("DISK_FAULT_FOLDER")) == NULL) return 0;
     for (struct stat file; stat(trigger, &file) == 0; usleep(10000)) {
         if (file.st_size == 0) return 1;
     }

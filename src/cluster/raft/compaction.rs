@@ -165,7 +165,7 @@ pub(super) async fn run(raft: Raft, journal: Journal, store: Store, snapshots: S
         let surplus_end = surplus_by_size.max(surplus_by_count).max(erased_before.min(snapshot));
         let purge_end = sizes.purge_step_end(surplus_end);
         // Steps that queue up behind a slow commit would become one large commit.
-        let may_purge = !is_missing && journal.stalled_for() < INTERVAL;
+        let may_purge = !is_missing && store.database_error().is_none() && journal.stalled_for() < INTERVAL;
         if may_purge && purge_end > purged && raft.trigger().purge_log(purge_end - 1).await.is_err() {
             return;
         }

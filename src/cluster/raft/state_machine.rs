@@ -133,8 +133,8 @@ impl StateMachine {
             self.snapshots.keep_newest(1);
         }
         pending.write(&path, &cluster_id).map_err(io::Error::other)?;
-        // openraft purges the log after this. Until the store is on disk, it may need the log again.
-        self.store.checkpoint().map_err(io::Error::other)?;
+        // `compaction` purges the log after this, unless the store has recorded an error. The file serves as a backup in any case.
+        let _recorded = self.store.checkpoint();
         let current = snapshots::snapshot(&applied, path)?;
         self.set_current(current.clone());
         self.snapshots.failure.clear();

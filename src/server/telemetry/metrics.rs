@@ -86,6 +86,7 @@ portcullis_site_max_offline_seconds{site} gauge The age of its copy at which a s
 portcullis_sites{state} gauge Sites of this centre: up_to_date, copying, new, failing, held, silent or expired.
 portcullis_snapshot_failing gauge Whether the last snapshot failed.
 portcullis_staleness_seconds gauge Maximum age of the data on this node, in seconds.
+portcullis_store_failing gauge Whether this node cannot write its folder `state`, and works from memory.
 portcullis_task_failures_total{task} counter Background tasks that panicked or ended with an error, and were restarted.
 portcullis_undecided_total{adapter,kind} counter Logins, messages and subscribers of brokers that got no decision in time.
 portcullis_uptime_seconds gauge Time since the start of this node, in seconds.
@@ -448,6 +449,7 @@ fn add_node(exposition: &mut Exposition, report: &NodeReport) {
         ("portcullis_users", report.users),
         ("portcullis_disk_bytes", report.disk_bytes),
         ("portcullis_disk_low", report.disk_low.into()),
+        ("portcullis_store_failing", (!report.database_error.is_empty()).into()),
         (
             "portcullis_snapshot_failing",
             (!report.snapshot_error.is_empty()).into(),

@@ -85,6 +85,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A sync takes {{ $value | humanizeDuration }} at {{ $labels.instance }}, which slows down writes and elections."
+      - alert: PortcullisStoreFailing
+        expr: portcullis_store_failing == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its state, so its log grows. Check its disk, and restart it."
       - alert: PortcullisMemoryLow
         expr: process_resident_memory_bytes / portcullis_memory_limit_bytes > 0.75
         for: 15m

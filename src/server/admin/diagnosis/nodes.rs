@@ -185,6 +185,11 @@ pub fn check_node(node: &NodeStatus, leader_log_index: u64, max_staleness: Durat
         let advice = "Check its disk. The node tries again; until then its log grows.";
         findings.push(Finding::new(Severity::Failure, "snapshot", about, found, advice));
     }
+    if !report.database_error.is_empty() {
+        let found = format!("cannot write its folder `state`: {}", report.database_error);
+        let advice = "Check its disk, and restart the node. Until then it works from memory, and its log grows.";
+        findings.push(Finding::new(Severity::Failure, "store", about, found, advice));
+    }
     if !report.root_key_error.is_empty() {
         let advice = "Put the key back before the node restarts, or run `portcullis cluster rotate-root-key`.";
         findings.push(Finding::new(
