@@ -94,6 +94,7 @@ mod service_calls;
 mod shell;
 mod shutdown;
 mod sites;
+mod snapshot_installs;
 mod state_rebuild;
 mod stored_secrets;
 mod tenants;

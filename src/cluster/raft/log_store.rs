@@ -49,6 +49,25 @@ fn read(journal: &Journal, range: Range<u64>) -> io::Result<Vec<RaftEntry>> {
     entries.iter().map(|(_, bytes)| decode(bytes)).collect()
 }
 
+/// Lets the log continue after the last applied entry, if it lacks that entry. After a crash, the state or an installed snapshot can
+/// be ahead of the journal. A log that differs from a committed entry can never be committed from there on.
+pub(super) async fn align_with_state(journal: &Journal, applied: LogId) -> io::Result<()> {
+    let index = applied.index();
+    if index < journal.first_index() {
+        return Ok(());
+    }
+    match read(journal, index..index.saturating_add(1))?.pop() {
+        Some(entry) if entry.log_id == applied => return Ok(()),
+        Some(_) => journal.truncate_after(index.checked_sub(1)).await?,
+        None => {}
+    }
+    tracing::info!(
+        revision = revision(Some(&applied)),
+        "the state is ahead of the log, which continues after it"
+    );
+    Ok(journal.purge(index, encode(&applied)?)?)
+}
+
 /// The last entry of the log, or the last purged one if the log is empty.
 pub(super) fn last_log_id(contents: &JournalContents) -> io::Result<Option<LogId>> {
     match &contents.last {
@@ -163,6 +182,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     /// Refuses to delete committed entries, which stops the node. A leader without them was elected by nodes that had lost them.
+    ///
+    /// The truncation must be on disk before the committed index or the state passes these entries. After a crash, they would
+    /// otherwise count as committed.
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let committed: Option<LogId> = decode_optional(self.journal.contents()?.committed.as_ref())?;
         if last < committed {
@@ -172,9 +194,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 revision(committed.as_ref())
             )));
         }
-        Ok(self.journal.truncate_after(last.map(|last| last.index()))?)
+        let write = self.journal.truncate_after(last.map(|last| last.index()));
+        Ok(self.pre_votes.pause_during(write).await?)
     }
 
+    /// No later step depends on a purge: the journal keeps the order of its changes, and [`align_with_state`] repeats a lost one.
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         Ok(self.journal.purge(upto.index(), encode(&upto)?)?)
     }

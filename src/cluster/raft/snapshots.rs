@@ -59,6 +59,15 @@ impl Snapshots {
         Ok(snapshots)
     }
 
+    /// The operator may have deleted the whole folder. The log is purged after a snapshot, so a power cut must not take the new one.
+    pub(super) fn create_folder(&self) -> io::Result<()> {
+        if self.dir.is_dir() {
+            return Ok(());
+        }
+        fs::create_dir_all(&self.dir)?;
+        File::open(self.dir.join(".."))?.sync_all()
+    }
+
     fn delete_abandoned_transfer(&self) {
         let modified = fs::metadata(self.incoming()).and_then(|file| file.modified());
         if modified.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > PARTIAL_KEPT_FOR))

@@ -52,6 +52,9 @@ impl StateMachine {
         };
         let opened = machine.clone();
         blocking(move || opened.load_snapshot()).await?;
+        if let Some(applied) = snapshots::meta(&machine.store.applied())?.last_log_id {
+            log_store::align_with_state(&machine.journal, applied).await?;
+        }
         Ok(machine)
     }
 
@@ -75,7 +78,7 @@ impl StateMachine {
         if let Some(snapshot) = snapshot {
             self.set_current(snapshot);
         }
-        // If a crash has cut the log short, openraft purges it up to the applied entry. Then only the store has these entries.
+        // If a crash has cut the log short, it is purged up to the applied entry. Then only the store has these entries.
         self.store.checkpoint().map_err(io::Error::other)
     }
 
@@ -125,10 +128,7 @@ impl StateMachine {
         let path = self.snapshots.path(pending.applied().index);
         let cluster_id = self.journal.identity().cluster_id.unwrap_or_default();
         let applied = pending.applied().clone();
-        // The operator may have deleted the whole folder.
-        if let Some(folder) = path.parent() {
-            std::fs::create_dir_all(folder)?;
-        }
+        self.snapshots.create_folder()?;
         if !self.store.has_space_for_snapshot() {
             self.snapshots.keep_newest(1);
         }

@@ -225,11 +225,7 @@ impl Journal {
     }
 
     async fn save(&self, change: JournalChange) -> Result<(), JournalError> {
-        let (sender, written) = oneshot::channel();
-        let done = move || {
-            let _ = sender.send(());
-        };
-        self.open_queue()?.push(change, Some(Box::new(done)))?;
+        let written = self.open_queue()?.push_awaited(change)?;
         written.await.map_err(|_| JournalError::closed())
     }
 
@@ -240,15 +236,18 @@ impl Journal {
         view.has_new_committed = true;
     }
 
-    /// Deletes the entries after `index`. On disk at the latest with the next append.
-    pub fn truncate_after(&self, index: Option<u64>) -> Result<(), JournalError> {
+    /// Deletes the entries after `index`, and returns when that is on disk.
+    pub async fn truncate_after(&self, index: Option<u64>) -> Result<(), JournalError> {
         let first = index.map_or(0, |index| index.saturating_add(1));
-        let mut queue = self.open_queue()?;
-        self.shared.view.lock().truncate_from(first);
-        queue.push(JournalChange::TruncateFrom(first), None)
+        let written = {
+            let mut queue = self.open_queue()?;
+            self.shared.view.lock().truncate_from(first);
+            queue.push_awaited(JournalChange::TruncateFrom(first))?
+        };
+        written.await.map_err(|_| JournalError::closed())
     }
 
-    /// Deletes the entries up to `index`, whose log id is `position`.
+    /// Deletes the entries up to `index`, whose log id is `position`. On disk at the latest with the next append.
     pub fn purge(&self, index: u64, position: Bytes) -> Result<(), JournalError> {
         let mut queue = self.open_queue()?;
         self.shared.view.lock().purge(index, position.clone());
@@ -324,6 +323,16 @@ impl Journal {
 }
 
 impl WriteQueue {
+    /// The receiver gets its value when the change is on disk.
+    fn push_awaited(&mut self, change: JournalChange) -> Result<oneshot::Receiver<()>, JournalError> {
+        let (sender, written) = oneshot::channel();
+        let done = move || {
+            let _ = sender.send(());
+        };
+        self.push(change, Some(Box::new(done)))?;
+        Ok(written)
+    }
+
     fn push(&mut self, change: JournalChange, done: Option<Box<dyn FnOnce() + Send>>) -> Result<(), JournalError> {
         let number = self.next_number;
         self.next_number += 1;

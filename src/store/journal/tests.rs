@@ -87,7 +87,7 @@ async fn the_contents_survive_a_restart() {
     journal.save_vote(Bytes::from_static(b"vote")).await.unwrap();
     journal.save_committed(Some(Bytes::from_static(b"committed")));
     journal.save_marks(Bytes::from_static(b"marks")).await.unwrap();
-    journal.truncate_after(Some(7)).unwrap();
+    journal.truncate_after(Some(7)).await.unwrap();
     journal.purge(2, Bytes::from_static(b"two")).unwrap();
     journal.adopt("north").unwrap();
     journal.close();
@@ -106,8 +106,8 @@ async fn the_contents_survive_a_restart() {
     assert_eq!(read_all(&journal), (3..8).map(entry).collect::<Vec<_>>());
 }
 
-#[test]
-fn entries_beyond_the_memory_limit_are_read_from_the_file() {
+#[tokio::test]
+async fn entries_beyond_the_memory_limit_are_read_from_the_file() {
     let dir = TempDir::new().unwrap();
     let journal = open_with(
         dir.path(),
@@ -119,13 +119,13 @@ fn entries_beyond_the_memory_limit_are_read_from_the_file() {
     append(&journal, 0..100);
     assert_eq!(read_all(&journal), (0..100).map(entry).collect::<Vec<_>>());
     assert_eq!(journal.read(10..20, 1).unwrap(), vec![entry(10)]);
-    journal.truncate_after(None).unwrap();
+    journal.truncate_after(None).await.unwrap();
     assert_eq!(read_all(&journal), vec![]);
     assert_eq!(journal.contents().unwrap().last, None);
 }
 
-#[test]
-fn a_truncated_entry_stays_deleted() {
+#[tokio::test]
+async fn a_truncated_entry_stays_deleted() {
     let dir = TempDir::new().unwrap();
     let journal = open_with(
         dir.path(),
@@ -135,7 +135,7 @@ fn a_truncated_entry_stays_deleted() {
         },
     );
     append(&journal, 0..10);
-    journal.truncate_after(Some(4)).unwrap();
+    journal.truncate_after(Some(4)).await.unwrap();
     let other = (5, Bytes::from_static(b"other"));
     let (done, on_disk) = channel();
     journal.append(vec![other.clone()], Box::new(move || done.send(()).unwrap()));
@@ -233,4 +233,24 @@ async fn a_damaged_journal_is_refused_or_intact_but_never_different() {
             journal.close();
         }
     }
+}
+
+#[tokio::test]
+async fn a_truncation_is_finished_only_when_it_is_on_disk() {
+    let dir = TempDir::new().unwrap();
+    let journal = open(dir.path());
+    let (has_begun, begun) = channel();
+    let (release, released) = channel::<()>();
+    let hold_writer = move || {
+        has_begun.send(()).unwrap();
+        let _ = released.recv();
+    };
+    journal.append((0..10).map(entry).collect(), Box::new(hold_writer));
+    begun.recv_timeout(DEADLINE).unwrap();
+
+    let mut truncation = std::pin::pin!(journal.truncate_after(Some(4)));
+    let early = tokio::time::timeout(Duration::from_millis(50), &mut truncation).await;
+    assert!(early.is_err());
+    drop(release);
+    truncation.await.unwrap();
 }
