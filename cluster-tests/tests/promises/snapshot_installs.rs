@@ -1,11 +1,13 @@
 //! A crash or a slow disk while a follower installs a snapshot.
 
 use std::fs;
+use std::time::Duration;
 
 use anyhow::Result;
 use cluster_tests::calls::{create_user, is_allowed, message, status, take_snapshot};
 use cluster_tests::proxy::Fault;
-use cluster_tests::{Cluster, Options, node_binary, wait_for};
+use cluster_tests::slow_disk::SlowDisk;
+use cluster_tests::{Cluster, Options, TIMEOUT, node_binary, wait_at_most, wait_for};
 use futures_util::future::join_all;
 use portcullis::wire::pb::v1::AddBansRequest;
 use serde_json::json;
@@ -81,5 +83,34 @@ async fn a_former_leader_starts_although_its_journal_has_missed_the_install_of_a
     assert!(is_allowed(&client, "grace", "hopper").await?);
     create_user(&next, "joan", "clarke").await?;
     cluster.agree().await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_that_takes_long_to_load_leaves_no_second_copy() -> Result<()> {
+    let options = Options::new(node_binary!(), 3).set("raft", "keep_entries", 0);
+    let mut cluster = options.start().await?;
+    let late = cluster.follower().await?;
+    let others = cluster.others(late);
+    cluster.node_mut(late)?.kill().await?;
+    let client = cluster.client(others[0]).await?;
+    for name in ["ada", "joan"] {
+        create_user(&client, name, "secret").await?;
+    }
+    purge_logs(&cluster, &others).await?;
+
+    // Of the syncs of a new database, only one is for this folder.
+    let disk = SlowDisk::of(cluster.node_mut(late)?)?;
+    disk.delay_syncs_of("/tables-2/blobs", Duration::from_secs(33))?;
+    cluster.node_mut(late)?.start()?;
+    let follower = cluster.client(late).await?;
+    wait_at_most("the install", 4 * TIMEOUT, async || {
+        Ok((status(&follower).await?.users == 2).then_some(()))
+    })
+    .await?;
+    assert!(status(&follower).await?.uptime.is_some_and(|time| time.seconds >= 33));
+    create_user(&client, "grace", "hopper").await?;
+    cluster.agree().await?;
+    assert!(!cluster.node(late)?.data_dir().join("snapshots/incoming.part").exists());
     cluster.passed()
 }

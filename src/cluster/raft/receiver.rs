@@ -150,19 +150,23 @@ impl RaftNode {
         }
         let request: InstallSnapshotRequest = decode_request(request)?;
         self.rollback_guard.check_leader(request.vote.leader_id.node_id)?;
-        let node = Arc::clone(&self);
-        let announced = request.clone();
-        let loaded = tokio::task::spawn_blocking(move || node.load_snapshot(&announced, chunks));
+        // A leader that has missed the response sends the snapshot again. openraft then only checks the vote, and needs no file.
+        let mut file = PathBuf::new();
+        if request.meta.last_log_id > self.raft.metrics().borrow_watched().last_applied {
+            let node = Arc::clone(&self);
+            let announced = request.clone();
+            let loaded = tokio::task::spawn_blocking(move || node.load_snapshot(&announced, chunks));
+            file = loaded.await.map_err(|panic| panic.to_string())??;
+        }
         let snapshot = Snapshot {
             meta: request.meta,
-            snapshot: loaded.await.map_err(|panic| panic.to_string())??,
+            snapshot: file,
         };
         let installed = self.raft.install_full_snapshot(request.vote, snapshot).await;
         self.snapshots.transfer.end();
-        // openraft may have ignored the snapshot. Deleting the loaded state blocks.
-        if let Some(unused) = self.snapshots.loaded().take() {
-            tokio::task::spawn_blocking(move || drop(unused));
-        }
+        // openraft may have ignored the snapshot.
+        let snapshots = self.snapshots.clone();
+        let _ = tokio::task::spawn_blocking(move || snapshots.delete_unused()).await;
         encode_response(installed.map(|response| response.vote))
     }
 

@@ -91,6 +91,13 @@ impl Snapshots {
         self.loaded.lock()
     }
 
+    /// Deletes the file and the loaded state of a received snapshot, if it was not installed.
+    pub(super) fn delete_unused(&self) {
+        let loaded = self.loaded().take();
+        drop(loaded);
+        let _installed = fs::remove_file(self.incoming());
+    }
+
     /// Gives a complete file its final name, durably.
     pub(super) fn keep(&self, from: &Path, index: u64) -> io::Result<PathBuf> {
         let to = self.path(index);

@@ -171,6 +171,23 @@ async fn a_node_that_joins_late_receives_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_that_is_sent_again_is_confirmed_without_reading_it() {
+    let cluster = TestCluster::start(&[1]).await;
+    cluster.start_node(2).await;
+    let taken = cluster.leader().await.take_snapshot(TIMEOUT).await.unwrap();
+    cluster
+        .send_snapshot(1, 2, cluster.snapshot(1, taken.index))
+        .await
+        .unwrap();
+    wait_until("it is installed", || {
+        cluster.node(2).status().applied_index == taken.index
+    })
+    .await;
+    cluster.send_snapshot(1, 2, b"never read".to_vec()).await.unwrap();
+    assert_eq!(cluster.snapshot_files(2), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_follower_does_not_vote_right_after_a_restart() {
     let mut cluster = TestCluster::start(&[1, 2]).await;
     cluster.write(7..8).await;

@@ -22,6 +22,8 @@ use crate::net::{NodeKey, PeerTls};
 
 /// Messages of consensus and forwarded writes get the time that they need on a link with this rate: about a quarter of 1 Mbit/s.
 const MIN_BYTES_PER_SECOND: u32 = 32 << 10;
+/// A node answers a snapshot when it has loaded it. Pings show meanwhile that it runs.
+const SNAPSHOT_LOAD_TIMEOUT: Duration = Duration::from_secs(3600);
 /// A larger message would delay the heartbeats behind it on a slow link.
 const MAX_SMALL_MESSAGE_BYTES: usize = 32 << 10;
 
@@ -83,7 +85,7 @@ pub trait Transport: Clone + Send + Sync + 'static {
         timeout: Duration,
     ) -> impl Future<Output = Result<Bytes, PeerError>> + Send;
 
-    /// Sends a snapshot in chunks and returns the response. Fails after `idle_timeout` without progress.
+    /// Sends a snapshot in chunks and returns the response. Fails if the node takes no chunk for `idle_timeout`.
     fn send_snapshot(
         &self,
         to: &PeerNode,
@@ -376,7 +378,7 @@ async fn while_progressing<T>(
             progress = tokio::time::timeout(idle_timeout, progressed.changed()) => match progress {
                 Ok(Ok(())) => continue,
                 // All chunks are sent: only the response is missing.
-                Ok(Err(_)) => return receive(to, idle_timeout, call).await,
+                Ok(Err(_)) => return receive(to, SNAPSHOT_LOAD_TIMEOUT, call).await,
                 Err(_) => return Err(PeerError::Timeout { id: to.id }),
             },
         };
