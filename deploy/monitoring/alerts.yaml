@@ -91,6 +91,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot write its state, so its log grows. Check its disk, and restart it."
+      - alert: PortcullisJournalLost
+        expr: portcullis_journal_lost == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has lost its data folder, and confirms no write. Run `portcullis doctor` before you stop it."
       - alert: PortcullisMemoryLow
         expr: process_resident_memory_bytes / portcullis_memory_limit_bytes > 0.75
         for: 15m

@@ -268,3 +268,13 @@ tests:
       - { series: 'portcullis_store_failing{job="portcullis",instance="n1"}', values: 0x90 }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="PortcullisStoreFailing"})', eval_time: 88m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_journal_lost{job="portcullis",instance="n1"}', values: 1x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisJournalLost",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
+  - interval: 1m
+    input_series:
+      - { series: 'portcullis_journal_lost{job="portcullis",instance="n1"}', values: 0x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="PortcullisJournalLost"})', eval_time: 88m, exp_samples: [] }

@@ -11,6 +11,7 @@ use std::sync::Weak;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use portcullis_client::pb::peer::v1::LinkState;
 use portcullis_client::pb::v1::NodeRole;
 use portcullis_store::disk::DiskState;
 
@@ -44,7 +45,7 @@ pub(super) async fn keep_watching(inner: Weak<Inner>) {
             tracing::warn!(
                 address,
                 to = better,
-                "the voters cannot reach this node: handing leadership over"
+                "another voter can serve more nodes: handing leadership over"
             );
             // The heartbeats end with the transfer, so the others elect a leader even if its request is lost.
             let _unconfirmed = inner.raft.transfer_leadership(better, TRANSFER_TIMEOUT).await;
@@ -53,8 +54,16 @@ pub(super) async fn keep_watching(inner: Weak<Inner>) {
 }
 
 impl Inner {
+    /// The response to a report. A node without its journal can neither vote nor take entries, so it counts like one without links.
+    pub(super) fn link_state(&self, caller: u64) -> LinkState {
+        LinkState {
+            reaches_caller: self.links.works(caller) && !self.raft.journal().is_displaced(),
+            can_lead: self.can_lead(),
+        }
+    }
+
     /// Whether this node would serve a majority as the leader.
-    pub(super) fn can_lead(&self) -> bool {
+    fn can_lead(&self) -> bool {
         let membership = self.raft.status().membership;
         membership.voters.contains(&self.node_id)
             && self.is_connected(&membership)
@@ -64,11 +73,12 @@ impl Inner {
     }
 
     fn is_connected(&self, membership: &Membership) -> bool {
-        membership.has_majority(|id| id == self.node_id || self.links.works_both_ways(id))
+        !self.raft.journal().is_displaced()
+            && membership.has_majority(|id| id == self.node_id || self.links.works_both_ways(id))
     }
 
     /// Returns `None` if this node is connected, or has no vote.
-    fn better_leader(&self, membership: &Membership) -> Option<u64> {
+    pub(super) fn better_leader(&self, membership: &Membership) -> Option<u64> {
         if !membership.voters.contains(&self.node_id) || self.is_connected(membership) {
             return None;
         }

@@ -95,10 +95,25 @@ impl Inner {
         })
     }
 
+    /// The caller tries again if another node is about to lead.
+    fn check_journal(&self) -> Result<(), ClusterError> {
+        let Some(why) = self.raft.journal().displacement() else {
+            return Ok(());
+        };
+        let why = format!("node {} confirms no write, because {why}", self.node_id);
+        if self.better_leader(&self.raft.status().membership).is_some() {
+            return Err(ClusterError::no_leader(why));
+        }
+        Err(ClusterError::Refused(format!(
+            "{why}; `portcullis doctor` says how to save the data"
+        )))
+    }
+
     /// Returns the command of an envelope that may enter the log.
     fn check_envelope(&self, encoded: &mut Bytes) -> Result<Command, ClusterError> {
         // A command that cannot be decoded must not get into the log, because it would stop every node that applies it.
         let mut envelope = Envelope::decode(encoded).map_err(invalid_data)?;
+        self.check_journal()?;
         self.check_disk_space(&envelope.command)?;
         self.check_cluster_version(&envelope.command)?;
         // The sender can have a wrong clock without knowing it. A refusal would keep operators from closing access.

@@ -156,6 +156,11 @@ impl Inner {
         if self.readiness.is_stopping.load(Ordering::Acquire) {
             return Err(ClusterError::NotReady("it is stopping".to_owned()));
         }
+        if self.readiness.has_better_leader.load(Ordering::Relaxed)
+            && let Some(why) = self.raft.journal().displacement()
+        {
+            return Err(ClusterError::NotReady(why));
+        }
         if self.is_unreached() {
             return Err(ClusterError::NotReady(self.unreached_reason()));
         }

@@ -389,6 +389,7 @@ impl Inner {
             disk_low: self.raft.disk().state() != DiskState::Sufficient,
             sync_ms: self.raft.journal().sync_times().usual().map(millis),
             database_error: self.store.database_error().unwrap_or_default(),
+            journal_error: self.raft.journal().displacement().unwrap_or_default(),
             snapshot_error: self.raft.snapshot_error().unwrap_or_default(),
             failed_tasks: failed_tasks(),
             max_files: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),

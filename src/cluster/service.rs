@@ -157,10 +157,7 @@ impl Peer for Cluster {
                 .spawn(async move { cluster.inner.report_request() });
             report = AbortOnDropHandle::new(own).await.ok();
         }
-        let link = Some(pb::LinkState {
-            reaches_caller: self.inner.links.works(sender),
-            can_lead: self.inner.can_lead(),
-        });
+        let link = Some(self.inner.link_state(sender));
         Ok(Response::new(pb::ReportResponse { report, link }))
     }
 }

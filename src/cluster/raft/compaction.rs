@@ -144,6 +144,10 @@ pub(super) async fn run(raft: Raft, journal: Journal, store: Store, snapshots: S
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
+        // The folder may now hold the files of another node.
+        if journal.is_displaced() {
+            continue;
+        }
         let LogRevisions { purged, applied, .. } = LogRevisions::of(&raft);
         if let Err(error) = sizes.update(&journal, purged, applied, segment_bytes).await {
             tracing::warn!(%error, "size of the log not measured");

@@ -66,8 +66,8 @@ impl PreVotes {
             DiskWait::Running => true,
             DiskWait::EndedAt(end) => end.elapsed() < self.election_timeout,
         };
-        // A disk that hangs could not save the vote that follows.
-        !is_pausing && !self.journal.hangs()
+        let can_save_vote = !self.journal.hangs() && !self.journal.is_displaced();
+        !is_pausing && can_save_vote
     }
 
     pub(super) fn may_ask(&self) -> bool {

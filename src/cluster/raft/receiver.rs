@@ -81,6 +81,7 @@ impl RaftNode {
                 encode_response(response.map(AppendResponse::from))
             }
             message_type::VOTE | message_type::PRE_VOTE => {
+                self.require_journal()?;
                 let own = raft.metrics().borrow_watched().vote;
                 let request = decode_request::<VoteRequest>(payload)?.into_request(own);
                 guard.check_candidate(request.vote.leader_id.node_id, request.last_log_id)?;
@@ -94,6 +95,7 @@ impl RaftNode {
                 encode_response(response.map(VoteResponse::from))
             }
             message_type::TRANSFER_LEADER => {
+                self.require_journal()?;
                 guard.check_leading()?;
                 let request: HandOverRequest = decode_request(payload)?;
                 let response = raft.handle_transfer_leader(request.into()).await;
@@ -112,14 +114,22 @@ impl RaftNode {
 
     /// Decodes a request of the leader, and checks that this node may take it.
     fn admit_append(&self, payload: &[u8]) -> Result<AppendEntriesRequest<TypeConfig>, String> {
-        let request = decode_request::<AppendRequest>(payload)?.into();
+        let request: AppendEntriesRequest<TypeConfig> = decode_request::<AppendRequest>(payload)?.into();
         *self.called_at.lock() = Some(Instant::now());
         self.rollback_guard.check_append(&request)?;
         // An error of the journal would end the process. Heartbeats have no entries and are accepted.
         if !request.entries.is_empty() && self.disk.state() == DiskState::Full {
             return Err("its disk is full".to_owned());
         }
+        // A node without its journal still confirms its leader, so that logins go on if all nodes have lost theirs.
+        if !request.entries.is_empty() || request.vote != self.raft.metrics().borrow_watched().vote {
+            self.require_journal()?;
+        }
         Ok(request)
+    }
+
+    fn require_journal(&self) -> Result<(), String> {
+        self.journal.displacement().map_or(Ok(()), Err)
     }
 
     async fn partial_snapshot(&self) -> PartialSnapshot {
@@ -149,6 +159,7 @@ impl RaftNode {
             ));
         }
         let request: InstallSnapshotRequest = decode_request(request)?;
+        self.require_journal()?;
         self.rollback_guard.check_leader(request.vote.leader_id.node_id)?;
         // A leader that has missed the response sends the snapshot again. openraft then only checks the vote, and needs no file.
         let mut file = PathBuf::new();

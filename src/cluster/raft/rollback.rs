@@ -256,7 +256,7 @@ impl RollbackGuard {
     /// Saves changed marks, unless the disk is full: an error of the journal ends the process. If the disk hangs, the queue of the
     /// journal may be full and block the thread.
     async fn save(&self, saved: &mut BTreeMap<u64, LogId>) -> io::Result<()> {
-        if self.disk.state() == DiskState::Full || self.journal.hangs() {
+        if self.disk.state() == DiskState::Full || self.journal.hangs() || self.journal.is_displaced() {
             return Ok(());
         }
         let marks = self.state.lock().marks.clone();

@@ -60,6 +60,7 @@ portcullis_guesses_total counter Different wrong passwords that this node has ch
 portcullis_hash_jobs{state} gauge Passwords that are being hashed (running) and that wait for a thread (waiting).
 portcullis_hash_jobs_total{result} counter Passwords that were hashed or verified (done) and refused because of overload (refused).
 portcullis_hash_threads gauge Threads that hash passwords.
+portcullis_journal_lost gauge Whether the journal of this node was deleted, moved or replaced while the node runs.
 portcullis_last_backup_timestamp_seconds gauge When this node last sent a complete backup; 0 if it never has.
 portcullis_locked_names gauge Names that refuse some clients now because of wrong passwords.
 portcullis_log_lines_dropped_total counter Log lines dropped because standard error was not read fast enough.
@@ -449,6 +450,7 @@ fn add_node(exposition: &mut Exposition, report: &NodeReport) {
         ("portcullis_users", report.users),
         ("portcullis_disk_bytes", report.disk_bytes),
         ("portcullis_disk_low", report.disk_low.into()),
+        ("portcullis_journal_lost", (!report.journal_error.is_empty()).into()),
         ("portcullis_store_failing", (!report.database_error.is_empty()).into()),
         (
             "portcullis_snapshot_failing",

@@ -1,7 +1,9 @@
 //! The journal's file: a redb database with one table for log entries and one for single values.
 
 use std::fs::File;
+use std::io::ErrorKind;
 use std::ops::Range;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -41,6 +43,8 @@ pub(super) enum JournalChange {
 pub(super) struct JournalFile {
     database: Database,
     path: PathBuf,
+    /// A second handle on the file of `database`. A copy in memory has none.
+    opened: Option<File>,
     /// redb locks its file too, but not while it is being created.
     _lock: Option<File>,
 }
@@ -56,6 +60,7 @@ impl JournalFile {
         }
         Ok(Self {
             database: open_compacted(&path)?,
+            opened: Some(File::open(&path).map_err(disk_error("open"))?),
             path,
             _lock: Some(lock),
         })
@@ -78,6 +83,7 @@ impl JournalFile {
         std::fs::read(&path).and_then(copy).map_err(disk_error("read"))?;
         Ok(Self {
             database: builder().create_with_backend(memory).map_err(open_error(&path))?,
+            opened: None,
             path,
             _lock: lock,
         })
@@ -145,6 +151,18 @@ impl JournalFile {
     /// Makes all changes in one transaction, in their order. They are on disk when it returns. Returns the time of one sync.
     pub(super) fn commit(&self, changes: &[JournalChange]) -> Result<Duration, JournalError> {
         commit(&self.database, changes)
+    }
+
+    /// Says what has happened if the path no longer leads to the open file. Writes to that file succeed, but no start would find them.
+    pub(super) fn displacement(&self) -> Option<String> {
+        let opened = self.opened.as_ref()?.metadata();
+        let event = match (opened, std::fs::metadata(&self.path)) {
+            (Ok(opened), Ok(named)) if opened.dev() == named.dev() && opened.ino() == named.ino() => return None,
+            (Ok(_), Ok(_)) => "was replaced by another file".to_owned(),
+            (_, Err(error)) if error.kind() == ErrorKind::NotFound => "was deleted or moved".to_owned(),
+            (Err(error), _) | (_, Err(error)) => format!("cannot be found ({error})"),
+        };
+        Some(format!("its journal `{}` {event}", self.path.display()))
     }
 
     pub(super) fn disk_bytes(&self) -> u64 {
@@ -270,7 +288,7 @@ fn builder() -> redb::Builder {
 }
 
 fn open_error(path: &Path) -> impl FnOnce(DatabaseError) -> JournalError {
-    use std::io::ErrorKind::{InvalidData, UnexpectedEof};
+    use ErrorKind::{InvalidData, UnexpectedEof};
     move |error| match error {
         DatabaseError::DatabaseAlreadyOpen => JournalError::Locked(path.display().to_string()),
         DatabaseError::UpgradeRequired(version) => {

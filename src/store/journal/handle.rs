@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -94,6 +95,9 @@ pub(super) struct SharedJournal {
     /// When the running commit began.
     committing_since: Mutex<Option<Instant>>,
     sync_times: Mutex<SyncTimes>,
+    /// The result of the last check of the path.
+    displacement: Mutex<Option<String>>,
+    pub(super) is_closing: AtomicBool,
 }
 
 impl Journal {
@@ -125,6 +129,8 @@ impl Journal {
             file: RwLock::new(Some(file)),
             committing_since: Mutex::new(None),
             sync_times: Mutex::default(),
+            displacement: Mutex::default(),
+            is_closing: AtomicBool::new(false),
         });
         let (jobs, queued) = sync_channel(MAX_QUEUED);
         let journal = Arc::clone(&shared);
@@ -291,6 +297,15 @@ impl Journal {
             && stalled_for > HANGS_AFTER + self.sync_times().usual().unwrap_or_default() * MAX_SYNCS
     }
 
+    /// What has happened, if the journal is no longer the file at its path. No change is reported as written until it is back.
+    pub fn displacement(&self) -> Option<String> {
+        self.shared.displacement.lock().clone()
+    }
+
+    pub fn is_displaced(&self) -> bool {
+        self.shared.displacement.lock().is_some()
+    }
+
     pub fn sync_times(&self) -> SyncTimes {
         self.shared.sync_times.lock().clone()
     }
@@ -301,6 +316,7 @@ impl Journal {
 
     /// Writes everything that is queued and closes the file. Blocking.
     pub fn close(&self) {
+        self.shared.is_closing.store(true, Ordering::Relaxed);
         let writer = {
             let mut queue = self.queue.lock();
             queue.jobs = None;
@@ -363,6 +379,18 @@ impl SharedJournal {
             tracing::warn!(?took, "a commit of the journal was slow: the disk is overloaded");
         }
         Ok(())
+    }
+
+    /// Checks whether the path still leads to the open file, and logs a change.
+    pub(super) fn check_path(&self) -> Result<bool, JournalError> {
+        let found = self.with_file(|file| Ok(file.displacement()))?;
+        let before = std::mem::replace(&mut *self.displacement.lock(), found.clone());
+        match &found {
+            _ if found == before => {}
+            Some(why) => tracing::error!(why, "journal lost; this node confirms no write"),
+            None => tracing::info!("journal found again"),
+        }
+        Ok(found.is_none())
     }
 
     /// The committed log id, if it was not written since it has changed.

@@ -254,3 +254,25 @@ async fn a_truncation_is_finished_only_when_it_is_on_disk() {
     drop(release);
     truncation.await.unwrap();
 }
+
+#[test]
+fn an_entry_is_reported_only_while_the_journal_is_at_its_path() {
+    let dir = TempDir::new().unwrap();
+    let journal = open(dir.path());
+    let path = dir.path().join("journal.redb");
+    let aside = dir.path().join("aside");
+    std::fs::rename(&path, &aside).unwrap();
+    std::fs::copy(&aside, &path).unwrap();
+
+    let (done, on_disk) = channel();
+    journal.append(vec![entry(0)], Box::new(move || done.send(()).unwrap()));
+    while !journal.is_displaced() {
+        assert!(on_disk.recv_timeout(Duration::from_millis(20)).is_err());
+    }
+    assert!(journal.displacement().unwrap().contains("was replaced"));
+    assert!(on_disk.try_recv().is_err());
+
+    std::fs::rename(&aside, &path).unwrap();
+    on_disk.recv_timeout(DEADLINE).unwrap();
+    assert!(!journal.is_displaced());
+}

@@ -2,7 +2,8 @@
 
 use std::io::Write as _;
 use std::panic::AssertUnwindSafe;
-use std::sync::mpsc::{Receiver, sync_channel};
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
 use super::error::JournalError;
@@ -13,6 +14,8 @@ use super::handle::SharedJournal;
 const EXIT_IO_ERROR: i32 = 74;
 /// How long a stopping process waits for its last message to be written. Nothing may read it.
 const LAST_MESSAGE_TIMEOUT: Duration = Duration::from_millis(100);
+/// The path of the journal is checked after each commit, and this often between commits.
+const PATH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct WriteJob {
     /// Jobs are numbered in the order of the queue.
@@ -42,7 +45,7 @@ pub(super) fn run(journal: &SharedJournal, jobs: &Receiver<WriteJob>, commit_byt
 }
 
 fn write_batches(journal: &SharedJournal, jobs: &Receiver<WriteJob>, commit_bytes: usize) -> Result<(), JournalError> {
-    while let Ok(first) = jobs.recv() {
+    while let Some(first) = next_job(journal, jobs)? {
         let mut bytes = first.bytes();
         let mut batch = vec![first];
         while bytes < commit_bytes
@@ -56,6 +59,17 @@ fn write_batches(journal: &SharedJournal, jobs: &Receiver<WriteJob>, commit_byte
     commit(journal, Vec::new())
 }
 
+/// Returns `None` when the queue is closed.
+fn next_job(journal: &SharedJournal, jobs: &Receiver<WriteJob>) -> Result<Option<WriteJob>, JournalError> {
+    loop {
+        match jobs.recv_timeout(PATH_CHECK_INTERVAL) {
+            Ok(job) => return Ok(Some(job)),
+            Err(RecvTimeoutError::Disconnected) => return Ok(None),
+            Err(RecvTimeoutError::Timeout) => journal.check_path()?,
+        };
+    }
+}
+
 fn commit(journal: &SharedJournal, batch: Vec<WriteJob>) -> Result<(), JournalError> {
     let last = batch.last().map_or(0, |job| job.number);
     let (mut changes, waiting): (Vec<_>, Vec<_>) = batch.into_iter().map(|job| (job.change, job.done)).unzip();
@@ -65,6 +79,14 @@ fn commit(journal: &SharedJournal, batch: Vec<WriteJob>) -> Result<(), JournalEr
         return Ok(());
     }
     journal.commit(&changes)?;
+    // The node does not stop, because its memory may hold the only copy of the data now.
+    while !journal.check_path()? {
+        if journal.is_closing.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        #[expect(clippy::disallowed_methods, reason = "no event says that a file is back")]
+        std::thread::sleep(PATH_CHECK_INTERVAL);
+    }
     journal.show_written(last, changes);
     for done in waiting.into_iter().flatten() {
         done();

@@ -92,6 +92,10 @@ impl Admin {
 
     fn check_root_key(&self, reports: &[&NodeReport]) -> Option<Finding> {
         let keys = self.store.wrapped_keys()?;
+        // A data folder that is gone says nothing about the place of the key.
+        if reports.iter().any(|report| !report.journal_error.is_empty()) {
+            return None;
+        }
         let progress = if keys.has_old_records {
             "; records are being encrypted with a new data key"
         } else {

@@ -162,6 +162,13 @@ pub fn check_node(node: &NodeStatus, leader_log_index: u64, max_staleness: Durat
             return vec![Finding::new(Severity::Failure, "node", about, &node.error, advice)];
         }
     };
+    if !report.journal_error.is_empty() {
+        let found = format!("confirms no write, because {}", report.journal_error);
+        let advice = "If it was moved, move aside what is at its path now, and move it back. If other nodes take writes, replace this \
+                      one. Otherwise do not stop it, because only its memory has the data: save \
+                      `portcullis cluster export-root-key` and `portcullis cluster backup`, and restore that backup.";
+        return vec![Finding::new(Severity::Failure, "node", about, found, advice)];
+    }
     if report.snapshot_transfer.is_some() && !report.ready {
         let found = format!("is not ready: {}", report.not_ready);
         let advice = "Wait. The transfer goes on after a break.";
