@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
 use portcullis::wire::pb::peer::v1::{Caller, leader_request, leader_response};
@@ -63,11 +64,15 @@ pub async fn peers_as(cluster: &Cluster, id: u64, identity: &Path) -> Result<Pee
         cluster_id: nodes.cluster_id,
         ..Caller::default()
     };
-    Ok(Peers::new(
-        caller,
-        PeerTls::open(identity, &Default::default())?.into(),
-        HashMap::new(),
-    ))
+    let tls = Arc::new(PeerTls::open(identity, &Default::default())?);
+    // The other nodes would take this client for a copy of the running node.
+    let peers = Peers::new(caller.clone(), Arc::clone(&tls), HashMap::new());
+    let process = peers.process_of(&peer_node(cluster, id)?, TIMEOUT).await;
+    let caller = Caller {
+        from_process: process.unwrap_or_default(),
+        ..caller
+    };
+    Ok(Peers::new(caller, tls, HashMap::new()))
 }
 
 /// The address and the current key of a node.

@@ -123,6 +123,7 @@ pub(super) async fn restore(options: RestoreOptions) -> anyhow::Result<ExitCode>
         "cannot ask for a confirmation without a terminal. Use --yes."
     );
     let settings = options.config.load()?;
+    let data_dir = settings.node.data_dir.clone();
     let has_other_initial_nodes = settings.cluster.initial_nodes.len() > 1;
     let pending = PendingRestore::prepare(settings, source, options.root_key.as_deref())
         .await
@@ -145,6 +146,7 @@ pub(super) async fn restore(options: RestoreOptions) -> anyhow::Result<ExitCode>
         ))?;
     }
     print(&format!("Restored as cluster {cluster_id}."))?;
+    print(&format!("Its data folder is {}.", data_dir.display()))?;
     print(next_steps(has_other_initial_nodes))?;
     Ok(ExitCode::SUCCESS)
 }

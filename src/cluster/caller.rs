@@ -136,6 +136,7 @@ mod tests {
             cluster_id: "ours".into(),
             from_id: 2,
             from_incarnation: 20,
+            from_process: 0,
             to_id: 1,
             to_incarnation: 10,
         }

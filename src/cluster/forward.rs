@@ -106,6 +106,7 @@ impl Inner {
         timeout: Duration,
     ) -> Result<Response, ClusterError> {
         self.initialized()?;
+        self.require_original()?;
         let search_timeout = match request {
             Request::Membership(_) => MEMBERSHIP_SEARCH_TIMEOUT,
             Request::Write(_) | Request::ReadIndex(_) | Request::ReadFreshness(_) => SEARCH_TIMEOUT,

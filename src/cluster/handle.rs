@@ -16,6 +16,7 @@ use super::broadcast::NodeServices;
 use super::bulk_writes::BulkWrites;
 use super::caller::LastRefusal;
 use super::clock::NodeClock;
+use super::clones::{KnownProcesses, OwnProcess};
 use super::error::ClusterError;
 use super::join::INTRODUCED_FILE;
 use super::join_secrets::JoinSecrets;
@@ -30,8 +31,8 @@ use super::root_keys::RootKeys;
 use super::settings::Settings;
 use super::silences::Confirmations;
 use super::{
-    best_leader, freshness, initial_nodes, key_ring, key_rotation, membership, missed_members, readiness, reads,
-    reports, silences,
+    best_leader, clones, freshness, initial_nodes, key_ring, key_rotation, membership, missed_members, readiness,
+    reads, reports, silences,
 };
 use crate::net::PeerTls;
 use crate::raft;
@@ -79,6 +80,7 @@ pub(super) struct Inner {
     /// The id is set once, so that logins can read it without a lock.
     pub(super) cluster_id: OnceLock<String>,
     pub(super) started: Instant,
+    pub(super) own_process: OwnProcess,
 
     // Whether this node can answer.
     pub(super) reads: ReadState,
@@ -88,6 +90,7 @@ pub(super) struct Inner {
     // What this node knows of the others.
     pub(super) reports: Reports,
     pub(super) links: Links,
+    pub(super) processes: KnownProcesses,
     pub(super) confirmations: Confirmations,
     pub(super) bulk_writes: BulkWrites,
     pub(super) waiting_writes: WaitingWrites,
@@ -136,6 +139,8 @@ impl Cluster {
             started: clock.instant(),
             reads: ReadState::new(store.watch_applied(), waiting_reads),
             readiness: ReadinessState::new(),
+            own_process: OwnProcess::default(),
+            processes: KnownProcesses::default(),
             reports: Reports::default(),
             links: Links::new(Duration::from_millis(raft.settings().election_min_ms)),
             confirmations: Confirmations::default(),
@@ -215,6 +220,7 @@ fn spawn_tasks(inner: &Arc<Inner>, queue: mpsc::Receiver<WaitingRead>) {
     tokio::spawn(supervise("readiness", weak(), readiness::keep_checking));
     tokio::spawn(supervise("membership", weak(), membership::keep_completing));
     tokio::spawn(supervise("best-leader", weak(), best_leader::keep_watching));
+    tokio::spawn(supervise("clones", weak(), clones::keep_asking));
     tokio::spawn(supervise("missed-members", weak(), missed_members::keep_asking));
     tokio::spawn(supervise("removals", weak(), silences::keep_ending_removals));
     tokio::spawn(supervise("initial-nodes", weak(), initial_nodes::keep_probing));

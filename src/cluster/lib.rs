@@ -13,6 +13,7 @@ mod caller;
 mod centre_line;
 mod ciphertexts;
 mod clock;
+mod clones;
 mod disk_space;
 mod error;
 mod forward;
@@ -50,7 +51,7 @@ mod tests;
 pub mod wire;
 
 pub use portcullis_client::pb::peer::v1::{
-    BulkReport, CacheCursor, ImportRepetition, ImportReport, ImportState, NodeReport,
+    BulkReport, CacheCursor, ClonedNode, ImportRepetition, ImportReport, ImportState, NodeReport,
 };
 pub use portcullis_client::pb::v1::{Hashing, NodeRole};
 
@@ -58,6 +59,7 @@ pub use self::background::blocking_io;
 pub use self::broadcast::NodeServices;
 pub use self::centre_line::{CentreLine, LineError};
 pub use self::clock::NodeClock;
+pub use self::clones::Original;
 pub use self::error::{ClusterError, LOST_MAJORITY_ADVICE, ReadError};
 pub use self::handle::{Cluster, NodeAddresses, NodeSecrets};
 pub use self::init::FIRST_ADMIN_KEY_FILE;

@@ -15,7 +15,7 @@ use super::background::ticks_every;
 use super::error::LOST_MAJORITY_ADVICE;
 use super::handle::{Cluster, Inner};
 use crate::net::NodeKey;
-use crate::raft::Member;
+use crate::raft::{IF_CLONE, Member};
 
 /// The node asks this often, and only if no leader has called it for as long.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -76,7 +76,7 @@ impl Inner {
         match errors.find(|(_, error)| error.is_unknown_key()) {
             Some((id, _)) => Err(format!(
                 "node {id} has a key that this node does not know, and no member with a known key answers; \
-                 start such a member. If the others have a quorum, remove this node and let it join again. {LOST_MAJORITY_ADVICE}"
+                 start such a member. {IF_CLONE}. Otherwise, if the others have a quorum, remove this node and let it join again. {LOST_MAJORITY_ADVICE}"
             )),
             None => Ok(()),
         }

@@ -133,7 +133,9 @@ impl Cluster {
 
     /// Succeeds when all voters have this entry, and all learners that answer. Asks each voter, because a node with a new address does not hear of the leader.
     async fn announce(&self, member: &Member) -> Result<(), String> {
-        // An older copy of the data folder must not take the entry of the node that still runs.
+        // A copy of the data folder must not take the entry of the node that still runs.
+        self.inner.own_process.is_checked.wait().await;
+        self.inner.require_original().map_err(ClusterError::why)?;
         self.inner.raft.require_complete_log()?;
         let change = Some(Change::Update(member.message(self.node_id())));
         for voter in self.membership().voters {

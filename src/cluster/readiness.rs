@@ -232,6 +232,7 @@ impl Inner {
             )));
         }
         self.initialized()?;
+        self.require_original()?;
         let raft = &self.raft;
         let why = if self.store.is_retired(self.node_id) {
             "it was removed from the cluster".to_owned()
@@ -253,6 +254,9 @@ impl Inner {
         } else if !self.reads.confirmed_at.exists() {
             self.last_refusal
                 .explain("since its start it has not caught up with a leader that has a quorum; a majority of the voters must run")
+        } else if !self.own_process.is_checked.initialized() && raft.status().membership.voters.len() == 1 {
+            // With other voters, a copy gets no confirmation.
+            "it is checking that it is no copy of a running node".to_owned()
         } else if !self.store.has_operators() {
             "the cluster has no admin yet".to_owned()
         } else if self.store.shared_keys().is_none() {

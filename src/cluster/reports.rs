@@ -390,6 +390,7 @@ impl Inner {
             sync_ms: self.raft.journal().sync_times().usual().map(millis),
             database_error: self.store.database_error().unwrap_or_default(),
             journal_error: self.raft.journal().displacement().unwrap_or_default(),
+            clones: self.processes.clones(),
             snapshot_error: self.raft.snapshot_error().unwrap_or_default(),
             failed_tasks: failed_tasks(),
             max_files: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),

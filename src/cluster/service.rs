@@ -16,7 +16,7 @@ use super::caller::{Callee, check_sender};
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
 use super::request::NodeRequest;
-use crate::net::{ConnectionEnd, NodeKey, PeerRank};
+use crate::net::{ConnectionEnd, NodeKey, PeerRank, client_address};
 use crate::raft::encode;
 
 /// No forwarded request can run for longer.
@@ -39,7 +39,7 @@ impl Peer for Cluster {
 
     async fn raft(&self, request: Request<pb::RaftRequest>) -> RpcResult<pb::RaftResponse> {
         let (key, pb::RaftRequest { caller, kind, payload }) = with_key(request)?;
-        self.inner.check_caller(key, caller.as_ref())?;
+        self.check_caller(key, caller.as_ref()).await?;
         let payload = self.inner.raft.receive(kind, payload).await;
         let payload = payload.map_err(Status::unavailable)?;
         Ok(Response::new(pb::RaftResponse { payload }))
@@ -55,8 +55,9 @@ impl Peer for Cluster {
         // The caller can be removed, or lose its key, while the stream lasts.
         let payloads = messages.map_while(move |message| {
             let message = message.ok()?;
-            cluster.inner.check_caller(key, message.caller.as_ref()).ok()?;
-            Some(message.payload)
+            let caller = cluster.inner.check_member(key, message.caller.as_ref()).ok()?;
+            // A leader opens its stream after single calls, which have checked its process.
+            cluster.inner.processes.is_accepted(caller)?.then_some(message.payload)
         });
         let responses = self.inner.raft.receive_appends(Box::pin(payloads));
         Ok(Response::new(Box::pin(
@@ -68,7 +69,7 @@ impl Peer for Cluster {
         let (key, mut chunks) = with_key(request)?;
         let first = chunks.message().await?;
         let first = first.ok_or_else(|| Status::invalid_argument("the snapshot has no chunk"))?;
-        self.inner.check_caller(key, first.caller.as_ref())?;
+        self.check_caller(key, first.caller.as_ref()).await?;
         let (sender, data) = mpsc::channel(MAX_WAITING_CHUNKS);
         // The chunks need a task of their own, because this call is dropped when the caller disconnects, and the receiver must learn of that.
         tokio::spawn(pass_on(first.data, chunks, sender));
@@ -79,7 +80,7 @@ impl Peer for Cluster {
 
     async fn forward(&self, request: Request<pb::LeaderRequest>) -> RpcResult<pb::LeaderResponse> {
         let (key, sent) = with_key(request)?;
-        self.inner.check_caller(key, sent.caller.as_ref())?;
+        self.check_caller(key, sent.caller.as_ref()).await?;
         let request = sent.request.ok_or_else(unknown_request)?;
         let leader = self.inner.raft.leader();
         let result = if leader == Some(self.inner.node_id) {
@@ -112,7 +113,7 @@ impl Peer for Cluster {
 
     async fn execute(&self, request: Request<pb::NodeRequest>) -> RpcResult<pb::NodeResponse> {
         let (key, pb::NodeRequest { caller, request }) = with_key(request)?;
-        self.inner.check_caller(key, caller.as_ref())?;
+        self.check_caller(key, caller.as_ref()).await?;
         let request = NodeRequest::decode(request.ok_or_else(unknown_request)?)?;
         let cluster = self.clone();
         let execute = async move { cluster.execute_here(request).await };
@@ -129,7 +130,7 @@ impl Peer for Cluster {
 
     async fn revoke_secret(&self, request: Request<pb::RevokeSecretRequest>) -> RpcResult<pb::RevokeSecretResponse> {
         let (key, pb::RevokeSecretRequest { caller, by }) = with_key(request)?;
-        self.inner.check_caller(key, caller.as_ref())?;
+        self.check_caller(key, caller.as_ref()).await?;
         let revoked = Box::pin(self.revoke_own_secret(&by)).await;
         let has_secret = revoked.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(Response::new(pb::RevokeSecretResponse { has_secret }))
@@ -137,13 +138,32 @@ impl Peer for Cluster {
 
     async fn list_members(&self, request: Request<pb::ListMembersRequest>) -> RpcResult<pb::ListMembersResponse> {
         let (key, sent) = with_key(request)?;
-        self.inner.check_caller(key, sent.caller.as_ref())?;
+        self.check_caller(key, sent.caller.as_ref()).await?;
         Ok(Response::new(self.inner.list_members()))
+    }
+
+    async fn get_process(&self, request: Request<pb::GetProcessRequest>) -> RpcResult<pb::GetProcessResponse> {
+        let (key, sent) = with_key(request)?;
+        self.inner.check_member(key, sent.caller.as_ref())?;
+        let process = self.inner.peers.process();
+        Ok(Response::new(pb::GetProcessResponse { process }))
+    }
+
+    async fn find_original(&self, request: Request<pb::FindOriginalRequest>) -> RpcResult<pb::FindOriginalResponse> {
+        let source = client_address(request.extensions());
+        let (key, sent) = with_key(request)?;
+        let caller = self.inner.check_member(key, sent.caller.as_ref())?;
+        let mut response = pb::FindOriginalResponse::default();
+        match &sent.clone_address {
+            Some(address) => self.inner.record_clone(caller.from_id, address, source),
+            None => response.original_address = Box::pin(self.inner.search_original(caller)).await,
+        }
+        Ok(Response::new(response))
     }
 
     async fn report(&self, request: Request<pb::ReportRequest>) -> RpcResult<pb::ReportResponse> {
         let (key, sent) = with_key(request)?;
-        self.inner.check_caller(key, sent.caller.as_ref())?;
+        self.check_caller(key, sent.caller.as_ref()).await?;
         let wants_report = sent.wants_report;
         let sender = sent.caller.as_ref().map_or(0, |caller| caller.from_id);
         self.inner.record_report(sender, sent);
@@ -173,6 +193,18 @@ fn with_key<T>(request: Request<T>) -> Result<(NodeKey, T), Status> {
 }
 
 impl Cluster {
+    /// Refuses a caller that is no member, or that is a copy of one.
+    async fn check_caller(&self, key: NodeKey, caller: Option<&pb::Caller>) -> Result<(), Status> {
+        let caller = self.inner.check_member(key, caller)?;
+        if self.accepts_process(caller).await {
+            return Ok(());
+        }
+        let id = caller.from_id;
+        Err(Status::permission_denied(format!(
+            "the caller is a copy of node {id}, which still runs"
+        )))
+    }
+
     /// Refuses a key that belongs to no member. Strangers can cause this at will, so it is not logged here.
     pub fn check_key(&self, key: NodeKey) -> Result<PeerRank, Status> {
         if let Some((id, _)) = self.inner.owner_of(key)
@@ -204,21 +236,24 @@ impl Inner {
     }
 
     /// Refuses a caller that is not the member it claims to be, and a call that is meant for another node.
-    fn check_caller(&self, key: NodeKey, caller: Option<&pb::Caller>) -> Result<(), Status> {
+    fn check_member<'a>(&self, key: NodeKey, caller: Option<&'a pb::Caller>) -> Result<&'a pb::Caller, Status> {
+        self.require_original()
+            .map_err(|_| Status::unavailable("it is a copy of a running node"))?;
         self.verify_caller(key, caller).map_err(|why| {
             self.last_refusal.record(&why);
             Status::permission_denied(why)
         })
     }
 
-    fn verify_caller(&self, key: NodeKey, caller: Option<&pb::Caller>) -> Result<(), String> {
+    fn verify_caller<'a>(&self, key: NodeKey, caller: Option<&'a pb::Caller>) -> Result<&'a pb::Caller, String> {
         let caller = caller.ok_or("the call does not name its caller")?;
         let member = match self.owner_of(key) {
             Some((id, member)) if id == caller.from_id => member,
             _ => return Err(format!("the caller does not have the key of node {}", caller.from_id)),
         };
         self.callee().check_call(caller)?;
-        check_sender(caller, self.store.is_retired(caller.from_id), Some(member.incarnation))
+        check_sender(caller, self.store.is_retired(caller.from_id), Some(member.incarnation))?;
+        Ok(caller)
     }
 }
 

@@ -149,6 +149,7 @@ impl PartsBuilder<'_> {
         let caller = Caller {
             from_id: identity.node_id,
             from_incarnation: identity.incarnation,
+            from_process: uuid::Uuid::new_v4().as_u64_pair().1,
             cluster_id: identity.cluster_id.unwrap_or_default(),
             ..Caller::default()
         };

@@ -27,6 +27,7 @@ mod certificates;
 mod chains;
 mod cli;
 mod client_ids;
+mod clones;
 mod closed_access;
 mod cluster_settings;
 mod cluster_status;

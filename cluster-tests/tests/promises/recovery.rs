@@ -3,11 +3,10 @@
 use std::process::Output;
 
 use anyhow::{Result, ensure};
-use cluster_tests::calls::{is_allowed, list_nodes, new_user, status, transfer_leadership};
+use cluster_tests::calls::{is_allowed, new_user, status, transfer_leadership};
 use cluster_tests::{Cluster, Options, node_binary, wait_for};
 
 use crate::cli::{ask, run, succeed};
-use crate::join::prepare_node;
 use crate::node_identity::copy;
 
 fn printed(output: &Output) -> String {
@@ -78,24 +77,6 @@ async fn initial_nodes_in_another_cluster_are_an_outage_and_missing_ones_a_warni
     })
     .await?;
     wait_for_failure(&cluster, 1, &DOCTOR, "is not a member").await?;
-    cluster.passed()
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_older_copy_at_another_address_does_not_take_the_entry_of_its_original() -> Result<()> {
-    let mut cluster = Cluster::start(node_binary!(), 3).await?;
-    prepare_node(&mut cluster, 4).await?;
-    cluster.node_mut(3)?.kill().await?;
-    copy(&cluster.node(3)?.data_dir(), &cluster.node(4)?.data_dir())?;
-    cluster.node_mut(3)?.start()?;
-    write(&cluster, 3, "ada").await?;
-    cluster.agree().await?;
-
-    cluster.node_mut(4)?.start()?;
-    cluster.wait_for_log(4, "older copy").await?;
-    write(&cluster, 1, "grace").await?;
-    let nodes = list_nodes(&cluster.client(1).await?).await?.nodes;
-    assert_eq!(nodes[2].peer_address, cluster.node(3)?.peer.to_string());
     cluster.passed()
 }
 

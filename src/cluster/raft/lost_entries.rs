@@ -6,6 +6,9 @@ use openraft::raft::AppendEntriesRequest;
 
 use super::types::{LogId, Metrics, TypeConfig};
 
+/// Each advice to remove this node needs this caveat, because a copy of a running node is not recognised in every case.
+pub(crate) const IF_CLONE: &str = "If this node is a copy of one that runs elsewhere, only stop it";
+
 /// Why the log of this node does not fit that of its cluster. All numbers except `node` are revisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LostEntries {
@@ -49,7 +52,7 @@ impl fmt::Display for LostEntries {
                 }
                 write!(
                     f,
-                    "Replace the node: run `portcullis cluster remove {node}`, start it with an empty data folder, \
+                    "{IF_CLONE}. Otherwise replace the node: run `portcullis cluster remove {node}`, start it with an empty data folder, \
                      then let it join with `portcullis cluster join-token`. If the cluster has no leader for that, first start a node whose data folder is \
                      complete. If there is none, run `portcullis restore`"
                 )

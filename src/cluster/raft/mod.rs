@@ -31,6 +31,7 @@ mod watchdog;
 
 pub use self::error::ProposeError;
 pub use self::handle::{Handle, SnapshotTaken};
+pub(crate) use self::lost_entries::IF_CLONE;
 pub use self::lost_entries::LostEntries;
 pub use self::membership::VoterChange;
 pub use self::network::REPEATING_LOG_TARGETS;

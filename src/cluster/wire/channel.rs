@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -35,6 +36,8 @@ pub(super) enum Traffic {
     Bulk,
     /// The stream of log entries.
     Appends,
+    /// Calls that ask who a node is. Each has a connection of its own, which is current and causes no pings afterwards.
+    Identity,
     Other,
 }
 
@@ -58,6 +61,8 @@ pub(super) struct Channels {
     routes: HashMap<u64, String>,
     /// The channels by node id and kind of traffic.
     open: Mutex<HashMap<(u64, Traffic), OpenChannel>>,
+    /// Whether only [`Traffic::Identity`] gets a connection.
+    is_silenced: Arc<AtomicBool>,
 }
 
 impl Channels {
@@ -66,7 +71,13 @@ impl Channels {
             tls,
             routes,
             open: Mutex::default(),
+            is_silenced: Arc::default(),
         }
+    }
+
+    pub(super) fn silence(&self) {
+        self.is_silenced.store(true, Ordering::Release);
+        self.open.lock().clear();
     }
 
     /// The address that replaces the advertised one of a node.
@@ -110,11 +121,16 @@ impl Channels {
     /// A client with a channel of its own. It sends nothing to a node without one of these keys.
     pub(super) fn connect(&self, address: String, keys: Vec<NodeKey>, traffic: Traffic) -> PeerClient {
         let tls = Arc::clone(&self.tls);
+        let is_silenced = Arc::clone(&self.is_silenced);
         let connector = tower::service_fn(move |_| {
+            let is_refused = traffic != Traffic::Identity && is_silenced.load(Ordering::Acquire);
             let tls = Arc::clone(&tls);
             let address = address.clone();
             let keys = keys.clone();
             async move {
+                if is_refused {
+                    return Err(io::Error::other("this node is a copy, and calls no other node"));
+                }
                 match tls.connect(&address).await? {
                     (key, stream) if keys.contains(&key) => Ok(stream),
                     _ => Err(io::Error::other(UNKNOWN_KEY)),
@@ -127,7 +143,7 @@ impl Channels {
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(match traffic {
                 Traffic::Bulk | Traffic::Appends => BULK_KEEP_ALIVE_TIMEOUT,
-                Traffic::Consensus | Traffic::Other => KEEP_ALIVE_TIMEOUT,
+                Traffic::Consensus | Traffic::Identity | Traffic::Other => KEEP_ALIVE_TIMEOUT,
             })
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW)

@@ -1,6 +1,7 @@
 //! gRPC as a caller sees it: the public client, and the client for calls to other nodes.
 
 mod channel;
+mod identity;
 mod peer;
 mod stream;
 

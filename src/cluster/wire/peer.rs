@@ -122,6 +122,11 @@ impl Peers {
         cluster_id.clone_into(&mut caller.cluster_id);
     }
 
+    /// The number that tells this process from others with the same data folder.
+    pub(crate) fn process(&self) -> u64 {
+        self.caller.read().from_process
+    }
+
     pub fn tls(&self) -> &Arc<PeerTls> {
         &self.channels.tls
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use portcullis_client::pb::peer::v1::AuditQuery;
 use portcullis_client::pb::v1::{AuditEvents, AuditVerification};
-use portcullis_cluster::{NodeStatus, request};
+use portcullis_cluster::{ClonedNode, NodeStatus, request};
 use portcullis_model::auth::{AuthenticatorKey, UserOwner};
 use portcullis_store::Actor;
 
@@ -121,11 +121,13 @@ impl Admin {
         results.into_iter().map(verification).collect()
     }
 
-    /// Records the last MAC of each other node hourly, and when that node stops. The leader also records new members.
+    /// Records the last MAC of each other node hourly, and when that node stops. The leader also records new members, and
+    /// each node the copies of running nodes that it refuses.
     pub async fn audit_other_nodes(self) {
         self.cluster.caught_up().await;
         let mut ticks = tokio::time::interval(Duration::from_secs(1));
         let mut before = self.cluster.nodes();
+        let mut known_clones = Vec::new();
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let record = |method: &str, node: u64, detail: &str| {
             self.audit.record(AuditEvent {
@@ -156,7 +158,27 @@ impl Admin {
                     record(CHECKPOINT, node.id, head);
                 }
             }
+            let clones = self.cluster.clones();
+            for clone in clones.iter().filter(|clone| !known_clones.contains(*clone)) {
+                self.audit.record(self.clone_event(clone));
+            }
+            known_clones = clones;
             before = nodes;
+        }
+    }
+
+    fn clone_event(&self, clone: &ClonedNode) -> AuditEvent {
+        AuditEvent {
+            method: "Clone".into(),
+            name: clone.id.to_string(),
+            address: clone.source_address.clone(),
+            detail: format!(
+                "a copy of the running node, with the peer address {}",
+                clone.peer_address
+            ),
+            outcome: AuditOutcome::Denied.into(),
+            reason: "CLONED_NODE".into(),
+            ..self.event_by(Actor::SYSTEM_NAME)
         }
     }
 }

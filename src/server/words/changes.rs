@@ -248,6 +248,7 @@ const CALLS: &[(&str, &str)] = &[
     ("POST /account/sessions", "ended sessions"),
     ("POST /account/theme", "changed the appearance"),
     ("LostEvents", "lost events"),
+    ("Clone", "refused a copy of a running node"),
 ];
 
 /// The words for a call that has changed nothing.

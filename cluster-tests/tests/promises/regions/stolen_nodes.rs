@@ -91,6 +91,7 @@ async fn a_learner_gets_no_admin_key_no_vote_and_no_further_member() -> Result<(
     assert!(!refused.status.success(), "{refused:?}");
     cluster.node_mut(2)?.start()?;
     cluster.node_ready(2).await?;
+    let thief = peers_as(&cluster, 2, &cluster.node(2)?.data_dir().join("identity")).await?;
     let response = thief
         .forward(&peer_node(&cluster, 1)?, change(Change::Promote(2)), TIMEOUT)
         .await?;

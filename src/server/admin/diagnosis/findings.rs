@@ -10,6 +10,7 @@ use portcullis_model::auth::{AnonymousRights, ClusterSettings, GLOBAL_CHAIN, NoA
 
 use crate::admin::diagnosis::backends::check_backends;
 use crate::admin::diagnosis::certificates::check_certificates;
+use crate::admin::diagnosis::clones::{check_clones, own_clone_finding};
 use crate::admin::diagnosis::links::check_links;
 use crate::admin::diagnosis::nodes::{CLUSTER, check_cluster, check_members, check_node};
 use crate::admin::handle::Admin;
@@ -27,6 +28,9 @@ impl Admin {
     }
 
     pub(in crate::admin) fn diagnose_nodes(&self, list: &NodeList) -> Vec<Finding> {
+        if let Some(original) = self.cluster.original() {
+            return vec![own_clone_finding(original)];
+        }
         let settings = self.store.settings();
         let voter_groups = self.cluster.membership().voter_groups;
         let quorum = Quorum::count(&voter_groups, &list.nodes, None);
@@ -36,6 +40,7 @@ impl Admin {
             check_cluster(quorum, &list.nodes)
         };
         findings.extend(check_members(&voter_groups, &list.nodes));
+        findings.extend(check_clones(&list.nodes));
         findings.extend(check_links(&list.nodes));
         for node in list.nodes.iter().filter(|node| node.answered || !list.is_cut_off) {
             findings.extend(check_node(node, list.leader_log_index, settings.max_staleness));

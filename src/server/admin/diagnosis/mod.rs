@@ -5,6 +5,7 @@ pub(crate) mod backends;
 mod brokers;
 mod certificates;
 mod client_ids;
+mod clones;
 mod cold_start;
 pub(crate) mod denials;
 pub(crate) mod denied_topics;
