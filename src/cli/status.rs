@@ -270,7 +270,9 @@ fn is_shown_warning(finding: &Finding) -> bool {
     if ["sites", "tls"].contains(&finding.check.as_str()) {
         return finding.severity() != Severity::Ok;
     }
-    let checks = ["keys", "brokers", "backend", "links", "centre", "secrets", "clones"];
+    let checks = [
+        "keys", "brokers", "backend", "links", "centre", "secrets", "clones", "members",
+    ];
     finding.severity() == Severity::Warning && checks.contains(&finding.check.as_str())
 }
 

@@ -59,6 +59,7 @@ const SECRET_MESSAGES: &[&str] = &[
     ".portcullis.peer.v1.LeaderResponse",
     ".portcullis.peer.v1.JoinRequest",
     ".portcullis.peer.v1.JoinResponse",
+    ".portcullis.peer.v1.CompareClustersResponse",
 ];
 
 /// Service, name and kind of the methods that our protos do not have. The first stands for all unknown paths.

@@ -51,6 +51,7 @@ hide_fields!(
     peer::v1::leader_response::Response,
     peer::v1::JoinRequest,
     peer::v1::JoinResponse,
+    peer::v1::CompareClustersResponse,
 );
 
 /// Callers log decisions, so this leaves out only the ticket and the messages of SCRAM, which allow guessing a password offline.

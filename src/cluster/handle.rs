@@ -19,6 +19,7 @@ use super::clock::NodeClock;
 use super::clones::{KnownProcesses, OwnProcess};
 use super::error::ClusterError;
 use super::join::INTRODUCED_FILE;
+use super::join_address::JoinAddress;
 use super::join_secrets::JoinSecrets;
 use super::key_ring::KeyState;
 use super::links::Links;
@@ -31,8 +32,8 @@ use super::root_keys::RootKeys;
 use super::settings::Settings;
 use super::silences::Confirmations;
 use super::{
-    best_leader, clones, freshness, initial_nodes, key_ring, key_rotation, membership, missed_members, readiness,
-    reads, reports, silences,
+    best_leader, clones, freshness, initial_nodes, join_address, key_ring, key_rotation, membership, missed_members,
+    readiness, reads, reports, silences,
 };
 use crate::net::PeerTls;
 use crate::raft;
@@ -86,6 +87,7 @@ pub(super) struct Inner {
     pub(super) reads: ReadState,
     pub(super) readiness: ReadinessState,
     pub(super) keys: KeyState,
+    pub(super) join_address: JoinAddress,
 
     // What this node knows of the others.
     pub(super) reports: Reports,
@@ -127,6 +129,7 @@ impl Cluster {
         let inner = Arc::new(Inner {
             keys: KeyState::new(secrets.root_keys),
             foreign_nodes: ArcSwap::default(),
+            join_address: JoinAddress::open(peers.tls().folder(), &settings.join),
             secrets: secrets.join,
             introduced: ArcSwap::from_pointee(introduced.unwrap_or_default()),
             missed_members: MissedMembers::default(),
@@ -224,6 +227,7 @@ fn spawn_tasks(inner: &Arc<Inner>, queue: mpsc::Receiver<WaitingRead>) {
     tokio::spawn(supervise("missed-members", weak(), missed_members::keep_asking));
     tokio::spawn(supervise("removals", weak(), silences::keep_ending_removals));
     tokio::spawn(supervise("initial-nodes", weak(), initial_nodes::keep_probing));
+    tokio::spawn(supervise("join-address", weak(), join_address::keep_asking));
     tokio::spawn(supervise("root-key", weak(), key_ring::keep_checking_sources));
 }
 

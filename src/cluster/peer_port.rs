@@ -18,9 +18,12 @@ use crate::net::{
 /// The largest message between nodes: a batch of log entries or a chunk of a snapshot.
 const PEER_MESSAGE_BYTES: usize = 8 << 20;
 
-/// The only call for a node that is not a member, and the limit of its request.
-const JOIN: &str = "/portcullis.peer.v1.Peer/Join";
-const JOIN_BYTES: usize = 4 << 10;
+/// The only calls for a node that is not a member, and the limit of their requests.
+const OPEN_CALLS: [&str; 2] = [
+    "/portcullis.peer.v1.Peer/Join",
+    "/portcullis.peer.v1.Peer/CompareClusters",
+];
+const OPEN_CALL_BYTES: usize = 4 << 10;
 
 /// Serves the other nodes until shutdown.
 pub fn peer_server(
@@ -60,8 +63,8 @@ fn check_node_key(cluster: &Cluster, request: Request) -> Result<Request, Status
     let trust = request.extensions().get::<ConnectionTrust>().ok_or_else(no_key)?;
     let known = cluster.check_key(*key);
     trust.set(*known.as_ref().unwrap_or(&PeerRank::Stranger));
-    if request.uri().path() == JOIN {
-        return Ok(request.map(|body| limit_request_body(body, JOIN_BYTES)));
+    if OPEN_CALLS.contains(&request.uri().path()) {
+        return Ok(request.map(|body| limit_request_body(body, OPEN_CALL_BYTES)));
     }
     known.map(|_| request)
 }

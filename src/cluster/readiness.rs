@@ -233,6 +233,7 @@ impl Inner {
         }
         self.initialized()?;
         self.require_original()?;
+        self.check_join_address()?;
         let raft = &self.raft;
         let why = if self.store.is_retired(self.node_id) {
             "it was removed from the cluster".to_owned()

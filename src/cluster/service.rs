@@ -37,6 +37,14 @@ impl Peer for Cluster {
         Ok(Response::new(Box::pin(self.answer_join(key, request)).await?))
     }
 
+    async fn compare_clusters(
+        &self,
+        request: Request<pb::CompareClustersRequest>,
+    ) -> RpcResult<pb::CompareClustersResponse> {
+        let (key, sent) = with_key(request)?;
+        Ok(Response::new(self.inner.compare_clusters(key, &sent.cluster_id)))
+    }
+
     async fn raft(&self, request: Request<pb::RaftRequest>) -> RpcResult<pb::RaftResponse> {
         let (key, pb::RaftRequest { caller, kind, payload }) = with_key(request)?;
         self.check_caller(key, caller.as_ref()).await?;

@@ -12,7 +12,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use portcullis_cluster::raft::Member;
-use portcullis_cluster::{RootKeys, SecretsSettings, raft};
+use portcullis_cluster::{RootKeys, SecretsSettings, outdate_join_address, raft};
 use portcullis_model::auth::{Clock as _, ClusterKey, SystemClock};
 use portcullis_server::admin::needed_secrets;
 use portcullis_store::disk::write_private;
@@ -216,6 +216,9 @@ async fn found_cluster(settings: &Settings, store: Store, old_cluster: String) -
         .find(|id| !store.is_retired(*id))
         .ok_or("no node id is free")?;
     write_private(&data.join(ID_FILE), id.to_string().as_bytes())?;
+    if !settings.cluster.join.is_empty() {
+        outdate_join_address(&data.join("identity"), &settings.cluster.join)?;
+    }
     let node = Storage::open(settings)?;
     let member = Member {
         peer_address: configured_address(&settings.peer.advertise, &settings.peer.listen),

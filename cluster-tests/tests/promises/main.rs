@@ -52,6 +52,7 @@ mod http_tls;
 mod import;
 mod interrupted_import;
 mod join;
+mod join_address;
 mod journal_faults;
 mod json_api;
 mod large_settings;

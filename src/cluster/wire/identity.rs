@@ -6,7 +6,9 @@ use tonic::Code;
 
 use super::channel::{PeerClient, Traffic};
 use super::pb::peer::v1 as pb;
+use super::pb::peer::v1::compare_clusters_response::Relation;
 use super::peer::{PeerError, PeerNode, Peers, receive};
+use crate::net::NodeKey;
 
 /// The process of a node that runs release 0.5.0 or an earlier one.
 const UNNAMED_PROCESS: u64 = 0;
@@ -40,6 +42,30 @@ impl Peers {
         Ok(receive(to, timeout, client.find_original(request))
             .await?
             .original_address)
+    }
+
+    /// Asks the node that has this key at an address. Returns `None` if it does not answer. The caller must limit the wait.
+    pub(crate) async fn compare_clusters(
+        &self,
+        address: &str,
+        key: NodeKey,
+        cluster_id: &str,
+    ) -> Option<pb::CompareClustersResponse> {
+        let request = pb::CompareClustersRequest {
+            cluster_id: cluster_id.to_owned(),
+        };
+        let mut client = self.channels.connect(address.to_owned(), vec![key], Traffic::Identity);
+        // An earlier release refuses every key that its cluster does not have, and only then finds the call unknown.
+        let relation = match client.compare_clusters(request).await {
+            Ok(response) => return Some(response.into_inner()),
+            Err(status) if status.code() == Code::Unimplemented => Relation::Same,
+            Err(status) if status.code() == Code::PermissionDenied => Relation::Other,
+            Err(_) => return None,
+        };
+        Some(pb::CompareClustersResponse {
+            relation: relation.into(),
+            ..Default::default()
+        })
     }
 
     /// From now on, only the calls of this file reach another node.

@@ -182,6 +182,15 @@ pub fn check_node(node: &NodeStatus, leader_log_index: u64, max_staleness: Durat
     ];
     findings.extend(check_syncs(report, about));
     findings.extend(check_memory(report, about));
+    // A node that is not ready names the address in its reason.
+    if report.ready && !report.foreign_join_address.is_empty() {
+        let found = format!(
+            "its join address {} belongs to another cluster",
+            report.foreign_join_address
+        );
+        let advice = "Start it without `cluster.join` or `--join`. Until then it answers no logins without a quorum.";
+        findings.push(Finding::new(Severity::Warning, "members", about, found, advice));
+    }
     if !report.missing_secrets.is_empty() {
         let found = format!("cannot read `{}`", report.missing_secrets.join("`, `"));
         let advice = "Put each file into `secrets` in its data folder, or into its `backends.secrets_dir`. A variable needs a restart.";
