@@ -33,6 +33,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::listeners::configured_address;
 use self::storage::Storage;
 use crate::config::Settings;
 

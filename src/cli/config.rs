@@ -15,6 +15,7 @@ use super::output::{note, print_verbatim};
 use super::serve::INVALID_CONFIGURATION;
 use crate::config;
 use crate::config::Settings;
+use crate::node::configured_address;
 
 #[derive(Subcommand)]
 pub(super) enum ConfigCommand {
@@ -43,6 +44,7 @@ pub(super) fn run(command: ConfigCommand, global: &GlobalOptions) -> anyhow::Res
     };
     let file = file.or(options.config);
     let checked = config::load(file.as_deref()).map_err(anyhow::Error::from);
+    let checked = checked.inspect(warn_if_unlisted);
     if let Err(error) = checked.and_then(|settings| check_tls(&settings).and_then(|()| check_site(&settings))) {
         report(&error, global.output);
         return Ok(ExitCode::from(INVALID_CONFIGURATION));
@@ -57,6 +59,16 @@ pub(super) fn run(command: ConfigCommand, global: &GlobalOptions) -> anyhow::Res
         ),
     })?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// This is no error, because a member does not need the list any more.
+fn warn_if_unlisted(settings: &Settings) {
+    let address = configured_address(&settings.peer.advertise, &settings.peer.listen);
+    if !settings.cluster.initial_nodes.is_empty()
+        && let Err(why) = settings.cluster.check_listed(&address)
+    {
+        note(&format!("warning: {why}."));
+    }
 }
 
 fn check_site(settings: &Settings) -> anyhow::Result<()> {

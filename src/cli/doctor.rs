@@ -14,6 +14,7 @@ use tonic_types::StatusExt as _;
 
 use super::contexts::TargetCluster;
 use super::error::describe;
+use super::hints::is_without_keys;
 use super::hosts::{host, is_loopback};
 use super::layout::{hanging, screen};
 use super::nodes::list_nodes;
@@ -162,7 +163,8 @@ async fn check_endpoints<'a>(
                 format!("node {id} answers")
             }
             Err(ProbeError::Refused(status))
-                if matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied) =>
+                if matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied)
+                    && !is_without_keys(&status) =>
             {
                 rejected.get_or_insert(status);
                 "a node answers".to_owned()
@@ -193,7 +195,7 @@ fn failed_endpoint(endpoint: &str, error: &ProbeError) -> Finding {
         ),
         ProbeError::Refused(status) => (
             status.message(),
-            "Wait if the node is starting. Otherwise check its log.",
+            "Wait if the node is starting. Otherwise follow the reason.",
         ),
         ProbeError::Unreachable(error) => (
             error.as_str(),

@@ -198,6 +198,7 @@ fn connection_hint(error: &anyhow::Error, target: &TargetCluster) -> Option<Stri
         return Some("Only one node was asked. If there are others, name them all in --endpoint.".into());
     }
     Some(match (status.code(), &target.origin) {
+        (Code::Unauthenticated, _) if is_without_keys(status) => return None,
         (Code::Unauthenticated, _) if target.is_key_given => {
             "The key comes from --api-key, PORTCULLIS_API_KEY or a key file. These take precedence over contexts and `dev`.".into()
         }
@@ -214,4 +215,10 @@ fn connection_hint(error: &anyhow::Error, target: &TargetCluster) -> Option<Stri
         ),
         _ => return None,
     })
+}
+
+/// Whether the node has refused a call without a key because it has no cluster yet, and so knows no key.
+pub(super) fn is_without_keys(status: &Status) -> bool {
+    let info = status.get_details_error_info();
+    info.is_some_and(|info| info.metadata.contains_key("not_ready"))
 }

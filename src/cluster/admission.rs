@@ -182,7 +182,9 @@ impl Inner {
             }
         }
         Err(ClusterError::Refused(format!(
-            "the caller is not the initial node at `{address}`: use a join token"
+            "the caller is not the initial node at `{address}` for node {}: give all initial nodes the same \
+             `cluster.initial_nodes`, or use a join token",
+            self.node_id
         )))
     }
 

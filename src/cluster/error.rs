@@ -43,6 +43,9 @@ pub enum ClusterError {
         node_list(.0)
     )]
     DiskFull(Vec<u64>),
+    /// Like [`Self::NotInitialized`], at an initial node that knows the cause.
+    #[error("the cluster is not initialised: {0}")]
+    NotFormed(String),
 }
 
 impl ClusterError {

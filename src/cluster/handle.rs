@@ -25,6 +25,7 @@ use super::key_ring::KeyState;
 use super::links::Links;
 use super::missed_members::MissedMembers;
 use super::next_leader::WaitingWrites;
+use super::obstacles::Obstacles;
 use super::readiness::ReadinessState;
 use super::reads::{ReadState, WaitingRead};
 use super::reports::Reports;
@@ -86,6 +87,7 @@ pub(super) struct Inner {
     // Whether this node can answer.
     pub(super) reads: ReadState,
     pub(super) readiness: ReadinessState,
+    pub(super) obstacles: Obstacles,
     pub(super) keys: KeyState,
     pub(super) join_address: JoinAddress,
 
@@ -142,6 +144,7 @@ impl Cluster {
             started: clock.instant(),
             reads: ReadState::new(store.watch_applied(), waiting_reads),
             readiness: ReadinessState::new(),
+            obstacles: Obstacles::default(),
             own_process: OwnProcess::default(),
             processes: KnownProcesses::default(),
             reports: Reports::default(),
@@ -242,7 +245,7 @@ impl Inner {
     /// The id of the cluster, or an error if this node belongs to none.
     pub(super) fn initialized(&self) -> Result<&str, ClusterError> {
         let id = self.cluster_id.get().map(String::as_str);
-        id.ok_or(ClusterError::NotInitialized)
+        id.ok_or_else(|| self.obstacles.without_cluster())
     }
 
     /// Stores the id of the cluster and uses it in all calls from now on. Can be repeated; fails if the node belongs to another cluster.

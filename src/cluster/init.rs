@@ -27,7 +27,9 @@ impl Cluster {
             if !inner.raft.journal().has_log() {
                 inner.form(Vec::new()).await?;
             }
-            self.start_at_newest_version().await?;
+            let started = self.start_at_newest_version().await;
+            self.set_first_admin_error(None);
+            started?;
             // This write precedes that of the first admin, because the nodes answer logins from then on.
             if inner.settings.no_authenticator != inner.store.settings().no_authenticator {
                 let change = SettingsChange {
@@ -54,7 +56,7 @@ impl Cluster {
             retries.tick().await;
             let finalise = command::SetClusterVersion(NEWEST_VERSION);
             match self.write_after_election(finalise.into()).await {
-                Err(ClusterError::Refused(_)) if Instant::now() < end => {}
+                Err(ClusterError::Refused(why)) if Instant::now() < end => self.set_first_admin_error(Some(&why)),
                 Err(ClusterError::Refused(why)) => {
                     tracing::warn!(why, "cluster starts at an older version");
                     break;

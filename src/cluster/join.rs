@@ -15,6 +15,7 @@ use super::background::ticks_every;
 use super::error::ClusterError;
 use super::handle::{Cluster, Inner};
 use super::join_secrets::{ConnectionKeys, JoinSecret, ProofSide};
+use super::obstacles::Step;
 use crate::raft::{Member, encode};
 
 /// The members that a new node has heard of when it joined. The node accepts their keys until it has caught up with the log.
@@ -53,19 +54,23 @@ impl Cluster {
         Box::pin(async move {
             let inner = &self.inner;
             let mut ticks = ticks_every(RETRY_INTERVAL);
-            let mut logged = String::new();
+            let mut outcome = JoinOutcome::Done;
             while self.joins_by_itself() && !inner.raft.journal().has_log() && inner.introduced.load().is_empty() {
                 ticks.tick().await;
                 match self.try_to_join().await {
-                    Ok(outcome) => return outcome,
-                    Err(why) if why != logged => {
-                        tracing::info!(why, "node waits for its cluster");
-                        logged = why;
+                    Ok(end) => {
+                        outcome = end;
+                        break;
+                    }
+                    Err(why) if inner.obstacles.set(Step::Form, &why) => {
+                        tracing::info!(why, "node waits for its cluster")
                     }
                     Err(_) => {}
                 }
             }
-            JoinOutcome::Done
+            inner.obstacles.clear(Step::Form);
+            inner.obstacles.clear(Step::Join);
+            outcome
         })
     }
 
@@ -75,14 +80,12 @@ impl Cluster {
             return inner.ask_member(&inner.settings.join, token).await;
         }
         let own = &inner.addresses.peer;
-        let secret = match &inner.secrets.shared {
-            Some(secret) if inner.settings.initial_id(own).is_some() => secret,
-            _ => {
-                return Err(format!(
-                    "`{own}` is not in `cluster.initial_nodes`: start this node with a join token"
-                ));
-            }
-        };
+        inner.settings.check_listed(own)?;
+        let secret = inner
+            .secrets
+            .shared
+            .as_ref()
+            .ok_or("`cluster.secret_file` is not set")?;
 
         let others: Vec<_> = inner
             .settings
@@ -109,7 +112,10 @@ impl Cluster {
                 joined => return joined,
             }
         }
-        Err(errors.join("; "))
+        Err(format!(
+            "all of `cluster.initial_nodes` must run and reach each other, and the one with the lowest id then forms the cluster ({})",
+            errors.join("; ")
+        ))
     }
 }
 
@@ -132,7 +138,8 @@ impl Inner {
             let other = Member::from(other);
             if members.contains_key(&id) || members.values().any(|member| member.keys == other.keys) {
                 return Err(ClusterError::Refused(format!(
-                    "node {id} has the id or the key of another initial node"
+                    "node {id} has the id or the key of another initial node: check `node.id` and `peer.advertise` at `{}`",
+                    other.peer_address
                 )));
             }
             members.insert(id, other);
@@ -156,7 +163,9 @@ impl Inner {
     /// The cluster exists, so this node reports the reason of a failure, and not the advice to form one.
     async fn ask_member(&self, address: &str, secret: &JoinSecret) -> Result<JoinOutcome, String> {
         let outcome = self.ask_to_join(address, secret).await;
-        self.readiness.join_error.store(outcome.clone().err().map(Arc::new));
+        if let Err(error) = &outcome {
+            self.obstacles.set(Step::Join, error);
+        }
         outcome
     }
 

@@ -22,8 +22,10 @@ const TOKEN_SECRET_BYTES: usize = 32;
 const MAX_TOKENS: usize = 16;
 /// A node sends a proof to any address in its configuration, so a short secret could be guessed from it.
 const MIN_SECRET_BYTES: usize = 32;
-const REFUSED: &str = "the join token or the cluster's secret is wrong, expired or used, or another node has issued it; \
+const REFUSED: &str = "the join token is wrong, expired or used, or another node has issued it; \
     `portcullis cluster join-token` prints a new token";
+const WRONG_SECRET: &str = "the cluster's secret is wrong: give all initial nodes the same `cluster.secret_file`, \
+    and other nodes a join token";
 
 /// A secret that both sides of a join know. It is never sent.
 #[derive(Clone, Debug)]
@@ -215,7 +217,7 @@ impl JoinSecrets {
     ) -> Result<JoinSecret, &'static str> {
         let is_proven = |secret: &JoinSecret| secret.accepts(proof, ProofSide::Client, keys);
         if token_id.is_empty() {
-            return self.shared.clone().filter(is_proven).ok_or(REFUSED);
+            return self.shared.clone().filter(is_proven).ok_or(WRONG_SECRET);
         }
         let mut issued = self.valid_tokens(now);
         let token = issued

@@ -35,6 +35,7 @@ mod missed_members;
 pub mod net;
 mod next_leader;
 mod no_services;
+mod obstacles;
 mod own_member;
 mod peer_port;
 pub mod raft;

@@ -14,6 +14,7 @@ use super::error::ClusterError;
 use super::handle::Cluster;
 use super::join::INTRODUCED_FILE;
 use super::membership::STABLE_TIME;
+use super::obstacles::Step;
 use crate::net::ReloadTimer;
 use crate::raft::Member;
 
@@ -43,16 +44,18 @@ impl Cluster {
 
     async fn keep_entry_current(&self) {
         let mut timer = ReloadTimer::start();
-        let mut logged = None;
+        let obstacles = &self.inner.obstacles;
         self.wait_for_own_entry().await;
         loop {
             match self.update_entry().await {
-                Ok(()) => timer.tick().await,
+                Ok(()) => {
+                    obstacles.clear(Step::Announce);
+                    timer.tick().await;
+                }
                 Err(error) => {
-                    if logged.as_ref() != Some(&error) {
+                    if obstacles.set(Step::Announce, &error) {
                         tracing::warn!(error, "address or certificate of this node not updated");
                     }
-                    logged = Some(error);
                     let _elapsed = timeout(RETRY_INTERVAL, timer.tick()).await;
                 }
             }
@@ -63,21 +66,20 @@ impl Cluster {
     /// since the node joined.
     async fn wait_for_own_entry(&self) {
         let mut changes = self.inner.raft.watch();
-        let mut logged = None;
         let has_entry = || self.inner.raft.member(self.node_id()).is_some();
         loop {
             let received = async { while !has_entry() && changes.changed().await.is_ok() {} };
             if timeout(UNREACHED_AFTER, received).await.is_ok() {
                 return;
             }
-            let error = self.announce_to_introduced().await.err();
-            if error != logged
-                && let Some(error) = &error
-            {
-                let address = &self.inner.addresses.peer;
-                tracing::warn!(address, error, "node has joined, but has not received the log yet");
+            match self.announce_to_introduced().await {
+                Ok(()) => self.inner.obstacles.clear(Step::Announce),
+                Err(error) if self.inner.obstacles.set(Step::Announce, &error) => {
+                    let address = &self.inner.addresses.peer;
+                    tracing::warn!(address, error, "node has joined, but has not received the log yet");
+                }
+                Err(_) => {}
             }
-            logged = error;
         }
     }
 
@@ -158,21 +160,24 @@ impl Cluster {
         let _missing = tokio::fs::remove_file(self.tls().folder().join(INTRODUCED_FILE)).await;
         inner.introduced.store(Arc::default());
         let is_learner = || !self.membership().voters.contains(&inner.node_id);
-        let mut logged = None;
+        let mut has_said_why = false;
         while !inner.settings.learner && is_learner() {
             #[expect(clippy::disallowed_methods, reason = "a node must run for a while before it votes")]
             sleep(STABLE_TIME).await;
             if self.serving().is_ok()
                 && let Err(error) = self.ask_for_vote(inner.node_id).await
-                && logged.as_ref() != Some(&error)
             {
-                if inner.may_vote(inner.node_id) {
+                if !inner.may_vote(inner.node_id) {
+                    if !has_said_why {
+                        tracing::info!(why = %error, "node stays a learner");
+                    }
+                    has_said_why = true;
+                    inner.obstacles.clear(Step::Vote);
+                } else if inner.obstacles.set(Step::Vote, &error.to_string()) {
                     tracing::warn!(%error, "node not promoted yet");
-                } else {
-                    tracing::info!(why = %error, "node stays a learner");
                 }
-                logged = Some(error);
             }
         }
+        inner.obstacles.clear(Step::Vote);
     }
 }

@@ -4,7 +4,6 @@ use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use portcullis_model::auth::{BoxFuture, Clock as _, Instant, KeyRing as _};
 use tokio::sync::{SetOnce, watch};
@@ -32,8 +31,6 @@ pub(super) struct ReadinessState {
     answered_since: Mutex<Option<Instant>>,
     /// When a load balancer has last asked whether this node is ready.
     asked_at: Mutex<Option<Instant>>,
-    /// Why the last attempt to join an existing cluster has failed.
-    pub(super) join_error: ArcSwapOption<String>,
 }
 
 impl ReadinessState {
@@ -45,7 +42,6 @@ impl ReadinessState {
             has_better_leader: AtomicBool::new(false),
             answered_since: Mutex::default(),
             asked_at: Mutex::default(),
-            join_error: ArcSwapOption::empty(),
         }
     }
 }
@@ -224,13 +220,6 @@ impl Inner {
     }
 
     fn check_serving(&self) -> Result<(), ClusterError> {
-        if self.cluster_id.get().is_none()
-            && let Some(error) = &*self.readiness.join_error.load()
-        {
-            return Err(ClusterError::NotReady(format!(
-                "it has not joined its cluster: {error}"
-            )));
-        }
         self.initialized()?;
         self.require_original()?;
         self.check_join_address()?;
@@ -259,7 +248,7 @@ impl Inner {
             // With other voters, a copy gets no confirmation.
             "it is checking that it is no copy of a running node".to_owned()
         } else if !self.store.has_operators() {
-            "the cluster has no admin yet".to_owned()
+            "the cluster has no admin yet, which the initial node with the lowest id creates".to_owned()
         } else if self.store.shared_keys().is_none() {
             self.open_keys()?;
             "the cluster has no keys yet".to_owned()
@@ -268,6 +257,9 @@ impl Inner {
         } else {
             return Ok(());
         };
-        Err(ClusterError::NotReady(why))
+        Err(ClusterError::NotReady(match self.obstacles.first() {
+            Some(obstacle) => format!("{why}; {obstacle}"),
+            None => why,
+        }))
     }
 }

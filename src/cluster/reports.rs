@@ -430,6 +430,7 @@ impl Inner {
             election_min_ms: self.raft.settings().election_min_ms,
             foreign_nodes: self.foreign_nodes.load().to_vec(),
             foreign_join_address: self.foreign_join_address(),
+            membership_error: self.obstacles.first().unwrap_or_default(),
             absent_nodes: self.absent_nodes(&status.membership),
             root_key_error: self.keys.source_error.load().as_deref().cloned().unwrap_or_default(),
             joining: !self.settings.learner && !self.raft.is_voter(self.node_id) && self.may_vote(self.node_id),

@@ -53,6 +53,17 @@ impl Settings {
         id.parse().ok()
     }
 
+    /// Says why a new node with this peer address could neither form a cluster with the initial nodes nor join one.
+    pub fn check_listed(&self, address: &str) -> Result<(), String> {
+        if self.initial_id(address).is_some() || !self.join.is_empty() {
+            return Ok(());
+        }
+        Err(format!(
+            "the peer address of this node is `{address}`, which is not in `cluster.initial_nodes`: set `peer.advertise` to its \
+             address as the list spells it, or start a node that is added later with a join token"
+        ))
+    }
+
     pub(super) fn initial_ids(&self) -> impl Iterator<Item = u64> {
         self.initial_nodes.keys().filter_map(|id| id.parse().ok())
     }

@@ -91,7 +91,7 @@ async fn bind_if_set(key: &str, address: &str) -> Result<Option<TcpListener>, No
 }
 
 /// Returns the address for others as far as the configuration says it, without opening the port.
-pub(super) fn configured_address(advertise: &str, listen: &str) -> String {
+pub(crate) fn configured_address(advertise: &str, listen: &str) -> String {
     let address = if advertise.is_empty() { listen } else { advertise };
     address.to_owned()
 }

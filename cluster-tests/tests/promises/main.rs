@@ -44,6 +44,7 @@ mod export;
 mod export_round_trip;
 mod failover;
 mod fleets;
+mod formation_errors;
 mod full_disk;
 mod guards;
 mod guesses;

@@ -173,10 +173,22 @@ impl PeerTls {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let connector = TlsConnector::from(Arc::clone(&self.current.load().client));
-        let stream = connector.connect(stream.peer_addr()?.ip().into(), stream).await?;
+        let connected = connector.connect(stream.peer_addr()?.ip().into(), stream).await;
+        let stream = connected.map_err(explain_other_protocol)?;
         let (_, session) = stream.get_ref();
         let key = NodeKey::of_peer(session).ok_or(io::ErrorKind::InvalidData)?;
         Ok((key, TokioIo::new(stream)))
+    }
+}
+
+/// The API port is easily given instead of the peer port.
+fn explain_other_protocol(error: io::Error) -> io::Error {
+    match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(rustls::Error::InvalidMessage(_)) => io::Error::new(
+            error.kind(),
+            "it does not answer with TLS, so this is no peer port (`peer.listen`)",
+        ),
+        _ => error,
     }
 }
 

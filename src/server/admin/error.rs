@@ -152,7 +152,9 @@ impl From<ClusterError> for AdminError {
     fn from(error: ClusterError) -> Self {
         let why = error.to_string();
         match error {
-            ClusterError::NotInitialized => Self::unavailable(UnavailableReason::NotInitialized, why),
+            ClusterError::NotInitialized | ClusterError::NotFormed(_) => {
+                Self::unavailable(UnavailableReason::NotInitialized, why)
+            }
             ClusterError::NotReady(_) => Self::unavailable(UnavailableReason::NotReady, why),
             ClusterError::NoQuorum { unknown, .. } => Self::Unavailable {
                 reason: UnavailableReason::NoQuorum,

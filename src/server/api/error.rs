@@ -45,6 +45,19 @@ pub(super) fn unauthenticated(message: &str) -> Status {
     status(Code::Unauthenticated, "UNAUTHENTICATED", message)
 }
 
+/// The status for a caller without a key at a node that knows none yet. `doctor` shows `not_ready` in place of advice on keys.
+pub(super) fn no_keys_yet(not_ready: String) -> Status {
+    let message = format!("there is no API key yet, because {not_ready}");
+    let metadata = vec![("not_ready", not_ready)];
+    with_details(
+        Code::Unauthenticated,
+        "UNAUTHENTICATED",
+        message,
+        metadata,
+        ErrorDetails::new(),
+    )
+}
+
 /// Gives a reason to the errors with which tonic refuses a message before a service sees it.
 pub(super) fn add_missing_reason(headers: &mut http::HeaderMap) {
     if headers.contains_key(Status::GRPC_STATUS_DETAILS) {

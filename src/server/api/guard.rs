@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 use super::convert::role;
-use super::error::{permission_denied, status, unauthenticated};
+use super::error::{no_keys_yet, permission_denied, status, unauthenticated};
 use super::own_writes;
 use super::server::Services;
 use crate::admin::{self, Caller};
@@ -80,7 +80,10 @@ impl Guard {
             }
             Err(status) => {
                 self.note_refusal(&request, &status);
-                (Err(status), bearer(headers).and_then(find_caller))
+                (
+                    Err(self.with_missing_cluster(status)),
+                    bearer(headers).and_then(find_caller),
+                )
             }
         };
         let event = AuditEvent {
@@ -135,6 +138,17 @@ impl Guard {
             return response.map(|body| own_writes::with_final_revision(self.cluster.clone(), body));
         }
         response
+    }
+
+    /// Before the cluster has its first admin, an operator cannot send a key, and must learn what the node waits for.
+    fn with_missing_cluster(&self, refusal: Status) -> Status {
+        if refusal.code() == Code::Unauthenticated
+            && !self.cluster.has_admin()
+            && let Err(why) = self.cluster.ready()
+        {
+            return no_keys_yet(why.to_string());
+        }
+        refusal
     }
 
     /// Tells operators of an invalid key, and of a program that cannot check logins. Other refusals are only in the audit log.

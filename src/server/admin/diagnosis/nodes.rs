@@ -182,7 +182,17 @@ pub fn check_node(node: &NodeStatus, leader_log_index: u64, max_staleness: Durat
     ];
     findings.extend(check_syncs(report, about));
     findings.extend(check_memory(report, about));
-    // A node that is not ready names the address in its reason.
+    // A node that is not ready names the next two problems in its reason.
+    if report.ready && !report.membership_error.is_empty() {
+        let advice = "The node tries again by itself. If this lasts, follow the reason.";
+        findings.push(Finding::new(
+            Severity::Warning,
+            "members",
+            about,
+            &report.membership_error,
+            advice,
+        ));
+    }
     if report.ready && !report.foreign_join_address.is_empty() {
         let found = format!(
             "its join address {} belongs to another cluster",

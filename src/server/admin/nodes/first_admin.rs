@@ -90,7 +90,7 @@ impl Admin {
         }
         let Some(expected) = &self.first_admin.init_key else {
             return Err(AdminError::Precondition(
-                "this node joins its cluster by itself: see its log".into(),
+                "this node joins its cluster by itself: `portcullis health` says what it waits for".into(),
             ));
         };
         if init_key.is_empty() || !bool::from(expected.as_bytes().ct_eq(init_key.as_bytes())) {
@@ -123,12 +123,16 @@ impl Admin {
                 Ok(_) => {
                     let admin_key_file = self.first_admin.key.is_none().then(|| file.display().to_string());
                     tracing::info!(admin_key_file, "cluster formed");
-                    return;
+                    break;
                 }
-                Err(error) => tracing::warn!(%error, "first admin not created"),
+                Err(error) => {
+                    tracing::warn!(%error, "first admin not created");
+                    self.cluster.set_first_admin_error(Some(&error.to_string()));
+                }
             }
             ticks.tick().await;
         }
+        self.cluster.set_first_admin_error(None);
     }
 
     /// Creates an admin key without limits, for a caller that has access to the data folder.
