@@ -98,7 +98,7 @@ impl Case {
 
     /// The promised time until a majority serves again.
     pub(super) fn limit(&self) -> Duration {
-        Duration::from_secs(10) + 20 * self.longest_sync()
+        super::RECOVERY + 20 * self.longest_sync()
     }
 
     /// Whether a majority of the voters is among `running`, and its nodes can all call each other.

@@ -16,12 +16,15 @@ use futures_util::{StreamExt as _, stream};
 use regex::Regex;
 
 use self::case::{Case, Event, FIRST_LEADER};
+pub(crate) use self::observer::{Demand, Observer};
 use self::trial::{Recoveries, Trial};
 
+/// A majority serves again within this time, plus twenty syncs.
+pub(crate) const RECOVERY: Duration = Duration::from_secs(10);
 /// Two cores run this many unoptimised clusters without a missed heartbeat.
 const CLUSTERS: usize = 3;
 /// The cases of CI share their machine, which can also be slower. Without their fixes, they never recover.
-const SLACK_OF_CI: u32 = 3;
+pub(crate) const SLACK_OF_CI: u32 = 3;
 
 async fn run(case: &Case, slack: u32) -> Result<Recoveries> {
     Trial::start(case, slack).await?.run().await

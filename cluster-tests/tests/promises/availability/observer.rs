@@ -44,7 +44,7 @@ struct NodeRecord {
 type Records = BTreeMap<u64, NodeRecord>;
 
 /// What the nodes must show.
-pub(super) struct Demand {
+pub(crate) struct Demand {
     /// How many of them must serve.
     pub nodes: usize,
     /// The time until they serve.
@@ -54,14 +54,14 @@ pub(super) struct Demand {
 }
 
 /// The probes and the monitor end when this is dropped.
-pub(super) struct Observer {
+pub(crate) struct Observer {
     began: Instant,
     records: Arc<watch::Sender<Records>>,
     _tasks: JoinSet<()>,
 }
 
 impl Observer {
-    pub(super) fn start(cluster: &Cluster, nodes: &[u64]) -> Result<Self> {
+    pub(crate) fn start(cluster: &Cluster, nodes: &[u64]) -> Result<Self> {
         let records = Arc::new(watch::Sender::new(Records::new()));
         let mut tasks = JoinSet::new();
         for id in nodes {
@@ -80,7 +80,7 @@ impl Observer {
     }
 
     /// Returns the time after which the nodes have served without a further break.
-    pub(super) async fn judge(&self, demand: &Demand) -> Result<Duration> {
+    pub(crate) async fn judge(&self, demand: &Demand) -> Result<Duration> {
         loop {
             let_pass(JUDGE_INTERVAL).await;
             let mut streaks: Vec<Streak> = self.records.borrow().values().filter_map(|node| node.streak).collect();

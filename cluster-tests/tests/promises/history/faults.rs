@@ -17,10 +17,11 @@ use portcullis_store::journal::{Journal, JournalContents};
 
 use super::clients::Clients;
 use super::operation::{Call, Operation, Outcome, Violation};
+use crate::availability::{Demand, Observer};
 
 /// For what must happen once all faults have ended.
 pub(super) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
-/// A fault ends after this time even without progress: this test is not about availability.
+/// A fault ends after this time even if the clients have not noticed it.
 const LONGEST_FAULT: Duration = Duration::from_secs(20);
 /// Acknowledged writes before each fault, and during it.
 const WRITES: u64 = 12;
@@ -141,7 +142,8 @@ impl FaultyCluster {
     }
 
     /// Begins a fault, and ends it when the other nodes have made progress. Returns whether the clients have noticed it.
-    pub(super) async fn inject(&mut self, mut step: Step, clients: &mut Clients) -> Result<bool> {
+    /// A majority must serve again within `limit`.
+    pub(super) async fn inject(&mut self, mut step: Step, limit: Duration, clients: &mut Clients) -> Result<bool> {
         if step.fault == Fault::Replace && !self.knows_spare {
             step.fault = Fault::Blackout;
         }
@@ -162,6 +164,9 @@ impl FaultyCluster {
             return Ok(true);
         }
         let began = clients.now();
+        if step.fault != Fault::Blackout {
+            self.require_serving_majority(limit).await?;
+        }
 
         let writes = match step.fault {
             Fault::Blackout => 0,
@@ -182,8 +187,28 @@ impl FaultyCluster {
         self.cluster.heal();
         self.cluster.start_all()?;
         self.cluster.node(node)?.resume()?;
+        if step.fault == Fault::Blackout {
+            self.require_serving_majority(limit).await?;
+        }
         self.recover().await?;
         Ok(is_noticed)
+    }
+
+    /// Each fault but a blackout leaves two of the three voters connected.
+    async fn require_serving_majority(&self, limit: Duration) -> Result<()> {
+        // The other checks must find a planted fault, which can also stop the nodes.
+        if !self.planted_fault.is_empty() {
+            return Ok(());
+        }
+        let demand = Demand {
+            nodes: 2,
+            limit,
+            steady_for: Duration::ZERO,
+        };
+        let observer = Observer::start(&self.cluster, &self.cluster.running())?;
+        let recovery = observer.judge(&demand).await?;
+        eprintln!("a majority serves after {recovery:.1?}");
+        Ok(())
     }
 
     async fn add_witness(&mut self, node: u64) {

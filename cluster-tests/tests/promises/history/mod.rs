@@ -20,6 +20,7 @@ use fastrand::Rng;
 use self::clients::Clients;
 use self::faults::{Fault, FaultyCluster, RECOVERY_TIMEOUT, Step};
 use self::operation::{Call, Operation, Outcome, Violation};
+use crate::availability::{RECOVERY, SLACK_OF_CI};
 
 /// The faults with which every run begins, and whether they hit the leader.
 const FIRST_FAULTS: [(Fault, bool); 9] = [
@@ -66,6 +67,8 @@ struct Plan {
     duration: Duration,
     /// Between two writes of a client.
     interval: Duration,
+    /// A majority must serve again within this time after each fault has begun.
+    recovery: Duration,
 }
 
 impl Plan {
@@ -74,6 +77,7 @@ impl Plan {
             seed,
             duration: Duration::ZERO,
             interval: Duration::from_millis(80),
+            recovery: RECOVERY * SLACK_OF_CI,
         }
     }
 
@@ -87,7 +91,11 @@ impl Plan {
         let mut clients = Clients::start(&nodes.cluster, self.interval, &mut rng).await?;
         let (mut injected, mut noticed) = (0, 0);
         while injected < FIRST_FAULTS.len() || clients.now() < self.duration {
-            noticed += usize::from(nodes.inject(step(injected, &mut rng), &mut clients).await?);
+            noticed += usize::from(
+                nodes
+                    .inject(step(injected, &mut rng), self.recovery, &mut clients)
+                    .await?,
+            );
             injected += 1;
         }
         ensure!(
@@ -177,6 +185,7 @@ async fn a_long_history_is_linearizable() -> Result<()> {
         seed: number("HISTORY_SEED")?,
         duration: Duration::from_secs(number("HISTORY_SECONDS")?),
         interval: Duration::from_millis(20),
+        recovery: RECOVERY,
     };
     let mut nodes = FaultyCluster::start(&program(), None).await?;
     plan.run(&mut nodes).await?;
