@@ -68,6 +68,8 @@ pub(super) struct Case {
     pub late_calls: BTreeSet<Direction>,
     /// The time of a sync, by node.
     pub syncs: BTreeMap<u64, Duration>,
+    /// The value of `raft.election_min_ms` that `doctor` advises for the delay. Without it, the nodes have the shipped timing.
+    pub election_min: Option<Duration>,
     /// This event comes together with the faults.
     pub first_event: Option<Event>,
     /// This event comes when the cluster has adapted to the faults.
@@ -83,6 +85,7 @@ impl Case {
             late_packets: BTreeSet::new(),
             late_calls: BTreeSet::new(),
             syncs: BTreeMap::new(),
+            election_min: None,
             first_event: None,
             later_event: None,
         }
@@ -98,7 +101,7 @@ impl Case {
 
     /// The promised time until a majority serves again.
     pub(super) fn limit(&self) -> Duration {
-        super::RECOVERY + 20 * self.longest_sync()
+        super::RECOVERY + 20 * self.longest_sync() + 8 * self.election_min.unwrap_or_default()
     }
 
     /// Whether a majority of the voters is among `running`, and its nodes can all call each other.
@@ -117,12 +120,12 @@ impl Case {
         calls.all(|call| self.works(call))
     }
 
-    /// A late call counts as failed, because it takes longer than `raft.election_min_ms`.
+    /// A late call counts as failed, if it takes longer than `raft.election_min_ms`.
     fn works(&self, call: Direction) -> bool {
         let is_late = self.late_calls.contains(&call)
             || self.late_packets.contains(&call)
             || self.late_packets.contains(&call.reversed());
-        !is_late && !self.blocked_calls.contains(&call)
+        (!is_late || self.election_min.is_some()) && !self.blocked_calls.contains(&call)
     }
 }
 
@@ -146,6 +149,9 @@ impl fmt::Display for Case {
         if !self.syncs.is_empty() {
             let nodes = Vec::from_iter(self.syncs.keys());
             write!(f, ", syncs of {:?} at {nodes:?}", self.longest_sync())?;
+        }
+        if let Some(timeout) = self.election_min {
+            write!(f, ", election timeout of {timeout:?}")?;
         }
         if let Some(event) = self.first_event {
             write!(f, ", with {event:?}")?;

@@ -17,6 +17,7 @@ const COMBINATIONS: usize = 24;
 pub(super) fn all(seed: u64) -> Vec<Case> {
     let mut rng = Rng::with_seed(seed);
     let mut cases = slow_disks(&mut rng);
+    cases.push(distant_majority());
     for _ in 0..COMBINATIONS {
         cases.push(combination(&mut rng));
     }
@@ -116,6 +117,16 @@ fn delays_of(node: u64, voters: u64) -> Vec<Case> {
         });
     }
     cases
+}
+
+/// The only two voters that run are a second apart.
+fn distant_majority() -> Case {
+    Case {
+        late_packets: directions_to(FOLLOWER, 3),
+        election_min: Some(Duration::from_millis(4500)),
+        later_event: Some(Event::KillLeader),
+        ..Case::without_faults(3)
+    }
 }
 
 pub(super) fn with_syncs(case: Case, nodes: &[u64], millis: u64) -> Case {

@@ -39,7 +39,14 @@ pub(super) struct Trial<'a> {
 
 impl<'a> Trial<'a> {
     pub(super) async fn start(case: &'a Case, slack: u32) -> Result<Self> {
-        let options = Options::as_shipped(node_binary!(), case.voters).with_proxies();
+        let mut options = Options::as_shipped(node_binary!(), case.voters).with_proxies();
+        if let Some(timeout) = case.election_min {
+            let millis = i64::try_from(timeout.as_millis())?;
+            options = options
+                .set("raft", "election_min_ms", millis)
+                .set("raft", "election_max_ms", 2 * millis)
+                .set("cluster", "write_timeout_ms", 6 * millis);
+        }
         let mut cluster = options.prepare().await?;
         let mut disks = BTreeMap::new();
         for id in cluster.ids() {
@@ -49,9 +56,12 @@ impl<'a> Trial<'a> {
         cluster.initialize().await?;
         cluster.ready().await?;
         cluster.create_built_in().await?;
+        // Confirmations from distant voters take longer.
+        let extra_seconds = 4 * case.election_min.unwrap_or_default().as_secs();
+        let max_staleness = MAX_STALENESS_SECONDS + u32::try_from(extra_seconds)?;
         wait_for("the first node to lead", async || {
             let client = cluster.client(FIRST_LEADER).await?;
-            set_max_staleness(&client, MAX_STALENESS_SECONDS).await?;
+            set_max_staleness(&client, max_staleness).await?;
             transfer_leadership(&client, FIRST_LEADER).await?;
             Ok((cluster.leader().await? == FIRST_LEADER).then_some(()))
         })
