@@ -37,6 +37,7 @@ mod next_leader;
 mod no_services;
 mod obstacles;
 mod own_member;
+mod own_report;
 mod peer_port;
 pub mod raft;
 mod readiness;
