@@ -14,6 +14,8 @@ use crate::wire::PeerError;
 
 /// The quickest of this many deliveries shows the distance of a member, whatever its load.
 const TIMED_DELIVERIES: usize = 10;
+/// The timeouts follow a link that has become slower after this many deliveries.
+const RECENT_DELIVERIES: usize = 3;
 /// A member is unreached after this many failures in a row.
 const FAILURES: u32 = 3;
 /// A request passes the link to the leader, waits for a heartbeat that is on its way and for its own, and can follow an earlier
@@ -34,7 +36,8 @@ pub(super) struct Links {
 struct Link {
     durations: VecDeque<Duration>,
     failures: u32,
-    /// The end of the last delivery that was quick enough.
+    /// The end of the last delivery, and of the last one that was quick enough.
+    answered_at: Option<Instant>,
     worked_at: Option<Instant>,
     /// What the member has said in its last response. Release 0.5.0 says nothing.
     other_side: Option<LinkState>,
@@ -53,11 +56,12 @@ pub(super) struct Delivery {
 }
 
 impl Links {
-    pub(super) fn new(max_round_trip: Duration) -> Self {
+    /// The last answer of a follower can be two round trips and a heartbeat old, and must not outlast the leader's lease.
+    pub(super) fn new(election_min: Duration) -> Self {
         Self {
             by_node: Mutex::default(),
             travel_ms: AtomicU64::new(0),
-            max_round_trip,
+            max_round_trip: election_min * 2 / 3,
         }
     }
 
@@ -74,6 +78,7 @@ impl Links {
                 link.durations.push_front(took);
                 link.durations.truncate(TIMED_DELIVERIES);
                 link.other_side = other_side;
+                link.answered_at = Some(Instant::now());
                 if took <= self.max_round_trip {
                     link.worked_at = Some(Instant::now());
                 }
@@ -93,10 +98,14 @@ impl Links {
 
     /// The round trip to each member that this node reaches.
     pub(super) fn round_trips(&self) -> BTreeMap<u64, Duration> {
+        self.quickest_of(TIMED_DELIVERIES)
+    }
+
+    fn quickest_of(&self, deliveries: usize) -> BTreeMap<u64, Duration> {
         let links = self.by_node.lock();
         let reached = links.iter().filter(|(_, link)| link.failures < FAILURES);
         reached
-            .filter_map(|(id, link)| Some((*id, *link.durations.iter().min()?)))
+            .filter_map(|(id, link)| Some((*id, *link.durations.iter().take(deliveries).min()?)))
             .collect()
     }
 
@@ -111,11 +120,12 @@ impl Links {
         link.works() && link.other_side.is_none_or(|other| other.reaches_caller)
     }
 
-    /// Whether this node reaches a member that would serve a majority as the leader.
+    /// Whether this node reaches a member, however slowly, that would serve a majority as the leader.
     pub(super) fn can_lead(&self, node: u64) -> bool {
         let links = self.by_node.lock();
         let Some(link) = links.get(&node) else { return false };
-        link.works() && link.other_side.is_some_and(|other| other.can_lead)
+        let is_current = link.answered_at.is_some_and(|at| at.elapsed() < WORKS_FOR);
+        is_current && link.other_side.is_some_and(|other| other.can_lead)
     }
 
     pub(super) fn unreached(&self) -> Vec<u64> {
@@ -132,9 +142,10 @@ impl Inner {
     }
 
     pub(super) fn update_travel_time(&self) {
-        let mut round_trips = self.links.round_trips();
+        let mut round_trips = self.links.quickest_of(RECENT_DELIVERIES);
         round_trips.retain(|id, _| self.raft.is_voter(*id));
         let longest = round_trips.into_values().max().unwrap_or_default();
+        self.raft.set_round_trip(millis(longest));
         self.links
             .travel_ms
             .store(millis(longest * ROUND_TRIPS_OF_A_REQUEST), Ordering::Relaxed);
@@ -161,11 +172,11 @@ mod tests {
         };
         links.record(2, delivery(1, state(true)));
         links.record(3, delivery(1, state(false)));
-        links.record(4, delivery(1000, state(true)));
+        links.record(4, delivery(520, state(true)));
         links.record(5, delivery(1, None));
         let nodes = [2, 3, 4, 5];
         assert_eq!(nodes.map(|id| links.works_both_ways(id)), [true, false, false, true]);
-        assert_eq!(nodes.map(|id| links.can_lead(id)), [true, true, false, false]);
+        assert_eq!(nodes.map(|id| links.can_lead(id)), [true, true, true, false]);
 
         tokio::time::advance(WORKS_FOR).await;
         assert!(!links.works_both_ways(2) && !links.can_lead(2));

@@ -62,7 +62,7 @@ pub(super) struct RaftNode {
     pub(super) raft: Raft,
     proposals: Proposals,
     notices: CommitNotices,
-    timeouts: AppendTimeouts,
+    pub(super) timeouts: AppendTimeouts,
     pub(super) pre_votes: PreVotes,
     pub(super) journal: Journal,
     pub(super) store: Store,
@@ -251,6 +251,11 @@ impl Handle {
         self.node.timeouts.set_slowest_sync(millis);
     }
 
+    /// Gives the voters the time that the most distant one needs for its answers.
+    pub fn set_round_trip(&self, millis: u64) {
+        self.node.timeouts.set_round_trip(millis);
+    }
+
     /// While another voter would serve more nodes as the leader, this one does not campaign.
     pub fn set_better_candidate(&self, exists: bool) {
         self.node.pre_votes.set_better_candidate(exists);
@@ -323,7 +328,7 @@ impl Handle {
 
     /// Whether the cluster has a quorum, if the next confirmation by a majority is `overdue`. A leader notices a loss sooner.
     pub fn has_quorum(&self, overdue: Duration) -> bool {
-        let limit = Duration::from_millis(self.node.settings.election_min_ms);
+        let limit = self.node.timeouts.quorum();
         overdue <= self.election_timeout() && !has_lost_quorum(&self.metrics(), limit)
     }
 

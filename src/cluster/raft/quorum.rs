@@ -25,15 +25,15 @@ impl Handle {
         self.run(self.wait_with_quorum(timeout, request)).await?
     }
 
-    /// Waits for consensus to process a request. Fails early if no majority has answered this leader for the shortest election timeout, so
-    /// that a write without a quorum fails within a second.
+    /// Waits for consensus to process a request. Fails early if no majority has answered this leader for the shortest election timeout
+    /// and two round trips, so that a write without a quorum fails within about a second.
     pub(super) fn wait_with_quorum<T, E: Into<ProposeError>, F: Future<Output = Result<T, E>>>(
         &self,
         timeout: Duration,
         request: F,
     ) -> impl Future<Output = Result<T, ProposeError>> + use<T, E, F> {
         let metrics = self.node.raft.metrics();
-        let limit = Duration::from_millis(self.node.settings.election_min_ms);
+        let limit = self.node.timeouts.quorum();
         async move {
             tokio::select! {
                 // If the quorum is lost already, the request is not sent.

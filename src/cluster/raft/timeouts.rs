@@ -17,6 +17,7 @@ pub(super) struct AppendTimeouts {
     /// The time for a heartbeat, which does not wait for the disk.
     pub(super) heartbeat: Duration,
     slowest_sync_ms: Arc<AtomicU64>,
+    round_trip_ms: Arc<AtomicU64>,
 }
 
 impl AppendTimeouts {
@@ -24,11 +25,22 @@ impl AppendTimeouts {
         Self {
             heartbeat,
             slowest_sync_ms: Arc::default(),
+            round_trip_ms: Arc::default(),
         }
     }
 
     pub(super) fn set_slowest_sync(&self, millis: u64) {
         self.slowest_sync_ms.store(millis.min(MAX_SYNC_MS), Ordering::Relaxed);
+    }
+
+    pub(super) fn set_round_trip(&self, millis: u64) {
+        self.round_trip_ms.store(millis, Ordering::Relaxed);
+    }
+
+    /// A leader without an answer of a majority for this time has lost its quorum. An answer counts from the start of its
+    /// heartbeat, and the next heartbeat waits for it, so it gets two round trips old.
+    pub(super) fn quorum(&self) -> Duration {
+        self.heartbeat + Duration::from_millis(self.round_trip_ms.load(Ordering::Relaxed)) * 2
     }
 
     pub(super) fn entries(&self) -> Duration {

@@ -9,7 +9,8 @@ use std::time::Duration;
 use cluster_tests::proxy;
 
 pub(super) const FIRST_LEADER: u64 = 1;
-pub(super) const DELAY: Duration = Duration::from_secs(1);
+/// With the shipped timing, a slower call counts as failed.
+const MAX_ROUND_TRIP: Duration = Duration::from_millis(500);
 
 /// One direction between two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,6 +67,8 @@ pub(super) struct Case {
     pub late_packets: BTreeSet<Direction>,
     /// The requests of these calls arrive late, as behind a proxy.
     pub late_calls: BTreeSet<Direction>,
+    /// How late they arrive.
+    pub delay: Duration,
     /// The time of a sync, by node.
     pub syncs: BTreeMap<u64, Duration>,
     /// The value of `raft.election_min_ms` that `doctor` advises for the delay. Without it, the nodes have the shipped timing.
@@ -84,6 +87,7 @@ impl Case {
             firewall: proxy::Fault::Silence,
             late_packets: BTreeSet::new(),
             late_calls: BTreeSet::new(),
+            delay: Duration::from_secs(1),
             syncs: BTreeMap::new(),
             election_min: None,
             first_event: None,
@@ -120,12 +124,12 @@ impl Case {
         calls.all(|call| self.works(call))
     }
 
-    /// A late call counts as failed, if it takes longer than `raft.election_min_ms`.
     fn works(&self, call: Direction) -> bool {
-        let is_late = self.late_calls.contains(&call)
-            || self.late_packets.contains(&call)
-            || self.late_packets.contains(&call.reversed());
-        (!is_late || self.election_min.is_some()) && !self.blocked_calls.contains(&call)
+        let has_late_request = self.late_calls.contains(&call) || self.late_packets.contains(&call);
+        let has_late_response = self.late_packets.contains(&call.reversed());
+        let round_trip = self.delay * (u32::from(has_late_request) + u32::from(has_late_response));
+        let limit = self.election_min.map_or(MAX_ROUND_TRIP, |timeout| timeout * 2 / 3);
+        round_trip <= limit && !self.blocked_calls.contains(&call)
     }
 }
 
@@ -149,6 +153,9 @@ impl fmt::Display for Case {
         if !self.syncs.is_empty() {
             let nodes = Vec::from_iter(self.syncs.keys());
             write!(f, ", syncs of {:?} at {nodes:?}", self.longest_sync())?;
+        }
+        if !self.late_packets.is_empty() || !self.late_calls.is_empty() {
+            write!(f, ", delay of {:?}", self.delay)?;
         }
         if let Some(timeout) = self.election_min {
             write!(f, ", election timeout of {timeout:?}")?;

@@ -18,6 +18,7 @@ pub(super) fn all(seed: u64) -> Vec<Case> {
     let mut rng = Rng::with_seed(seed);
     let mut cases = slow_disks(&mut rng);
     cases.push(distant_majority());
+    cases.extend(short_delays());
     for _ in 0..COMBINATIONS {
         cases.push(combination(&mut rng));
     }
@@ -116,6 +117,22 @@ fn delays_of(node: u64, voters: u64) -> Vec<Case> {
             ..Case::without_faults(voters)
         });
     }
+    cases
+}
+
+/// These round trips are too short to count as failures, or only just long enough. They affect the leader, or all voters.
+fn short_delays() -> Vec<Case> {
+    let everywhere = BTreeSet::from_iter(Direction::all_among(3));
+    let mut of_leader = everywhere.clone();
+    of_leader.retain(|direction| direction.from == FIRST_LEADER || direction.to == FIRST_LEADER);
+    let case = |late_packets: &BTreeSet<Direction>, millis| Case {
+        late_packets: late_packets.clone(),
+        delay: Duration::from_millis(millis),
+        later_event: Some(Event::KillLeader),
+        ..Case::without_faults(3)
+    };
+    let mut cases = Vec::from([150, 210, 280, 350].map(|millis| case(&of_leader, millis)));
+    cases.extend([150, 220].map(|millis| case(&everywhere, millis)));
     cases
 }
 

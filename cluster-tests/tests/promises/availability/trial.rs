@@ -9,7 +9,7 @@ use cluster_tests::line::NetworkPath;
 use cluster_tests::slow_disk::SlowDisk;
 use cluster_tests::{Cluster, Options, TIMEOUT, let_pass, node_binary, wait_for};
 
-use super::case::{Case, DELAY, Direction, Event, FIRST_LEADER};
+use super::case::{Case, Direction, Event, FIRST_LEADER};
 use super::observer::{Demand, Observer};
 
 /// With this limit, a node that gets no confirmations refuses logins while the test still watches it.
@@ -113,7 +113,10 @@ impl<'a> Trial<'a> {
             let proxy = self.cluster.proxy(call.from, call.to)?;
             let has_late_requests = case.late_packets.contains(&call) || case.late_calls.contains(&call);
             let has_late_responses = case.late_packets.contains(&call.reversed());
-            proxy.set_paths(path(has_late_requests), path(has_late_responses));
+            proxy.set_paths(
+                path(has_late_requests, case.delay),
+                path(has_late_responses, case.delay),
+            );
             if case.blocked_calls.contains(&call) {
                 proxy.set(case.firewall);
             }
@@ -182,9 +185,9 @@ impl<'a> Trial<'a> {
     }
 }
 
-fn path(is_late: bool) -> NetworkPath {
+fn path(is_late: bool, delay: Duration) -> NetworkPath {
     NetworkPath {
-        delay: if is_late { DELAY } else { Duration::ZERO },
+        delay: if is_late { delay } else { Duration::ZERO },
         lines: Vec::new(),
     }
 }
