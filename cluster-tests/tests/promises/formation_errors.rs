@@ -84,6 +84,9 @@ async fn the_commands_name_why_a_node_is_not_admitted() -> Result<()> {
     node.set_environment("PORTCULLIS__PEER__ADVERTISE", Path::new("127.0.0.1:1"));
     node.start()?;
     require_cause(&cluster, 2, "correct its `peer.advertise`").await?;
+    // The cluster has keys, which this node lacks.
+    let without_key = Shell::new(&cluster, 2)?.with_key("");
+    wait_for_output(&without_key, "status", "no API key is known here yet").await?;
 
     let api = cluster.node(1)?.api.to_string();
     let node = cluster.node_mut(2)?;

@@ -47,7 +47,7 @@ pub(super) fn unauthenticated(message: &str) -> Status {
 
 /// The status for a caller without a key at a node that knows none yet. `doctor` shows `not_ready` in place of advice on keys.
 pub(super) fn no_keys_yet(not_ready: String) -> Status {
-    let message = format!("there is no API key yet, because {not_ready}");
+    let message = format!("no API key is known here yet, because {not_ready}");
     let metadata = vec![("not_ready", not_ready)];
     with_details(
         Code::Unauthenticated,
