@@ -32,7 +32,7 @@ impl JournalFault {
         self.prepare_for(node, "/journal");
     }
 
-    /// Like [`Self::prepare`], for the files whose path contains `folder` in place of the journal.
+    /// Like [`Self::prepare`], but the faults affect the files whose path contains `folder`.
     pub fn prepare_for(&self, node: &mut Node, folder: &str) {
         node.set_environment("DISK_FAULT_FOLDER", Path::new(folder));
         node.set_environment("LD_PRELOAD", &self.library());

@@ -115,12 +115,14 @@ async fn a_node_whose_data_folder_is_deleted_confirms_no_write_and_gives_a_backu
     shell.text(&format!("cluster backup {}", backup.display())).await?;
     cluster.node_mut(1)?.kill().await?;
     let config = cluster.node(1)?.config_file();
-    let (backup, key, config) = (backup.display(), key.display(), config.display());
-    shell
-        .text(&format!(
-            "restore {backup} --root-key file:{key} --config {config} --yes"
-        ))
-        .await?;
+    let restore = format!(
+        "restore {} --root-key file:{} --config {} --yes",
+        backup.display(),
+        key.display(),
+        config.display()
+    );
+    let printed = shell.text(&restore).await?;
+    assert!(printed.contains(&format!("Its data folder is {}.", data.display())));
     cluster.start_all()?;
     cluster.ready().await?;
     assert!(is_allowed(&cluster.client(1).await?, "ada", "lovelace").await?);

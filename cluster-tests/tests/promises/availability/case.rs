@@ -9,7 +9,7 @@ use std::time::Duration;
 use cluster_tests::proxy;
 
 pub(super) const FIRST_LEADER: u64 = 1;
-/// With the shipped timing, a slower call counts as failed.
+/// With the shipped timing, a call that takes longer than this counts as failed.
 const MAX_ROUND_TRIP: Duration = Duration::from_millis(500);
 
 /// One direction between two nodes.

@@ -154,7 +154,7 @@ pub(super) fn with_syncs(case: Case, nodes: &[u64], millis: u64) -> Case {
     }
 }
 
-/// With all disks slow, each event has its case.
+/// Each event has a case in which all disks are slow. The cases with fewer slow disks draw their event.
 fn slow_disks(rng: &mut Rng) -> Vec<Case> {
     let mut cases = Vec::new();
     for millis in SYNCS_MS.into_iter().rev() {

@@ -80,7 +80,8 @@ async fn a_connected_majority_serves_under_every_lasting_fault() -> Result<()> {
     while let Some((case, result)) = results.next().await {
         match result {
             Ok(times) => {
-                let (during, after) = (times.under_faults, times.after_faults);
+                let during = times.under_faults;
+                let after = times.after_faults;
                 eprintln!("PASSED {case}: a majority after {during:.1?}, all nodes {after:.1?} after the end");
                 slowest = during.into_iter().fold(slowest, Duration::max);
             }

@@ -43,11 +43,10 @@ struct NodeRecord {
 
 type Records = BTreeMap<u64, NodeRecord>;
 
-/// What the nodes must show.
+/// How many nodes must serve, how soon, and for how long.
 pub(crate) struct Demand {
-    /// How many of them must serve.
     pub nodes: usize,
-    /// The time until they serve.
+    /// They must serve within this time.
     pub limit: Duration,
     /// They must then keep serving under the same leader for this time.
     pub steady_for: Duration,
