@@ -18,23 +18,15 @@ tests:
   - interval: 1m
     input_series:
       - { series: 'portcullis_raft_voters{job="portcullis",instance="n1"}', values: 3x90 }
-      - { series: 'portcullis_raft_voter{job="portcullis",instance="n1"}', values: 1x90 }
-      - { series: 'portcullis_ready{job="portcullis",instance="n1"}', values: 1x90 }
-      - { series: 'portcullis_raft_voter{job="portcullis",instance="n2"}', values: 1x90 }
-      - { series: 'portcullis_ready{job="portcullis",instance="n2"}', values: 1x90 }
-      - { series: 'portcullis_raft_voter{job="portcullis",instance="n3"}', values: 1x90 }
-      - { series: 'portcullis_ready{job="portcullis",instance="n3"}', values: 0x90 }
+      - { series: 'portcullis_raft_spare_voters{job="portcullis",instance="n1"}', values: 0x90 }
+      - { series: 'portcullis_raft_spare_voters{job="portcullis",instance="n2"}', values: 0x90 }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="PortcullisQuorumAtRisk",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
   - interval: 1m
     input_series:
       - { series: 'portcullis_raft_voters{job="portcullis",instance="n1"}', values: 3x90 }
-      - { series: 'portcullis_raft_voter{job="portcullis",instance="n1"}', values: 1x90 }
-      - { series: 'portcullis_ready{job="portcullis",instance="n1"}', values: 1x90 }
-      - { series: 'portcullis_raft_voter{job="portcullis",instance="n2"}', values: 1x90 }
-      - { series: 'portcullis_ready{job="portcullis",instance="n2"}', values: 1x90 }
-      - { series: 'portcullis_raft_voter{job="portcullis",instance="n3"}', values: 1x90 }
-      - { series: 'portcullis_ready{job="portcullis",instance="n3"}', values: 1x90 }
+      - { series: 'portcullis_raft_spare_voters{job="portcullis",instance="n1"}', values: 1x90 }
+      - { series: 'portcullis_raft_spare_voters{job="portcullis",instance="n2"}', values: 0x90 }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="PortcullisQuorumAtRisk"})', eval_time: 88m, exp_samples: [] }
   - interval: 1m
@@ -49,22 +41,22 @@ tests:
       - { expr: 'count(ALERTS{alertname="PortcullisNodeDown"})', eval_time: 88m, exp_samples: [] }
   - interval: 1m
     input_series:
-      - { series: 'portcullis_ready{job="portcullis",instance="n1"}', values: 0x90 }
+      - { series: 'portcullis_verdict{job="portcullis",instance="n1",state="not_serving"}', values: 1x90 }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="PortcullisNodeNotReady",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
   - interval: 1m
     input_series:
-      - { series: 'portcullis_ready{job="portcullis",instance="n1"}', values: 1x90 }
+      - { series: 'portcullis_verdict{job="portcullis",instance="n1",state="not_serving"}', values: 0x90 }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="PortcullisNodeNotReady"})', eval_time: 88m, exp_samples: [] }
   - interval: 1m
     input_series:
-      - { series: 'portcullis_staleness_seconds{job="portcullis",instance="n1"}', values: 90x90 }
+      - { series: 'portcullis_verdict{job="portcullis",instance="n1",state="stale"}', values: 1x90 }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="PortcullisStaleAnswers",alertstate="firing"})', eval_time: 88m, exp_samples: [{ value: 1 }] }
   - interval: 1m
     input_series:
-      - { series: 'portcullis_staleness_seconds{job="portcullis",instance="n1"}', values: 1x90 }
+      - { series: 'portcullis_verdict{job="portcullis",instance="n1",state="stale"}', values: 0x90 }
     promql_expr_test:
       - { expr: 'count(ALERTS{alertname="PortcullisStaleAnswers"})', eval_time: 88m, exp_samples: [] }
   - interval: 1m

@@ -109,7 +109,7 @@ fn state(finding: &Finding) -> &'static str {
 struct ReachedNode {
     client: Client,
     id: u64,
-    has_quorum: bool,
+    is_serving: bool,
 }
 
 /// Why a node did not return its status.
@@ -132,7 +132,7 @@ async fn probe(global: &GlobalOptions, endpoint: &str) -> Result<ReachedNode, Pr
         Ok(node) => Ok(ReachedNode {
             client,
             id: node.get_ref().id,
-            has_quorum: node.get_ref().has_quorum(),
+            is_serving: node.get_ref().verdict().is_serving(),
         }),
         // These codes come from the client, not from the node.
         Err(status) if matches!(status.code(), Code::Cancelled | Code::DeadlineExceeded) => {
@@ -155,8 +155,8 @@ async fn check_endpoints<'a>(
     let probes = join_all(endpoints.iter().map(|endpoint| probe(global, endpoint))).await;
     for (endpoint, probed) in endpoints.iter().zip(probes) {
         let found = match probed {
-            Ok(ReachedNode { client, id, has_quorum }) => {
-                if has_quorum {
+            Ok(ReachedNode { client, id, is_serving }) => {
+                if is_serving {
                     with_quorum.get_or_insert((client.clone(), endpoint.as_str()));
                 }
                 accepted.get_or_insert((client, endpoint.as_str()));
@@ -276,16 +276,43 @@ async fn check_cluster(
 ) -> anyhow::Result<()> {
     let (scheme, _) = endpoint.split_once("://").unwrap_or_default();
     let members = list_nodes(client).await?.nodes;
-    findings.extend(join_all(members.iter().map(|node| check_address(global, scheme, node))).await);
-    let diagnosis = client.nodes().diagnose(DiagnoseRequest {}).await?;
-    findings.extend(diagnosis.into_inner().findings);
+    let urls: Vec<_> = members
+        .iter()
+        .map(|node| format!("{scheme}://{}", node.api_address))
+        .collect();
+    let probes = join_all(urls.iter().map(|url| probe(global, url))).await;
+    let mut diagnosis = client.nodes().diagnose(DiagnoseRequest {}).await?.into_inner().findings;
+    for (node, probed) in members.iter().zip(probes) {
+        if let Ok(reached) = &probed
+            && reached.id == node.id
+            && !node.answered
+        {
+            ask_silent_node(node, &reached.client, &mut diagnosis).await;
+        }
+        findings.push(check_address(node, probed));
+    }
+    findings.extend(diagnosis);
     Ok(())
 }
 
-async fn check_address(global: &GlobalOptions, scheme: &str, node: &Node) -> Finding {
+/// A node that the others cannot reach still knows the verdict on itself. That verdict replaces `unknown`.
+async fn ask_silent_node(node: &Node, client: &Client, findings: &mut Vec<Finding>) {
+    let Ok(own) = client.nodes().diagnose(DiagnoseRequest {}).await else {
+        return;
+    };
+    let about = format!("node {}", node.id);
+    let is_verdict = |finding: &Finding| finding.check == "node" && finding.about == about;
+    findings.retain(|finding| !is_verdict(finding));
+    let found = "runs, but its reports do not arrive";
+    let advice = format!("Check the network to and from its peer port, {}.", node.peer_address);
+    findings.push(Finding::new(Severity::Failure, "links", &about, found, advice));
+    findings.extend(own.into_inner().findings.into_iter().filter(is_verdict));
+}
+
+fn check_address(node: &Node, probed: Result<ReachedNode, ProbeError>) -> Finding {
     let Node { id, api_address, .. } = node;
     let about = format!("node {id} at {api_address}");
-    let (found, advice) = match probe(global, &format!("{scheme}://{api_address}")).await {
+    let (found, advice) = match probed {
         Ok(ReachedNode { id: other, .. }) if other != *id => (
             format!("node {other} answers there"),
             "Set `api.advertise` of both nodes to their own addresses.",

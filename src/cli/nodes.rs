@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Subcommand;
 use portcullis_client::Client;
+use portcullis_client::pb::v1::node_verdict::State;
 use portcullis_client::pb::v1::{
     AuditEvent, CreateJoinTokenRequest, ExportRootKeyRequest, FinaliseRequest, FinaliseResponse, InitClusterRequest,
     InitClusterResponse, ListNodesRequest, ListNodesResponse, MembershipResponse, Node, NodeRole, PromoteNodeRequest,
@@ -282,17 +283,6 @@ pub(super) async fn list_nodes(client: &Client) -> anyhow::Result<ListNodesRespo
 }
 
 pub(super) fn node_list(response: &ListNodesResponse, has_all_columns: bool) -> String {
-    let ready: fn(&Node) -> String = if response.cut_off {
-        |node| {
-            if node.answered {
-                yes_no(node.ready)
-            } else {
-                "unknown".to_owned()
-            }
-        }
-    } else {
-        |node| yes_no(node.ready)
-    };
     let columns: &[Column<Node>] = &[
         ("NODE", |node| node.id.to_string()),
         ("API", |node| node.api_address.clone()),
@@ -301,7 +291,8 @@ pub(super) fn node_list(response: &ListNodesResponse, has_all_columns: bool) -> 
             NodeRole::Unspecified => String::new(),
             role => role.as_str_name().to_ascii_lowercase(),
         }),
-        ("READY", ready),
+        ("READY", |node| verdict_word(node).to_owned()),
+        ("QUORUM", |node| node.has_quorum.map(yes_no).unwrap_or_default()),
         ("TERM", |node| node.term.to_string()),
         ("APPLIED", |node| node.applied_index.to_string()),
         ("LAG", |node| node.lag.to_string()),
@@ -314,16 +305,33 @@ pub(super) fn node_list(response: &ListNodesResponse, has_all_columns: bool) -> 
         ("REMARK", remarks),
     ];
     let leader = match response.leader {
-        0 if response.cut_off => format!("node {} is cut off", response.responding_node),
+        _ if response.cut_off => format!("node {} is cut off", response.responding_node),
         0 => "no leader".to_owned(),
         id => format!("leader: node {id}"),
     };
-    let wide = ["PEER", "TERM", "APPLIED", "STALENESS", "HASHING", "STATE HASH"];
+    let wide = [
+        "PEER",
+        "QUORUM",
+        "TERM",
+        "APPLIED",
+        "STALENESS",
+        "HASHING",
+        "STATE HASH",
+    ];
     let nodes = list(
         &without(columns, if has_all_columns { &[] } else { &wide }),
         &response.nodes,
     );
     format!("cluster {}, {leader}\n{nodes}", response.cluster_id)
+}
+
+fn verdict_word(node: &Node) -> &'static str {
+    match node.verdict().state() {
+        State::Serving => "yes",
+        State::Stale => "stale",
+        State::NotServing => "no",
+        State::Unknown | State::Unspecified => "unknown",
+    }
 }
 
 /// Formats the threads at work, the waiting logins and how long these wait.
@@ -336,7 +344,7 @@ fn hashing(node: &Node) -> String {
 }
 
 fn remarks(node: &Node) -> String {
-    let mut remarks = vec![node.error.clone()];
+    let mut remarks = vec![node.verdict().reason];
     // A node that is not ready names the transfer as its reason.
     if let Some(transfer) = node.snapshot_transfer.filter(|_| node.ready) {
         let received = bytes(transfer.received_bytes);

@@ -114,7 +114,7 @@ impl StatusOutput<'_> {
     }
 }
 
-/// Shows the cluster and names each problem. Succeeds if every node is ready and every backend answers.
+/// Shows the cluster and names each problem. Succeeds if every node serves and every backend answers.
 pub(super) async fn run(global: &GlobalOptions, wait: Option<Duration>, absence: Absence) -> anyhow::Result<ExitCode> {
     let status = match wait {
         Some(limit) => wait_until_ready(global, limit, absence).await?,
@@ -220,7 +220,7 @@ async fn wait_until_ready(global: &GlobalOptions, limit: Duration, absence: Abse
     ready.await.map_err(|_| anyhow!("not ready after {limit:?}: {why}"))
 }
 
-/// Fails unless there is a leader, and every member has reported within the time `waited` that it is ready.
+/// Fails unless there is a leader, and every member has reported within the time `waited` that it serves, and a voter may stop.
 fn require_ready(members: &ListNodesResponse, waited: Duration, absence: Absence) -> anyhow::Result<()> {
     ensure!(
         !members.cut_off,
@@ -229,7 +229,8 @@ fn require_ready(members: &ListNodesResponse, waited: Duration, absence: Absence
     );
     ensure!(members.leader != 0, "the cluster has no leader");
     for node in members.nodes.iter().filter(|node| !absence.excuses(node)) {
-        ensure!(node.ready, "node {}: {}", node.id, node.error);
+        let verdict = node.verdict();
+        ensure!(verdict.is_serving(), "node {} {verdict}", node.id);
         ensure!(!node.joining, "node {} does not vote yet", node.id);
         // An earlier report can be from before a restart.
         ensure!(
@@ -238,6 +239,12 @@ fn require_ready(members: &ListNodesResponse, waited: Duration, absence: Absence
             node.id
         );
     }
+    // With fewer voters, no stop is ever safe.
+    let voters = members.nodes.iter().filter(|node| node.voter).count();
+    ensure!(
+        voters < 3 || members.spare_voters != Some(0),
+        "no voter may stop, because some calls between the voters fail; `portcullis status` names them"
+    );
     Ok(())
 }
 

@@ -10,6 +10,7 @@ mod methods;
 mod protocol;
 mod redaction;
 mod user_warnings;
+mod verdict;
 
 pub use self::client::{CLI_AGENT, Client, ClientError, Connection};
 pub use self::failover::Failover;

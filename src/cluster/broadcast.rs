@@ -62,6 +62,11 @@ pub trait NodeServices: Send + Sync {
         String::new()
     }
 
+    /// Why a site decides no login with its copy.
+    fn site_copy_error(&self) -> Option<String> {
+        None
+    }
+
     /// Whether the node has copied the caches of the others. It is not ready before.
     fn has_caches(&self) -> bool;
     /// Imports that were started in the dashboard of this node.

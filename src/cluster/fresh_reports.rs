@@ -49,8 +49,8 @@ impl Cluster {
 
     fn can_answer_soon(&self, node: &NodeStatus) -> bool {
         let links = &self.inner.links;
-        let is_distant = links.round_trips().get(&node.id) > Some(&MAX_ROUND_TRIP);
-        let can_only_send = node.answered && links.unreached().contains(&node.id);
+        let is_distant = links.recent_round_trips().get(&node.id) > Some(&MAX_ROUND_TRIP);
+        let can_only_send = node.answered && links.is_failing(node.id);
         node.id != self.node_id() && !is_distant && !can_only_send
     }
 

@@ -51,6 +51,8 @@ mod settings;
 mod silences;
 #[cfg(test)]
 mod tests;
+mod verdict;
+mod voter_count;
 pub mod wire;
 
 pub use portcullis_client::pb::peer::v1::{
@@ -79,3 +81,4 @@ pub use self::request::{NodeRequest, NodeResponse, TypedRequest};
 pub use self::root_keys::{RootKeys, SecretsSettings};
 pub use self::settings::Settings;
 pub use self::silences::Silences;
+pub use self::voter_count::VoterCount;

@@ -23,6 +23,8 @@ const FAILURES: u32 = 3;
 const ROUND_TRIPS_OF_A_REQUEST: u32 = 5;
 /// A link counts as working for this time after a delivery, so one missed report does not matter.
 const WORKS_FOR: Duration = Duration::from_millis(2500);
+/// Operators learn of a failing link after this time. A busy node can be slow for longer than [`WORKS_FOR`].
+const REPORTED_AFTER: Duration = Duration::from_secs(4);
 
 pub(super) struct Links {
     by_node: Mutex<BTreeMap<u64, Link>>,
@@ -46,6 +48,16 @@ struct Link {
 impl Link {
     fn works(&self) -> bool {
         self.worked_at.is_some_and(|at| at.elapsed() < WORKS_FOR)
+    }
+
+    /// Three calls that a firewall drops would take too long to fail.
+    fn is_unreached(&self) -> bool {
+        let is_silent = self.answered_at.is_some_and(|at| at.elapsed() >= REPORTED_AFTER);
+        self.failures >= FAILURES || (self.failures > 0 && is_silent)
+    }
+
+    fn is_reached(&self) -> bool {
+        !self.is_unreached() && self.worked_at.is_some_and(|at| at.elapsed() < REPORTED_AFTER)
     }
 }
 
@@ -101,9 +113,14 @@ impl Links {
         self.quickest_of(TIMED_DELIVERIES)
     }
 
+    /// Like [`Self::round_trips`], but it follows a link that has become slower within seconds.
+    pub(super) fn recent_round_trips(&self) -> BTreeMap<u64, Duration> {
+        self.quickest_of(RECENT_DELIVERIES)
+    }
+
     fn quickest_of(&self, deliveries: usize) -> BTreeMap<u64, Duration> {
         let links = self.by_node.lock();
-        let reached = links.iter().filter(|(_, link)| link.failures < FAILURES);
+        let reached = links.iter().filter(|(_, link)| !link.is_unreached());
         reached
             .filter_map(|(id, link)| Some((*id, *link.durations.iter().take(deliveries).min()?)))
             .collect()
@@ -130,8 +147,26 @@ impl Links {
 
     pub(super) fn unreached(&self) -> Vec<u64> {
         let links = self.by_node.lock();
-        let unreached = links.iter().filter(|(_, link)| link.failures >= FAILURES);
+        let unreached = links.iter().filter(|(_, link)| link.is_unreached());
         unreached.map(|(id, _)| *id).collect()
+    }
+
+    /// The members that have lately answered quickly. A slow or new member is neither reached nor unreached.
+    pub(super) fn reached(&self) -> Vec<u64> {
+        let links = self.by_node.lock();
+        let reached = links.iter().filter(|(_, link)| link.is_reached());
+        reached.map(|(id, _)| *id).collect()
+    }
+
+    /// Whether the calls to a member are known to fail, or to be slow.
+    pub(super) fn is_failing(&self, node: u64) -> bool {
+        self.by_node.lock().get(&node).is_some_and(|link| !link.is_reached())
+    }
+
+    /// Whether a member has said that its own calls to this node fail, so that its reports do not arrive.
+    pub(super) fn cannot_call_back(&self, node: u64) -> bool {
+        let other_side = self.by_node.lock().get(&node).and_then(|link| link.other_side);
+        other_side.is_some_and(|other| !other.reaches_caller)
     }
 }
 
@@ -142,7 +177,7 @@ impl Inner {
     }
 
     pub(super) fn update_travel_time(&self) {
-        let mut round_trips = self.links.quickest_of(RECENT_DELIVERIES);
+        let mut round_trips = self.links.recent_round_trips();
         round_trips.retain(|id, _| self.raft.is_voter(*id));
         let longest = round_trips.into_values().max().unwrap_or_default();
         self.raft.set_round_trip(millis(longest));
@@ -180,6 +215,19 @@ mod tests {
 
         tokio::time::advance(WORKS_FOR).await;
         assert!(!links.works_both_ways(2) && !links.can_lead(2));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn dropped_and_slow_calls_are_reported_within_seconds() {
+        let links = Links::new(Duration::from_millis(750));
+        for node in [2, 3, 4] {
+            links.record(node, delivery(1, None));
+        }
+        tokio::time::advance(REPORTED_AFTER).await;
+        links.record(2, Err(PeerError::Timeout { id: 2 }));
+        links.record(3, delivery(1000, None));
+        links.record(4, delivery(1, None));
+        assert_eq!((links.unreached(), links.reached()), (vec![2], vec![4]));
     }
 
     #[test]

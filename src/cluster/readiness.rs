@@ -137,9 +137,15 @@ impl Inner {
         });
     }
 
-    /// Why this node answers no logins; empty if it does.
+    /// Why this node is not ready; empty if it is.
     pub(super) fn not_ready_reason(&self) -> String {
         self.check_ready().err().map(ClusterError::why).unwrap_or_default()
+    }
+
+    /// Whether this node answers logins and will go on doing so. It need not be ready for that.
+    pub(super) fn answers_logins(&self) -> bool {
+        let is_stopping = self.readiness.is_stopping.load(Ordering::Acquire);
+        !is_stopping && self.check_serving().is_ok() && self.check_fresh().is_ok()
     }
 
     fn check_ready(&self) -> Result<(), ClusterError> {

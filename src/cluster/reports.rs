@@ -47,6 +47,20 @@ pub struct NodeStatus {
 }
 
 impl NodeStatus {
+    /// The last report, unless the node is silent.
+    pub fn recent_report(&self) -> Option<&NodeReport> {
+        self.report.as_ref().filter(|_| self.answered)
+    }
+
+    /// Whether the node has just reported that its calls to a member work. Release 0.5.0 names only those that fail.
+    pub fn reaches(&self, member: u64) -> bool {
+        match self.recent_report() {
+            Some(report) if report.verdict.is_some() => report.reached_nodes.contains(&member),
+            Some(report) => !report.unreached_nodes.contains(&member),
+            None => false,
+        }
+    }
+
     /// The logins of the node; empty if it has not reported them in a known format.
     pub fn activity(&self) -> LoginActivity {
         let Some(report) = &self.report else {
@@ -267,7 +281,13 @@ pub(super) async fn keep_reporting(inner: Weak<Inner>) {
         let request = inner.report_request();
         for node in others {
             deliveries.entry(node.id).or_insert_with(|| {
-                let delivery = deliver(Arc::downgrade(&inner), inner.peers.clone(), node, request.clone());
+                // The link of a learner can be too thin for a second report.
+                let is_among_voters = inner.raft.is_voter(node.id) && inner.raft.is_voter(inner.node_id);
+                let request = ReportRequest {
+                    wants_report: is_among_voters && inner.links.cannot_call_back(node.id),
+                    ..request.clone()
+                };
+                let delivery = deliver(Arc::downgrade(&inner), inner.peers.clone(), node, request);
                 AbortOnDropHandle::new(tokio::spawn(delivery))
             });
         }
@@ -283,17 +303,22 @@ pub(super) async fn keep_reporting(inner: Weak<Inner>) {
 async fn deliver(inner: Weak<Inner>, peers: Peers, node: PeerNode, request: ReportRequest) {
     let sent_at = tokio::time::Instant::now();
     let response = peers.exchange_reports(&node, request, REPORT_TIMEOUT).await;
-    let delivery = response.map(|response| Delivery {
-        took: sent_at.elapsed(),
-        other_side: response.link,
-    });
-    // While the cluster forms, the others refuse reports.
-    if let Some(inner) = inner.upgrade()
-        && (delivery.is_ok() || inner.store.has_operators())
-    {
-        inner.links.record(node.id, delivery);
-        inner.update_travel_time();
-    }
+    let took = sent_at.elapsed();
+    let Some(inner) = inner.upgrade() else { return };
+    let delivery = match response {
+        Ok(response) => {
+            if let Some(report) = response.report {
+                inner.record_report(node.id, report);
+            }
+            let other_side = response.link;
+            Ok(Delivery { took, other_side })
+        }
+        // While the cluster forms, the others refuse reports.
+        Err(_) if !inner.store.has_operators() => return,
+        Err(error) => Err(error),
+    };
+    inner.links.record(node.id, delivery);
+    inner.update_travel_time();
 }
 
 impl Inner {

@@ -17,7 +17,7 @@ use crate::authenticators::backend_status::{AuthenticatorDetails, BackendState};
 use crate::logins::chart::ChartQuery;
 use crate::logins::history::{LoginRates, whole_chain};
 use crate::logins::{addresses, chart, denial_topics, denials};
-use crate::nodes::cluster_health::HealthWords as _;
+use crate::nodes::cluster_health::{HealthWords as _, verdict_label, verdict_phrase};
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
 use crate::ui::{StatusText, Tone, format, icon_link, link_unless, node_name, pill, section_head};
@@ -153,14 +153,6 @@ fn headline(problem: &StatusText, rates: LoginRates) -> Markup {
     html! { p id="headline" data-say=(problem.text) { (pill(tone, format!("{} {logins}", problem.text).trim_end())) } }
 }
 
-/// Why a node answers no logins.
-fn node_problem(node: &NodeStatus) -> Option<&'static str> {
-    match &node.report {
-        Some(report) if node.answered => (!report.ready).then_some("is not ready"),
-        _ => Some("does not answer"),
-    }
-}
-
 fn worst_problem(health: &ClusterHealth, nodes: &[NodeStatus], backends: &[AuthenticatorDetails]) -> StatusText {
     if let Some(error) = worst_error(health, backends) {
         return StatusText::new(Tone::Error, error);
@@ -172,7 +164,7 @@ fn worst_problem(health: &ClusterHealth, nodes: &[NodeStatus], backends: &[Authe
 }
 
 fn worst_error(health: &ClusterHealth, backends: &[AuthenticatorDetails]) -> Option<String> {
-    if !health.has_quorum() {
+    if health.is_cut_off {
         return Some(format!("This node ({}) is cut off.", node_name(health.node)));
     }
     if !health.open_chains.is_empty() {
@@ -198,9 +190,17 @@ fn worst_error(health: &ClusterHealth, backends: &[AuthenticatorDetails]) -> Opt
 
 fn worst_warning(health: &ClusterHealth, nodes: &[NodeStatus], backends: &[AuthenticatorDetails]) -> Option<String> {
     for node in nodes {
-        if let Some(problem) = node_problem(node) {
+        if let Some(problem) = verdict_phrase(&node.verdict()) {
             return Some(format!("{} {problem}.", node_name(node.id)));
         }
+    }
+    for report in nodes.iter().filter_map(NodeStatus::recent_report) {
+        if !report.journal_error.is_empty() {
+            return Some(format!("{} confirms no write (see Cluster).", node_name(report.id)));
+        }
+    }
+    if health.voters.lacks_calls() {
+        return Some("Some calls between the nodes fail (see Cluster).".to_owned());
     }
     if let Some(failure) = backends.iter().find_map(failure_on_one_node) {
         return Some(failure);
@@ -238,17 +238,6 @@ fn failure_on_one_node(backend: &AuthenticatorDetails) -> Option<String> {
     })
 }
 
-/// Returns `None` for a healthy node. A node that is cut off cannot tell whether the silent ones work.
-fn node_state(node: &NodeStatus, health: &ClusterHealth) -> Option<StatusText> {
-    if health.has_quorum() {
-        Some(StatusText::new(Tone::Error, node_problem(node)?))
-    } else if node.answered {
-        Some(StatusText::new(Tone::Error, "is cut off"))
-    } else {
-        Some(StatusText::new(Tone::Off, "unknown"))
-    }
-}
-
 fn node_strip(app: &AppState, health: &ClusterHealth, nodes: &[NodeStatus]) -> Markup {
     html! {
         ul id="nodes" role="list" {
@@ -256,10 +245,11 @@ fn node_strip(app: &AppState, health: &ClusterHealth, nodes: &[NodeStatus]) -> M
             @for node in nodes {
                 @let rate = app.history().of(&whole_chain("")).rates(Some(node.id)).iter().sum();
                 li {
-                    @let state = node_state(node, health);
-                    (pill(state.as_ref().map_or(Tone::Ok, |state| state.tone), &node_name(node.id))) " "
+                    @let verdict = node.verdict();
+                    @let label = verdict_label(&verdict);
+                    (pill(label.tone, &node_name(node.id))) " "
                     span.muted {
-                        @if let Some(state) = state { (state.text) } @else {
+                        @if !verdict.is_serving() { (label.text.to_lowercase()) } @else {
                             @if node.id == health.leader { "leader · " } (format::number(rate)) "/s"
                         }
                     }

@@ -212,6 +212,11 @@ impl NodeServices for LocalNode {
         Box::pin(Self::execute(self, request))
     }
 
+    fn site_copy_error(&self) -> Option<String> {
+        let checked = self.caches.copy_age.check(&self.store, &*self.clock);
+        checked.err().map(|error| error.to_string())
+    }
+
     fn has_caches(&self) -> bool {
         self.caches.is_filled()
     }

@@ -75,7 +75,7 @@ async fn the_overview_leads_from_an_outage_to_a_denied_client_and_to_the_repair(
         );
 
         test.cluster.node_mut(3)?.kill().await?;
-        test.browser.find("link", "Cluster 1 down").await?;
+        test.browser.find("link", "Cluster 1 to check").await?;
         test.browser.wait_for_text("Quorum 2 of 3").await
     })
     .await

@@ -142,7 +142,7 @@ pub(crate) struct History {
     /// A key without an id is that of a chain, and the empty key that of the cluster.
     series: BTreeMap<AuthenticatorKey, Series>,
     empty: Series,
-    /// Nodes that answer no logins.
+    /// Nodes that are not known to serve.
     pub(crate) nodes_down: usize,
     /// Backends that work on no answering node.
     pub(crate) backends_down: usize,
@@ -181,8 +181,7 @@ impl History {
             !series.nodes.is_empty()
         });
 
-        let is_ready = |node: &NodeStatus| node.answered && node.report.as_ref().is_some_and(|report| report.ready);
-        self.nodes_down = nodes.iter().filter(|node| !is_ready(node)).count();
+        self.nodes_down = nodes.iter().filter(|node| !node.verdict().is_serving()).count();
         self.backends_down = is_down.values().filter(|is_down| **is_down).count();
     }
 }

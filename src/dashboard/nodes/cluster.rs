@@ -10,11 +10,11 @@ use portcullis_cluster::NodeStatus;
 use portcullis_model::auth::GLOBAL_CHAIN;
 use portcullis_server::admin::{
     AuthenticatorStatus, AuthenticatorView, CLOCK_WARNING, ClusterHealth, NodeAuthenticatorStatus, NodeList,
-    check_backends, check_node, op,
+    check_backends, check_calls_to, check_node, op,
 };
 use portcullis_server::words;
 
-use super::cluster_health::HealthWords as _;
+use super::cluster_health::{HealthWords as _, verdict_details, verdict_label};
 use crate::app_state::AppState;
 use crate::authenticators::backend_status;
 use crate::ui::navigation::Section;
@@ -149,11 +149,7 @@ fn node_row(node: &NodeStatus, list: &NodeList, max_staleness: Duration) -> Mark
         tr id={ "row-" (node_name(node.id)) } {
             th scope="row" { (node_name(node.id)) div.small.muted { (node.member.api_address) } }
             td { (role(node, list.leader)) }
-            td {
-                @if !list.is_cut_off { (health(node, list.leader_log_index, max_staleness)) }
-                @else if node.answered { (pill(Tone::Error, "Cut off")) }
-                @else { (pill(Tone::Off, "Unknown")) }
-            }
+            td { (health(node, list, max_staleness)) }
             @for number in numbers { td.num { (number.as_deref().unwrap_or("")) } }
             td.num { @if let Some(age) = node.age { (format::age(age)) } }
             td { (report.map_or("", |report| &report.version)) }
@@ -182,15 +178,16 @@ fn role(node: &NodeStatus, leader: u64) -> &'static str {
     }
 }
 
-fn health(node: &NodeStatus, leader_log_index: u64, max_staleness: Duration) -> Markup {
-    let mut problems = check_node(node, leader_log_index, max_staleness);
-    problems.retain(|finding| finding.severity() != Severity::Ok);
-    let is_ready = node.report.as_ref().is_some_and(|report| report.ready);
+fn health(node: &NodeStatus, list: &NodeList, max_staleness: Duration) -> Markup {
+    let mut problems = check_node(node, list, max_staleness);
+    problems.extend(check_calls_to(node, list));
+    let verdict = node.verdict();
+    let sentence = verdict.to_string();
+    problems.retain(|finding| finding.severity() != Severity::Ok && finding.found != sentence);
     html! {
-        @if !node.answered { (pill(Tone::Error, "No answer")) }
-        @else if !is_ready { (pill(Tone::Warn, "Not ready")) }
-        @else if problems.is_empty() { (pill(Tone::Ok, "Healthy")) }
-        @else { (pill(Tone::Warn, "Check")) }
+        @if verdict.is_serving() && !problems.is_empty() { (pill(Tone::Warn, "Check")) }
+        @else { (verdict_label(&verdict).pill()) }
+        @if !verdict.is_serving() { div.small.muted { (with_code(&verdict_details(&verdict))) } }
         @for problem in &problems { div.small.muted { (with_code(&problem.found)) } }
     }
 }

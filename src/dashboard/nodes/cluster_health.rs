@@ -3,15 +3,48 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
+use portcullis_client::pb::millis;
+use portcullis_client::pb::v1::NodeVerdict;
+use portcullis_client::pb::v1::node_verdict::State;
 use portcullis_server::admin::ClusterHealth;
 
 use crate::app_state::AppState;
 use crate::sites::own_copy;
-use crate::ui::{Tone, banner, format, link, node_name, pill};
+use crate::ui::{StatusText, Tone, banner, format, link, node_name, pill};
 use crate::urls;
 
-/// Older data causes a banner.
-const MAX_STALENESS: Duration = Duration::from_secs(5);
+/// A banner moves the page, so it waits until the data of a stale node is this old.
+const BANNER_DELAY: Duration = Duration::from_secs(5);
+
+/// The colour of a verdict, and its name.
+pub(crate) fn verdict_label(verdict: &NodeVerdict) -> StatusText {
+    match verdict.state() {
+        State::Serving => StatusText::new(Tone::Ok, "Healthy"),
+        State::Stale => StatusText::new(Tone::Error, "Old data"),
+        State::NotServing => StatusText::new(Tone::Error, "Not ready"),
+        State::Unknown | State::Unspecified => StatusText::new(Tone::Warn, "Unknown"),
+    }
+}
+
+/// The line below the name of a verdict.
+pub(crate) fn verdict_details(verdict: &NodeVerdict) -> String {
+    let reason = &verdict.reason;
+    match (verdict.state(), verdict.until) {
+        (State::Stale, Some(until)) => format!("Answers logins until {}: {reason}", format::date_time(millis(until))),
+        (State::Unknown, _) => format!("No answer: {reason}"),
+        _ => reason.clone(),
+    }
+}
+
+/// What a node does, in a few words after its name. Returns `None` if it serves.
+pub(crate) fn verdict_phrase(verdict: &NodeVerdict) -> Option<&'static str> {
+    match verdict.state() {
+        State::Serving => None,
+        State::Stale => Some("answers logins from old data"),
+        State::NotServing => Some("is not ready"),
+        State::Unknown | State::Unspecified => Some("does not answer"),
+    }
+}
 
 /// What pages say about the health of the cluster.
 pub(crate) trait HealthWords {
@@ -24,21 +57,25 @@ pub(crate) trait HealthWords {
 
 impl HealthWords for ClusterHealth {
     fn quorum_line(&self) -> Markup {
-        let spare = self.quorum.can_lose();
-        let (tone, note) = if !self.has_quorum() {
+        if self.is_cut_off {
+            // The other nodes may have one, so a count would mislead.
+            return html! { (pill(Tone::Error, "No quorum")) " " span.muted { "read-only here" } };
+        }
+        let spare = self.voters.spare;
+        let (tone, note) = if self.why_read_only().is_some() {
             (Tone::Error, "read-only here".to_owned())
         } else if spare == 0 {
             (Tone::Warn, "can lose no node".to_owned())
         } else {
             (Tone::Ok, format!("can lose {}", format::count_of(spare as u64, "node")))
         };
-        html! { (pill(tone, &format!("Quorum {} of {}", self.quorum.answering, self.quorum.voters))) " " span.muted { (note) } }
+        html! { (pill(tone, &format!("Quorum {} of {}", self.voters.working, self.voters.voters))) " " span.muted { (note) } }
     }
 
     fn why_read_only(&self) -> Option<&'static str> {
         if self.cluster_id.is_empty() {
             Some("There is no cluster yet.")
-        } else if !self.has_quorum() || self.leader == 0 {
+        } else if self.is_cut_off || self.leader == 0 {
             // An open page keeps this reason while an election turns into a lost quorum. Its banner says which it is.
             Some("This node has no leader, so it cannot make changes.")
         } else {
@@ -83,12 +120,18 @@ fn cluster_banner(health: &ClusterHealth) -> Markup {
     if health.cluster_id.is_empty() {
         return warning("This node belongs to no cluster yet.");
     }
-    if !health.has_quorum() {
+    let is_stale = health.verdict.state() == State::Stale;
+    if health.is_cut_off {
+        let missing = if health.leader == 0 {
+            "a majority of the cluster"
+        } else {
+            "the leader"
+        };
         let text = html! {
-            strong { "This node (" (node) ") cannot reach a majority of the cluster. " }
-            (health.quorum.answering) " of " (health.quorum.voters) " nodes respond. "
-            @if health.refuses_logins { "This node decides no logins, because its data is too old. " }
-            @else { "Logins continue with the data of this node, until it is too old. " }
+            strong { "This node (" (node) ") cannot reach " (missing) ". " }
+            (health.voters.answering) " of " (health.voters.voters) " nodes respond. "
+            @if is_stale { "Logins continue with the data of this node, until it is too old. " }
+            @else { "This node decides no logins. " }
             "Nothing can be changed here, so try the dashboard of another node."
         };
         return html! { (banner(Tone::Error, &text, Some(link("/cluster", "Cluster")))) (staleness(health)) };
@@ -96,7 +139,7 @@ fn cluster_banner(health: &ClusterHealth) -> Markup {
     if health.leader == 0 {
         return warning("The cluster is electing a leader. Changes have to wait.");
     }
-    if health.staleness.is_some_and(|age| age < MAX_STALENESS) {
+    if health.verdict.is_serving() || health.staleness.is_some_and(|age| age < BANNER_DELAY) {
         return html! {};
     }
     html! { (warning(&format!("The data on {node} can be out of date."))) (staleness(health)) }
@@ -110,6 +153,7 @@ fn staleness(health: &ClusterHealth) -> Markup {
                 Some(age) => { "Its data can be " (format::rounded(age)) " old." }
                 None => { "The age of its data is unknown." }
             }
+            @if let Some(until) = health.verdict.until { " It answers logins until " (format::date_time(millis(until))) "." }
         }
     }
 }
@@ -120,33 +164,32 @@ pub(crate) fn nodes_down(app: &AppState) -> Markup {
     if count > 0 && app.admin.list_nodes().is_cut_off {
         return html! { span.small id="nodes-down" { (pill(Tone::Error, "cut off")) } };
     }
-    down_mark("nodes-down", count)
+    mark("nodes-down", count, "to check")
 }
 
 /// The mark beside *Authenticators* in the menu.
 pub(crate) fn backends_down(app: &AppState) -> Markup {
-    down_mark("down", app.history().backends_down)
+    mark("down", app.history().backends_down, "down")
 }
 
-fn down_mark(id: &str, count: usize) -> Markup {
-    html! { span.small id=(id) { @if count > 0 { (pill(Tone::Error, &count.to_string())) span.unseen { " down" } } } }
+fn mark(id: &str, count: usize, meaning: &str) -> Markup {
+    html! { span.small id=(id) { @if count > 0 { (pill(Tone::Error, &count.to_string())) span.unseen { " " (meaning) } } } }
 }
 
 #[cfg(test)]
 mod tests {
-    use portcullis_server::admin::Quorum;
+    use portcullis_cluster::VoterCount;
+    use portcullis_model::auth::Timestamp;
 
-    use super::{ClusterHealth, Duration, HealthWords as _, banners, deleted_banner};
+    use super::{ClusterHealth, Duration, HealthWords as _, NodeVerdict, banners, deleted_banner};
 
     #[test]
     fn a_node_that_refuses_logins_does_not_say_that_they_continue() {
-        let mut stale = ClusterHealth {
-            staleness: Some(Duration::from_secs(600)),
-            refuses_logins: true,
-            ..healthy()
+        let refusing = ClusterHealth {
+            verdict: NodeVerdict::not_serving(String::new()),
+            ..cut_off(600)
         };
-        stale.quorum.answering = 1;
-        let shown = banners(&stale).into_string();
+        let shown = banners(&refusing).into_string();
         assert!(
             shown.contains("decides no logins") && !shown.contains("continue"),
             "{shown}"
@@ -158,15 +201,31 @@ mod tests {
             node: 2,
             cluster_id: "c".into(),
             leader: 1,
-            quorum: Quorum {
+            voters: VoterCount {
                 voters: 3,
                 answering: 3,
+                working: 3,
+                spare: 1,
             },
+            verdict: NodeVerdict::serving(),
             staleness: Some(Duration::from_millis(100)),
-            refuses_logins: false,
-            open_chains: Vec::new(),
-            closed_chains: Vec::new(),
-            copy: None,
+            ..ClusterHealth::default()
+        }
+    }
+
+    fn stale(seconds: u64) -> ClusterHealth {
+        ClusterHealth {
+            verdict: NodeVerdict::stale(String::new(), Timestamp(300_000)),
+            staleness: Some(Duration::from_secs(seconds)),
+            ..healthy()
+        }
+    }
+
+    fn cut_off(seconds: u64) -> ClusterHealth {
+        ClusterHealth {
+            is_cut_off: true,
+            leader: 0,
+            ..stale(seconds)
         }
     }
 
@@ -179,37 +238,19 @@ mod tests {
 
     #[test]
     fn a_node_without_a_quorum_says_so_and_cannot_write() {
-        let lost = ClusterHealth {
-            quorum: Quorum {
-                voters: 3,
-                answering: 1,
-            },
-            staleness: Some(Duration::from_secs(90)),
-            ..healthy()
-        };
+        let lost = cut_off(90);
         let shown = banners(&lost).into_string();
-        assert!(
-            shown.contains("cannot reach a majority") && shown.contains("can be 1 min old"),
-            "{shown}"
-        );
+        for text in ["cannot reach a majority", "can be 1 min old", "logins until 1970-01-01"] {
+            assert!(shown.contains(text), "{shown}");
+        }
         assert!(lost.why_read_only().is_some());
     }
 
     #[test]
     fn the_alert_does_not_change_every_second() {
-        let alert = |answering, seconds| {
-            let staleness = Some(Duration::from_secs(seconds));
-            let shown = banners(&ClusterHealth {
-                quorum: Quorum { voters: 3, answering },
-                staleness,
-                ..healthy()
-            })
-            .into_string();
-            shown.split_once("<p ").unwrap().0.to_owned()
-        };
-        for answering in [1, 3] {
-            assert_eq!(alert(answering, 7), alert(answering, 8));
-        }
+        let alert = |health| banners(&health).into_string().split_once("<p ").unwrap().0.to_owned();
+        assert_eq!(alert(cut_off(7)), alert(cut_off(8)));
+        assert_eq!(alert(stale(7)), alert(stale(8)));
     }
 
     #[test]

@@ -120,13 +120,13 @@ pub(crate) async fn confirm_removal(session: Session, Path(id): Path<u64>) -> Re
 }
 
 fn removal_page(session: &Session, id: u64, errors: &FormErrors) -> Response {
-    let remaining = session.admin().quorum_without(id);
+    let remaining = session.admin().voters_without(id);
     let body = html! {
         (errors.summary())
         (banner(Tone::Error, &html! {
             strong { (node_name(id)) " is removed permanently. " }
             "Its id cannot be used again. The cluster then has " (format::count_of(remaining.voters as u64, "voter")) ", of which "
-            (remaining.answering) " respond now, and can lose " (remaining.can_lose()) "."
+            (remaining.answering) " respond now, and can lose " (remaining.spare) "."
         }, None))
         form.form method="post" action={ "/cluster/nodes/" (id) "/remove" } {
             (session.password_confirmation(errors))

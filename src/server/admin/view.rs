@@ -20,7 +20,7 @@ use super::diagnosis::denied_topics::{ClusterTopicDenial, TopicDenialFilter};
 use super::error::AdminError;
 use super::handle::{Admin, Caller};
 use super::history::ObjectEdit;
-use super::nodes::health::{ClusterHealth, Quorum};
+use super::nodes::health::ClusterHealth;
 use super::nodes::members::{MemberStatus, NodeList};
 use super::nodes::settings::SettingsView;
 use super::operators::exposed_secrets::FormerAdmin;
@@ -199,7 +199,7 @@ impl ClusterView {
         import_template(owner: Option<&UserOwner>, format: ImportFormat, password_type: PasswordType)
             -> Result<ImportTemplate, AdminError>;
         cluster_health() -> ClusterHealth;
-        quorum_without(node: u64) -> Quorum;
+        voters_without(node: u64) -> portcullis_cluster::VoterCount;
         list_nodes() -> NodeList;
         node_status(id: u64) -> Result<MemberStatus, AdminError>;
         settings() -> SettingsView;

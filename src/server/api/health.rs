@@ -64,14 +64,14 @@ impl HealthApi {
     /// Finds out what this node can do now, and tells the open streams of a change.
     fn update(&self) -> Ability {
         let cluster = &self.cluster;
-        let ability = if cluster.ready().is_err() {
-            Ability::Nothing
-        } else if self.admin.readiness().is_err() {
-            Ability::Administration
-        } else if cluster.has_quorum() {
+        let ability = if cluster.verdict().is_serving() {
             Ability::LoginsWithQuorum
-        } else {
+        } else if self.admin.readiness().is_ok() {
             Ability::Logins
+        } else if cluster.ready().is_ok() {
+            Ability::Administration
+        } else {
+            Ability::Nothing
         };
         self.last_ability
             .send_if_modified(|last| std::mem::replace(last, ability) != ability);

@@ -195,6 +195,7 @@ impl Nodes for Admin {
 
 fn node(status: NodeStatus, leader_log_index: u64) -> pb::Node {
     let node = pb::Node {
+        verdict: Some(status.verdict()),
         id: status.id,
         peer_address: status.member.peer_address,
         api_address: status.member.api_address,
@@ -219,6 +220,7 @@ fn members(list: NodeList) -> pb::ListNodesResponse {
         nodes: nodes.map(|status| node(status, list.leader_log_index)).collect(),
         responding_node: list.node,
         cut_off: list.is_cut_off,
+        spare_voters: u32::try_from(list.voters.spare).ok(),
     }
 }
 

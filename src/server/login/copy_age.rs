@@ -76,7 +76,7 @@ impl CopyAge {
     }
 
     /// Fails at a site that has no copy yet, or one that is older than its `max_offline`.
-    pub(crate) fn check(&self, store: &Store, clock: &dyn Clock) -> Result<(), LoginError> {
+    pub fn check(&self, store: &Store, clock: &dyn Clock) -> Result<(), LoginError> {
         let undecided = |reason, message: String| Err(LoginError::Undecided { reason, message });
         let following = store.following();
         let is_site = following.is_some() || self.is_centre_configured();

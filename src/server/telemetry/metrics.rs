@@ -11,6 +11,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use portcullis_backends::{GuessLimiter, Reconciler};
+use portcullis_client::pb::v1::node_verdict::State as VerdictState;
 use portcullis_cluster::net::{Connections, LimitedConnections};
 use portcullis_cluster::{Cluster, NodeReport};
 use portcullis_model::auth::{Adapter, AuthenticatorReport, Clock, LoginMetrics, ProviderStatus, Reason};
@@ -71,6 +72,7 @@ portcullis_raft_last_log_index gauge Index of the last entry in the log of this 
 portcullis_raft_leader gauge Whether this node is the leader and has a quorum.
 portcullis_raft_quorum gauge Whether a majority has answered the leader of this node within the election timeout.
 portcullis_raft_snapshot_index gauge Index of the last log entry in the newest snapshot.
+portcullis_raft_spare_voters gauge How many voters may stop while writes go on, as far as this node knows the calls that work.
 portcullis_raft_term gauge Raft term.
 portcullis_raft_voter gauge Whether this node votes.
 portcullis_raft_voters gauge Voters of the cluster.
@@ -92,6 +94,7 @@ portcullis_task_failures_total{task} counter Background tasks that panicked or e
 portcullis_undecided_total{adapter,kind} counter Logins, messages and subscribers of brokers that got no decision in time.
 portcullis_uptime_seconds gauge Time since the start of this node, in seconds.
 portcullis_users gauge Users in the built-in databases.
+portcullis_verdict{state} gauge What this node does for its clients: serving, stale (it answers logins from old data) or not_serving. One of them is 1.
 process_cpu_seconds_total counter User and system CPU time, in seconds.
 process_max_fds gauge Limit of open file descriptors.
 process_open_fds gauge Open file descriptors.
@@ -273,6 +276,13 @@ impl Sources {
         let id = self.cluster.node_id();
         let has_quorum = self.cluster.has_quorum();
         let voters = self.cluster.membership().voters;
+        let nodes = self.cluster.nodes();
+        let spare_voters = self.cluster.count_voters(&nodes).spare;
+        let verdict = self.cluster.verdict().state();
+        for state in [VerdictState::Serving, VerdictState::Stale, VerdictState::NotServing] {
+            let name = state.as_str_name().to_ascii_lowercase();
+            exposition.add("portcullis_verdict", &[("state", &name)], u8::from(state == verdict));
+        }
         exposition.add("portcullis_node_info", &[("node", &id.to_string())], 1);
         for (metric, value) in [
             ("portcullis_raft_quorum", has_quorum.into()),
@@ -282,6 +292,7 @@ impl Sources {
             ),
             ("portcullis_raft_voter", voters.contains(&id).into()),
             ("portcullis_raft_voters", voters.len() as u64),
+            ("portcullis_raft_spare_voters", spare_voters as u64),
             ("portcullis_cluster_version", self.store.cluster_version().into()),
             (
                 "portcullis_last_backup_timestamp_seconds",
@@ -290,7 +301,7 @@ impl Sources {
         ] {
             exposition.add(metric, &[], value);
         }
-        for node in self.cluster.nodes().iter().filter(|node| node.answered) {
+        for node in nodes.iter().filter(|node| node.answered) {
             exposition.add(
                 "portcullis_clock_offset_seconds",
                 &[("peer", &node.id.to_string())],

@@ -15,9 +15,9 @@ spec:
           for: 30s
           labels: { severity: critical }
           annotations:
-            summary: "The cluster has no quorum. Logins stop after max_staleness. Start the missing nodes."
+            summary: "The cluster has no quorum. Logins stop after max_staleness. Run `portcullis status`."
         - alert: PortcullisQuorumAtRisk
-          expr: sum by (job) (portcullis_ready * portcullis_raft_voter) <= floor(max by (job) (portcullis_raft_voters > 1) / 2) + 1
+          expr: max by (job) (portcullis_raft_spare_voters) == 0 and max by (job) (portcullis_raft_voters) > 1
           for: 2m
           labels: { severity: warning }
           annotations:
@@ -29,14 +29,14 @@ spec:
           annotations:
             summary: "{{ $labels.instance }} does not answer. Start or replace it."
         - alert: PortcullisNodeNotReady
-          expr: portcullis_ready == 0
+          expr: portcullis_verdict{state="not_serving"} == 1
           for: 2m
           labels: { severity: warning }
           annotations:
             summary: "{{ $labels.instance }} answers no logins. `portcullis health` says why."
         - alert: PortcullisStaleAnswers
-          expr: portcullis_staleness_seconds > 60
-          for: 1m
+          expr: portcullis_verdict{state="stale"} == 1
+          for: 2m
           labels: { severity: warning }
           annotations:
             summary: "{{ $labels.instance }} answers with old data. Check its connections to the other nodes."

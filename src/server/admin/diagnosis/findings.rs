@@ -5,16 +5,16 @@ use std::time::Duration;
 use portcullis_backends::anonymous_rights;
 use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
-use portcullis_cluster::{LOST_MAJORITY_ADVICE, NodeReport, NodeStatus};
+use portcullis_cluster::{NodeReport, NodeStatus};
 use portcullis_model::auth::{AnonymousRights, ClusterSettings, GLOBAL_CHAIN, NoAuthenticator};
 
 use crate::admin::diagnosis::backends::check_backends;
 use crate::admin::diagnosis::certificates::check_certificates;
 use crate::admin::diagnosis::clones::{check_clones, own_clone_finding};
 use crate::admin::diagnosis::links::check_links;
-use crate::admin::diagnosis::nodes::{CLUSTER, check_cluster, check_members, check_node};
+use crate::admin::diagnosis::nodes::{CLUSTER, check_agreement, check_members, check_node};
+use crate::admin::diagnosis::quorum::check_quorum_and_leader;
 use crate::admin::handle::Admin;
-use crate::admin::nodes::health::Quorum;
 use crate::admin::nodes::members::NodeList;
 use crate::admin::nodes::settings::limit_warnings;
 
@@ -33,17 +33,15 @@ impl Admin {
         }
         let settings = self.store.settings();
         let voter_groups = self.cluster.membership().voter_groups;
-        let quorum = Quorum::count(&voter_groups, &list.nodes, None);
-        let mut findings = if list.is_cut_off {
-            check_cut_off(list, quorum)
-        } else {
-            check_cluster(quorum, &list.nodes)
-        };
+        let mut findings = Vec::from(check_quorum_and_leader(list));
+        if !list.is_cut_off {
+            findings.extend(check_agreement(&list.nodes));
+        }
         findings.extend(check_members(&voter_groups, &list.nodes));
         findings.extend(check_clones(&list.nodes));
-        findings.extend(check_links(&list.nodes));
-        for node in list.nodes.iter().filter(|node| node.answered || !list.is_cut_off) {
-            findings.extend(check_node(node, list.leader_log_index, settings.max_staleness));
+        findings.extend(check_links(list));
+        for node in &list.nodes {
+            findings.extend(check_node(node, list, settings.max_staleness));
         }
         findings.extend(self.check_finalised(&list.nodes));
         findings.extend(self.check_copy());
@@ -177,43 +175,6 @@ fn anonymous_finding(chain: &str, rights: AnonymousRights) -> Finding {
     };
     let advice = format!("Check their rights: `portcullis authorize --listener {chain} publish TOPIC`.");
     Finding::new(Severity::Ok, "security", chain, found, advice)
-}
-
-/// A node that is cut off knows nothing about the cluster, so its only advice is to ask the other nodes.
-fn check_cut_off(list: &NodeList, quorum: Quorum) -> Vec<Finding> {
-    let own = format!("node {}", list.node);
-    let found = format!(
-        "is cut off: {} of {} voters answer it, {} are needed",
-        quorum.answering,
-        quorum.voters,
-        quorum.needed()
-    );
-    let advice = format!(
-        "Ask the other nodes first. If they have a quorum, repair the network of this node. If they do not run, start them. \
-         {LOST_MAJORITY_ADVICE}."
-    );
-    let mut findings = vec![
-        Finding::new(Severity::Failure, "quorum", &own, found, advice),
-        Finding::new(
-            Severity::Failure,
-            "leader",
-            &own,
-            "knows no leader, and can change nothing",
-            "Send changes to another node.",
-        ),
-    ];
-    for node in list.nodes.iter().filter(|node| !node.answered) {
-        let found = format!("may be healthy, but {own} cannot reach it");
-        let advice = format!("Ask it at {}.", node.member.api_address);
-        findings.push(Finding::new(
-            Severity::Failure,
-            "node",
-            &format!("node {}", node.id),
-            found,
-            advice,
-        ));
-    }
-    findings
 }
 
 fn check_open_chains(open_warnings: &[String], settings: &ClusterSettings) -> Vec<Finding> {

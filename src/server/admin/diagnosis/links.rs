@@ -5,6 +5,7 @@ use portcullis_client::pb::v1::finding::Severity;
 use portcullis_cluster::NodeStatus;
 
 use crate::admin::diagnosis::nodes::{CLUSTER, node_list};
+use crate::admin::nodes::members::NodeList;
 
 /// The leader needs two round trips to prove its quorum again, and a lost packet can double that.
 const ROUND_TRIPS_PER_ELECTION: u64 = 4;
@@ -17,10 +18,10 @@ struct Distance {
     to: u64,
 }
 
-pub(super) fn check_links(nodes: &[NodeStatus]) -> Vec<Finding> {
-    let answering: Vec<_> = nodes.iter().filter(|node| node.answered).collect();
+pub(super) fn check_links(list: &NodeList) -> Vec<Finding> {
+    let answering: Vec<_> = list.nodes.iter().filter(|node| node.answered).collect();
     let mut findings = Vec::from_iter(check_timing(&answering));
-    findings.extend(answering.iter().filter_map(|node| check_reached(node, &answering)));
+    findings.extend(list.nodes.iter().flat_map(|node| check_calls_to(node, list)));
     let mut reports = answering.iter().flat_map(|node| &node.report);
     if let Some(slow) = reports.find_map(|report| report.slow_node) {
         let found = "it receives changes slowly, so imports and re-encryption keep to its pace";
@@ -75,20 +76,46 @@ fn check_timing(nodes: &[&NodeStatus]) -> Option<Finding> {
     Some(Finding::new(Severity::Warning, "timing", CLUSTER, found, advice))
 }
 
+/// Names the nodes whose calls to this one fail, and its port. That no node can call a stopped one needs no finding.
+pub fn check_calls_to(node: &NodeStatus, list: &NodeList) -> Vec<Finding> {
+    if !is_running(node, list) {
+        return Vec::new();
+    }
+    let findings = [check_reached(node, list), check_quickly_reached(node, list)];
+    findings.into_iter().flatten().collect()
+}
+
+fn is_running(node: &NodeStatus, list: &NodeList) -> bool {
+    node.answered || list.witness_of(node).is_some()
+}
+
 /// A node can send its reports, although others cannot call it.
-fn check_reached(node: &NodeStatus, nodes: &[&NodeStatus]) -> Option<Finding> {
-    let reports = nodes.iter().flat_map(|other| &other.report);
-    let failing = reports.filter(|report| report.unreached_nodes.contains(&node.id));
-    let failing: Vec<_> = failing.map(|report| report.id).collect();
-    if failing.is_empty() {
+fn check_reached(node: &NodeStatus, list: &NodeList) -> Option<Finding> {
+    let fails = |caller: &&NodeStatus| match caller.recent_report() {
+        Some(report) => report.unreached_nodes.contains(&node.id),
+        None => node.id == list.node && is_running(caller, list),
+    };
+    let callers: Vec<_> = list.nodes.iter().filter(fails).map(|caller| caller.id).collect();
+    link_finding(node, &callers, "cannot reach it")
+}
+
+/// Learners may be far away.
+fn check_quickly_reached(node: &NodeStatus, list: &NodeList) -> Option<Finding> {
+    let is_slow = |caller: &&NodeStatus| {
+        let report = caller.recent_report();
+        let is_answered = report.is_some_and(|report| report.round_trips_ms.contains_key(&node.id));
+        node.voter && caller.voter && is_answered && !caller.reaches(node.id)
+    };
+    let callers: Vec<_> = list.nodes.iter().filter(is_slow).map(|caller| caller.id).collect();
+    link_finding(node, &callers, "cannot reach it in time")
+}
+
+fn link_finding(node: &NodeStatus, callers: &[u64], problem: &str) -> Option<Finding> {
+    if callers.is_empty() {
         return None;
     }
     let about = format!("node {}", node.id);
-    let found = format!(
-        "{} cannot reach it at {}",
-        node_list(&failing),
-        node.member.peer_address
-    );
+    let found = format!("{} {problem} at {}", node_list(callers), node.member.peer_address);
     let advice =
         "Every member must be able to call every other. If this lasts, check its `peer.advertise` and the firewalls.";
     Some(Finding::new(Severity::Warning, "links", &about, found, advice))
@@ -101,7 +128,7 @@ mod tests {
     use super::*;
 
     /// Nodes 1 and 2 vote. The learner 3 is a second away from both.
-    fn nodes(voter_distance: u32) -> Vec<NodeStatus> {
+    fn nodes(voter_distance: u32) -> NodeList {
         let node = |id: u64| NodeStatus {
             id,
             member: Default::default(),
@@ -118,7 +145,15 @@ mod tests {
             error: String::new(),
             clock_offset_ms: None,
         };
-        (1..=3).map(node).collect()
+        NodeList {
+            cluster_id: String::new(),
+            node: 2,
+            is_cut_off: false,
+            leader: 1,
+            leader_log_index: 0,
+            voters: Default::default(),
+            nodes: (1..=3).map(node).collect(),
+        }
     }
 
     #[test]
@@ -135,14 +170,23 @@ mod tests {
 
     #[test]
     fn a_node_that_reports_but_cannot_be_called_is_named() {
-        let mut nodes = nodes(1);
-        nodes[1].report.as_mut().unwrap().unreached_nodes = vec![3];
-        let link = check_links(&nodes).remove(1);
-        assert!(
-            link.about == "node 3" && link.found.starts_with("node 2 cannot reach"),
-            "{link:?}"
+        let mut list = nodes(1);
+        list.nodes[1].report.as_mut().unwrap().unreached_nodes = vec![3];
+        let links = |list: &NodeList| {
+            let findings = check_links(list).into_iter().skip(1);
+            Vec::from_iter(findings.map(|link| format!("{}: {}", link.about, link.found)))
+        };
+        assert_eq!(links(&list), ["node 3: node 2 cannot reach it at "]);
+        list.nodes[2].answered = false;
+        assert!(links(&list).is_empty(), "a silent node has its own finding");
+
+        list.nodes[0].report.as_mut().unwrap().reached_nodes = vec![3];
+        assert_eq!(
+            links(&list),
+            [
+                "node 2: node 3 cannot reach it at ",
+                "node 3: node 2 cannot reach it at "
+            ]
         );
-        nodes[2].answered = false;
-        assert_eq!(check_links(&nodes).len(), 1, "a silent node has its own finding");
     }
 }

@@ -5,35 +5,28 @@ use std::time::Duration;
 
 use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
-use portcullis_cluster::{LOST_MAJORITY_ADVICE, NodeReport, NodeRole, NodeStatus};
+use portcullis_client::pb::v1::node_verdict::State;
+use portcullis_cluster::{NodeReport, NodeStatus};
 use portcullis_model::fields::rough_duration;
 
 use crate::admin::diagnosis::resources::{check_disk, check_files, check_memory, check_syncs};
 use crate::admin::diagnosis::tasks::check_tasks;
-use crate::admin::nodes::health::Quorum;
+use crate::admin::nodes::members::NodeList;
 
 /// What cluster-wide findings are about.
 pub(crate) const CLUSTER: &str = "the cluster";
 
 /// Log entries that a node may be behind the leader.
 const MAX_LAG: u64 = 1000;
-/// How stale a node may be.
-const MAX_STALENESS: Duration = Duration::from_secs(5);
 /// Clock difference that is reported. It includes the time that the node's report took to arrive.
 pub const CLOCK_WARNING: Duration = Duration::from_secs(2);
 /// A SCRAM exchange cannot move between two nodes whose clocks differ by more than this.
 const CLOCK_FAILURE: Duration = Duration::from_secs(5);
 
-/// Checks the quorum, and whether the nodes agree on leader, version and replicated state.
-pub(crate) fn check_cluster(quorum: Quorum, nodes: &[NodeStatus]) -> Vec<Finding> {
-    let answering = nodes.iter().filter(|node| node.answered);
-    let reports: Vec<_> = answering.filter_map(|node| node.report.as_ref()).collect();
-    vec![
-        check_quorum(quorum),
-        check_leader(&reports),
-        check_versions(&reports),
-        check_state(&reports),
-    ]
+/// Checks whether the nodes agree on version and replicated state.
+pub(crate) fn check_agreement(nodes: &[NodeStatus]) -> [Finding; 2] {
+    let reports: Vec<_> = nodes.iter().filter_map(NodeStatus::recent_report).collect();
+    [check_versions(&reports), check_state(&reports)]
 }
 
 /// Reports a change of the voters that is half done, and initial nodes that are no members.
@@ -62,53 +55,6 @@ pub(crate) fn check_members(voter_groups: &[BTreeSet<u64>], nodes: &[NodeStatus]
         }
     }
     findings
-}
-
-fn check_quorum(quorum: Quorum) -> Finding {
-    let Quorum { voters, answering } = quorum;
-    let found = format!("{answering} of {voters} voters answer, {} are needed", quorum.needed());
-    if !quorum.is_reached() {
-        let advice = format!(
-            "Start the silent nodes. Without a quorum nothing can be changed. If they run at new peer addresses, \
-             follow “Recover from a lost majority” in docs/backup.md. {LOST_MAJORITY_ADVICE}."
-        );
-        return Finding::new(Severity::Failure, "quorum", CLUSTER, found, advice);
-    }
-    let spare = quorum.can_lose();
-    if spare > 0 {
-        return Finding::ok("quorum", CLUSTER, format!("{found}: {spare} may be lost"));
-    }
-    if voters == 1 {
-        let found = format!("{found}: there is only one node");
-        let advice = "Add two nodes with `portcullis cluster join-token`.";
-        return Finding::new(Severity::Warning, "quorum", CLUSTER, found, advice);
-    }
-    let found = format!("{found}: none may be lost");
-    let advice = "Start the silent nodes, or add a node.";
-    Finding::new(Severity::Warning, "quorum", CLUSTER, found, advice)
-}
-
-fn check_leader(reports: &[&NodeReport]) -> Finding {
-    // A leader of an older term may not know its successor yet.
-    let term = reports.iter().map(|report| report.term).max().unwrap_or(0);
-    let leads = |report: &&&NodeReport| report.role() == NodeRole::Leader && report.term == term;
-    let Some(leader) = reports.iter().find(leads).map(|report| report.id) else {
-        let advice =
-            "If this lasts, check that a majority of the voters runs and that they reach each other's peer ports.";
-        let found = "no leader: nothing can be changed";
-        return Finding::new(Severity::Failure, "leader", CLUSTER, found, advice);
-    };
-    let others = reports.iter().filter(|report| report.leader != leader);
-    let others: Vec<_> = others.map(|report| report.id).collect();
-    if others.is_empty() {
-        return Finding::ok("leader", CLUSTER, format!("node {leader} leads in term {term}"));
-    }
-    let found = format!(
-        "node {leader} leads in term {term}, but {} do not follow it",
-        node_list(&others)
-    );
-    let advice = "If this lasts, check that these nodes reach the leader's peer port.";
-    Finding::new(Severity::Warning, "leader", CLUSTER, found, advice)
 }
 
 fn check_versions(reports: &[&NodeReport]) -> Finding {
@@ -151,16 +97,18 @@ fn check_state(reports: &[&NodeReport]) -> Finding {
     Finding::ok("state", CLUSTER, found)
 }
 
-/// Checks one node. `leader_log_index` is the end of the leader's log; past `max_staleness` a node refuses logins.
-pub fn check_node(node: &NodeStatus, leader_log_index: u64, max_staleness: Duration) -> Vec<Finding> {
+/// Checks one node. Past `max_staleness` a node refuses logins.
+pub fn check_node(node: &NodeStatus, list: &NodeList, max_staleness: Duration) -> Vec<Finding> {
     let about = &format!("node {}", node.id);
-    let report = match &node.report {
-        Some(report) if node.answered => report,
-        _ => {
-            let peer = &node.member.peer_address;
-            let advice = format!("Check that it runs and that the other nodes reach its peer port, {peer}.");
-            return vec![Finding::new(Severity::Failure, "node", about, &node.error, advice)];
-        }
+    let Some(report) = node.recent_report() else {
+        let advice = advice_for_silence(node, list, max_staleness);
+        return vec![Finding::new(
+            Severity::Failure,
+            "node",
+            about,
+            node.verdict().to_string(),
+            advice,
+        )];
     };
     if !report.journal_error.is_empty() {
         let found = format!("confirms no write, because {}", report.journal_error);
@@ -170,16 +118,21 @@ pub fn check_node(node: &NodeStatus, leader_log_index: u64, max_staleness: Durat
         return vec![Finding::new(Severity::Failure, "node", about, found, advice)];
     }
     if report.snapshot_transfer.is_some() && !report.ready {
-        let found = format!("is not ready: {}", report.not_ready);
         let advice = "Wait. The transfer goes on after a break.";
-        return vec![Finding::new(Severity::Failure, "node", about, found, advice)];
+        return vec![Finding::new(
+            Severity::Failure,
+            "node",
+            about,
+            node.verdict().to_string(),
+            advice,
+        )];
     }
-    let mut findings = vec![
-        check_readiness(report, about),
-        check_lag(report, about, leader_log_index, max_staleness),
+    let mut findings = Vec::from_iter(check_verdict(node, report, about));
+    findings.extend([
+        check_lag(report, about, list.leader_log_index),
         check_clock(node.clock_offset_ms, report.clock_correction_ms, about),
         check_disk(report, about),
-    ];
+    ]);
     findings.extend(check_syncs(report, about));
     findings.extend(check_memory(report, about));
     // A node that is not ready names the next two problems in its reason.
@@ -244,36 +197,56 @@ pub fn check_node(node: &NodeStatus, leader_log_index: u64, max_staleness: Durat
     findings
 }
 
-fn check_readiness(report: &NodeReport, about: &str) -> Finding {
-    if report.ready {
-        let role = report.role().as_str_name().to_lowercase();
-        return Finding::ok("node", about, format!("ready, {role}"));
+fn advice_for_silence(node: &NodeStatus, list: &NodeList, max_staleness: Duration) -> String {
+    let api = &node.member.api_address;
+    if let Some(witness) = list.witness_of(node) {
+        return format!("It runs, because node {witness} reaches it. Ask it at {api}.");
     }
-    let found = format!("is not ready: {}", report.not_ready);
-    let advice = "Wait if it has just started. Otherwise follow the reason.";
-    Finding::new(Severity::Failure, "node", about, found, advice)
+    if list.is_cut_off {
+        return format!("It may be healthy. Ask it at {api}.");
+    }
+    format!(
+        "If it is stopped, start it. If it runs, it can admit clients from old data for up to {}: check the network to its peer port, {}.",
+        rough_duration(max_staleness),
+        node.member.peer_address
+    )
 }
 
-fn check_lag(report: &NodeReport, about: &str, leader_log_index: u64, max_staleness: Duration) -> Finding {
+/// Returns `None` if only the copy of a site keeps the node from serving, because the copy has its own finding.
+fn check_verdict(node: &NodeStatus, report: &NodeReport, about: &str) -> Option<Finding> {
+    let verdict = node.verdict();
+    let advice = match verdict.state() {
+        State::Serving => {
+            let role = report.role().as_str_name().to_lowercase();
+            return Some(Finding::ok("node", about, format!("ready, {role}")));
+        }
+        State::NotServing if report.ready => return None,
+        State::Stale => {
+            "It can admit a user that was disabled meanwhile. If this lasts, check its calls to and from the leader."
+        }
+        _ => "Wait if it has just started. Otherwise follow the reason.",
+    };
+    Some(Finding::new(
+        Severity::Failure,
+        "node",
+        about,
+        verdict.to_string(),
+        advice,
+    ))
+}
+
+/// The verdict says whether the data is too old.
+fn check_lag(report: &NodeReport, about: &str, leader_log_index: u64) -> Finding {
     let lag = leader_log_index.saturating_sub(report.applied_index);
-    let staleness = report.staleness_ms.map(Duration::from_millis);
-    let found = match staleness {
+    let found = match report.staleness_ms.map(Duration::from_millis) {
         Some(staleness) => format!("{lag} entries behind the leader, data at most {staleness:?} old"),
         None => format!("{lag} entries behind the leader, data of unknown age"),
     };
-    let (severity, advice) = match staleness {
-        Some(staleness) if staleness >= max_staleness => (
-            Severity::Failure,
-            "It refuses logins. Check that it reaches the leader's peer port.",
-        ),
-        Some(staleness) if staleness <= MAX_STALENESS && lag <= MAX_LAG => (Severity::Ok, ""),
-        Some(staleness) if staleness <= MAX_STALENESS => (
-            Severity::Warning,
-            "It may be catching up. If this lasts, check its disk and CPU.",
-        ),
-        _ => (Severity::Warning, "Check that it reaches the leader's peer port."),
-    };
-    Finding::new(severity, "lag", about, found, advice)
+    if lag <= MAX_LAG {
+        return Finding::ok("lag", about, found);
+    }
+    let advice = "It may be catching up. If this lasts, check its disk and CPU.";
+    Finding::new(Severity::Warning, "lag", about, found, advice)
 }
 
 fn check_clock(offset_ms: Option<i64>, correction_ms: i64, about: &str) -> Finding {
@@ -325,6 +298,7 @@ pub(crate) fn node_list(ids: &[u64]) -> String {
 #[cfg(test)]
 mod tests {
     use portcullis_client::pb::peer::v1::MemoryUse;
+    use portcullis_cluster::NodeRole;
 
     use super::*;
     use crate::admin::diagnosis::resources::{DISK_FAILURE, DISK_WARNING, MIN_FILES, SLOW_SYNC_MS};
@@ -387,13 +361,20 @@ mod tests {
         for (node, change) in nodes.iter_mut().zip(changes) {
             node.report.as_mut().map(change);
         }
-        problems(check_cluster(
-            Quorum {
-                voters: 3,
-                answering: 3,
-            },
-            &nodes,
-        ))
+        problems(check_agreement(&nodes).into())
+    }
+
+    fn check_alone(node: &NodeStatus, leader_log_index: u64) -> Vec<Finding> {
+        let list = NodeList {
+            cluster_id: String::new(),
+            node: 1,
+            is_cut_off: false,
+            leader: 1,
+            leader_log_index,
+            voters: Default::default(),
+            nodes: Vec::new(),
+        };
+        check_node(node, &list, Duration::from_secs(60))
     }
 
     const SAME: fn(&mut NodeReport) = |_| {};
@@ -404,38 +385,12 @@ mod tests {
     }
 
     #[test]
-    fn the_quorum_check_counts_how_many_voters_may_be_lost() {
-        let severity = |voters, answering| check_quorum(Quorum { voters, answering }).severity();
-        assert_eq!(severity(3, 3), Severity::Ok);
-        assert_eq!(severity(3, 2), Severity::Warning);
-        assert_eq!(severity(1, 1), Severity::Warning);
-        assert_eq!(severity(3, 1), Severity::Failure);
-    }
-
-    #[test]
-    fn during_a_change_of_the_voters_the_weaker_group_counts() {
+    fn a_change_of_the_voters_is_reported() {
         let groups = [[1, 2].into(), [1, 2, 4].into()];
-        let mut nodes = [1, 2, 4].map(node);
-        let quorum = |nodes: &[NodeStatus]| check_quorum(Quorum::count(&groups, nodes, None));
-        assert!(quorum(&nodes).found.ends_with("none may be lost"));
         assert_eq!(
-            problems(check_members(&groups, &nodes)),
+            problems(check_members(&groups, &[1, 2, 4].map(node))),
             one("members", Severity::Warning)
         );
-        nodes[1].answered = false;
-        assert_eq!(quorum(&nodes).severity(), Severity::Failure);
-    }
-
-    #[test]
-    fn all_nodes_must_follow_the_leader_of_the_newest_term() {
-        let lost = cluster_problems([SAME, SAME, |report| report.leader = 0]);
-        assert_eq!(lost, one("leader", Severity::Warning));
-        for change in [
-            (|report| report.role = NodeRole::Follower.into()) as fn(&mut NodeReport),
-            |report| report.term = 2,
-        ] {
-            assert_eq!(cluster_problems([change, SAME, SAME]), one("leader", Severity::Failure));
-        }
     }
 
     #[test]
@@ -451,7 +406,7 @@ mod tests {
     #[test]
     fn each_problem_of_a_node_is_found() {
         use Severity::{Failure, Warning};
-        let check = |node: &NodeStatus| problems(check_node(node, 40, Duration::from_secs(60)));
+        let check = |node: &NodeStatus| problems(check_alone(node, 40));
         assert_eq!(check(&node(2)), []);
         let silent = NodeStatus {
             answered: false,
@@ -465,13 +420,11 @@ mod tests {
             };
             assert_eq!(check(&wrong), one("clock", severity));
         }
-        let rows: [(fn(&mut NodeReport), _, _); 14] = [
+        let rows: [(fn(&mut NodeReport), _, _); 12] = [
             (|report| report.sync_ms = Some(SLOW_SYNC_MS), "disk", Warning),
             (|report| report.memory = Some(of_a_gibibyte(770)), "memory", Warning),
             (|report| report.ready = false, "node", Failure),
-            (|report| report.staleness_ms = Some(6000), "lag", Warning),
-            (|report| report.staleness_ms = Some(60_000), "lag", Failure),
-            (|report| report.staleness_ms = None, "lag", Warning),
+            (|report| report.has_quorum = Some(false), "node", Failure),
             (
                 |report| report.disk_free_bytes = Some(DISK_WARNING - 1),
                 "disk",
@@ -494,7 +447,7 @@ mod tests {
             node.report.as_mut().map(change);
             assert_eq!(check(&node), one(name, severity), "row {number}");
         }
-        let behind = problems(check_node(&node(2), 41 + MAX_LAG, Duration::from_secs(60)));
+        let behind = problems(check_alone(&node(2), 41 + MAX_LAG));
         assert_eq!(behind, one("lag", Warning));
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use portcullis_client::pb::v1::{FinaliseResponse, JoinToken, MembershipResponse, TakeSnapshotResponse};
-use portcullis_cluster::{NodeStatus, TokenAuthor, TokenUse, request};
+use portcullis_cluster::{NodeStatus, TokenAuthor, TokenUse, VoterCount, request};
 use portcullis_store::{NEWEST_VERSION, command};
 
 use crate::admin::access::{Call, op};
@@ -13,6 +13,7 @@ use crate::admin::handle::Admin;
 const DEFAULT_TOKEN_TTL: Duration = Duration::from_secs(600);
 const MAX_TOKEN_TTL: Duration = Duration::from_secs(24 * 3600);
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(30);
+const WITNESS_DELAY: Duration = Duration::from_secs(7);
 
 /// All members with their latest reports.
 #[derive(Clone, Debug, PartialEq)]
@@ -21,13 +22,27 @@ pub struct NodeList {
     pub cluster_id: String,
     /// This node.
     pub node: u64,
-    /// This node reaches no majority, so it cannot tell whether the silent nodes work.
+    /// This node reaches no majority, or not the leader of that majority. The silent nodes may be healthy.
     pub is_cut_off: bool,
     /// The ID of the leader, or 0 if this node knows none.
     pub leader: u64,
     /// The last known entry of the leader's log. The lag of a node is measured against it.
     pub leader_log_index: u64,
+    pub voters: VoterCount,
     pub nodes: Vec<NodeStatus>,
+}
+
+impl NodeList {
+    /// A node that reaches this silent one, which therefore runs.
+    pub(crate) fn witness_of(&self, silent: &NodeStatus) -> Option<u64> {
+        // The others still name a stopped node for a few seconds.
+        if silent.age.is_some_and(|age| age < WITNESS_DELAY) {
+            return None;
+        }
+        let mut others = self.nodes.iter().filter_map(NodeStatus::recent_report);
+        let witness = others.find(|report| report.reached_nodes.contains(&silent.id))?;
+        Some(witness.id)
+    }
 }
 
 /// One member with its latest report.

@@ -1,6 +1,6 @@
 //! The status of the whole cluster, as far as this node can know it.
 
-use portcullis_client::pb::v1::Finding;
+use portcullis_client::pb::v1::{Finding, NodeVerdict};
 use portcullis_cluster::{NodeRole, NodeStatus};
 use portcullis_model::auth::AuthenticatorKey;
 
@@ -55,20 +55,29 @@ impl Admin {
     /// With `has_proof` of a quorum, this node is not cut off even if reports are missing, as they are just after its start.
     fn node_list(&self, mut nodes: Vec<NodeStatus>, has_proof: bool) -> NodeList {
         let own = self.cluster.node_id();
-        let report_of = |id: u64| {
-            let node = nodes.iter().find(|node| node.id == id && node.answered)?;
-            node.report.as_ref()
+        let answers = |id: u64| nodes.iter().any(|node| node.id == id && node.answered);
+        let has_quorum = self.cluster.has_quorum();
+        let own_report = nodes
+            .iter()
+            .find(|node| node.id == own)
+            .and_then(NodeStatus::recent_report);
+        let mut leader = if has_quorum {
+            own_report.map_or_else(|| self.cluster.report().leader, |report| report.leader)
+        } else {
+            reported_leader(&nodes)
         };
-        let known_leader = report_of(own).map_or_else(|| self.cluster.report().leader, |report| report.leader);
-        let still_leads = report_of(known_leader).is_some_and(|report| report.role() == NodeRole::Leader);
-        let follows_leader = still_leads && known_leader != own;
-        let hears_majority = self.cluster.membership().has_majority(|id| report_of(id).is_some());
-        let is_cut_off = !(nodes.is_empty() || hears_majority || follows_leader || has_proof);
-        let has_leader = !is_cut_off && (still_leads || self.cluster.has_quorum());
-        let leader = if has_leader { known_leader } else { 0 };
+        let hears_leader = leader != own && answers(leader);
+        let hears_majority = self.cluster.membership().has_majority(answers);
+        let is_in_minority = !(nodes.is_empty() || hears_majority || hears_leader || has_proof);
+        let misses_leader = !has_quorum && leader != 0 && !answers(leader);
+        if is_in_minority && !misses_leader {
+            leader = 0;
+        }
+
+        let is_cut_off = is_in_minority || misses_leader;
         remove_former_leaders(&mut nodes, leader);
         if is_cut_off {
-            mark_as_cut_off(&mut nodes, own);
+            mark_as_cut_off(&mut nodes, own, &self.cluster.verdict_without_quorum());
         }
         NodeList {
             cluster_id: self.cluster.cluster_id().unwrap_or_default(),
@@ -76,9 +85,21 @@ impl Admin {
             is_cut_off,
             leader,
             leader_log_index: log_end(&nodes, leader),
+            voters: self.cluster.count_voters(&nodes),
             nodes,
         }
     }
+}
+
+/// The node that says that it leads, or a silent one through which another node has its quorum. 0: there is none.
+fn reported_leader(nodes: &[NodeStatus]) -> u64 {
+    let reports = || nodes.iter().filter_map(NodeStatus::recent_report);
+    let is_silent = |id: u64| id != 0 && reports().all(|report| report.id != id);
+    let witnesses = reports()
+        .filter(|report| report.role() == NodeRole::Leader || (report.has_quorum() && is_silent(report.leader)));
+    witnesses
+        .max_by_key(|report| report.term)
+        .map_or(0, |report| report.leader)
 }
 
 /// The last report of a former leader still names that role.
@@ -99,7 +120,7 @@ fn remove_former_leaders(nodes: &mut [NodeStatus], leader: u64) {
 }
 
 /// A node that is cut off cannot tell whether the silent nodes work.
-fn mark_as_cut_off(nodes: &mut [NodeStatus], own: u64) {
+fn mark_as_cut_off(nodes: &mut [NodeStatus], own: u64, own_verdict: &NodeVerdict) {
     for node in nodes {
         if !node.answered {
             node.error = format!("{}, but node {own} itself is cut off", node.error);
@@ -109,6 +130,7 @@ fn mark_as_cut_off(nodes: &mut [NodeStatus], own: u64) {
         {
             report.leader = 0;
             report.has_quorum = Some(false);
+            report.verdict = Some(own_verdict.clone());
             if report.role() == NodeRole::Leader {
                 report.set_role(NodeRole::Candidate);
             }

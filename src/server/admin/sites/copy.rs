@@ -38,11 +38,7 @@ impl Admin {
     /// Fails unless this node answers logins. A site also needs its copy for that. Reads memory only.
     pub fn readiness(&self) -> Result<(), String> {
         self.cluster.ready().map_err(|error| error.to_string())?;
-        let Some(caches) = self.login_caches.upgrade() else {
-            return Ok(());
-        };
-        let checked = caches.copy_age.check(&self.store, &*self.clock);
-        checked.map_err(|error| error.to_string())
+        self.cluster.site_copy_error().map_or(Ok(()), Err)
     }
 
     /// `None` unless this cluster is a site with a copy.
