@@ -38,6 +38,7 @@ pub fn peer_server(
         tls: PortTls::Peer(cluster.tls()),
         routes: PortRoutes::new(move |request| serve(cluster.clone(), request)),
         routes_over_limit: None,
+        certificate: Default::default(),
         proxies: TrustedProxies::default(),
         limits: PortLimits::PEER,
     };

@@ -124,6 +124,43 @@ async fn certificates_reload_and_foreign_host_names_are_refused() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_names_of_the_certificate_are_served_and_health_checks_may_send_any() -> Result<()> {
+    let authority = Authority::new("http")?;
+    let folder = tempfile::tempdir()?;
+    let issue = |name| authority.server(&["localhost", name])?.write(folder.path(), "node");
+    let (cert, key) = issue("*.old.example")?;
+    let tls = toml::Value::try_from(serde_json::json!({"cert": cert, "key": key}))?;
+    let cluster = Options::new(node_binary!(), 1).set("http", "tls", tls).start().await?;
+    let trusted = Certificate::from_pem(authority.certificate.as_bytes())?;
+    let client = Client::builder().http1_only().tls_certs_only([trusted]).build()?;
+    let port = cluster.node(1)?.http.port();
+    let status = async |host: &str, path: &str| {
+        let request = client.get(format!("https://localhost:{port}/{path}"));
+        anyhow::Ok(request.header("host", host).send().await?.status())
+    };
+
+    for (host, path, expected) in [
+        ("node1.old.example:7602", "metrics", 200),
+        ("node1.old.example", "login", 200),
+        ("new.example", "metrics", 421),
+        ("new.example", "login", 421),
+        ("new.example", "healthz", 200),
+        ("outbound|7600||portcullis", "readyz", 200),
+    ] {
+        assert_eq!(status(host, path).await?, expected, "{host} {path}");
+    }
+
+    issue("new.example")?;
+    cluster.node(1)?.reload()?;
+    wait_for("the new name", async || {
+        Ok((status("new.example", "metrics").await? == 200).then_some(()))
+    })
+    .await?;
+    assert_eq!(status("node1.old.example", "metrics").await?, 421);
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unusable_certificate_stops_the_start_and_is_named() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let (cert, _) = Authority::new("one")?.local_server()?.write(folder.path(), "one")?;

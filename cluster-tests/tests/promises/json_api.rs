@@ -273,6 +273,14 @@ async fn clients_can_compress_and_can_wait_for_a_challenge() -> Result<()> {
         ..Default::default()
     };
     assert_eq!(users.get(request).await?.get_ref().user_id, "ada");
+
+    // A channel with gzip also compresses its own health checks.
+    let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{}", cluster.node(1)?.api))?;
+    let health = tonic_health::pb::health_client::HealthClient::new(endpoint.connect().await?);
+    let request = tonic_health::pb::HealthCheckRequest {
+        service: "portcullis.quorum".to_owned(),
+    };
+    health.send_compressed(CompressionEncoding::Gzip).check(request).await?;
     cluster.passed()
 }
 

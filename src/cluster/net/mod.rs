@@ -18,5 +18,5 @@ pub use self::http::{
 };
 pub use self::listen::listen;
 pub use self::peer_tls::{NodeCertificate, NodeKey, PeerTls};
-pub use self::reload::ReloadTimer;
+pub use self::reload::{ReloadTimer, ServedCertificate};
 pub use self::tls::{TlsError, TlsSettings, repaired_client, trusting_client};

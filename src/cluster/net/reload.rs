@@ -3,18 +3,43 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use portcullis_model::tasks::run_blocking;
 use portcullis_model::text::{MAX_PEM_BYTES, read_file};
 use rustls::ServerConfig;
+use rustls::client::verify_server_name;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::server::ParsedCertificate;
 use sha2::{Digest as _, Sha256};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::timeout;
 
 use super::connections::Connections;
 use super::tls::{ServerOptions, TlsSettings};
+use super::verifier::expiry_of;
 
 const INTERVAL: Duration = Duration::from_secs(10);
+
+/// The certificate that a port presents now. Cheap to clone.
+#[derive(Clone, Default)]
+pub struct ServedCertificate(Arc<ArcSwapOption<CertificateDer<'static>>>);
+
+impl ServedCertificate {
+    pub(super) fn set(&self, certificate: Option<CertificateDer<'static>>) {
+        self.0.store(certificate.map(Arc::new));
+    }
+
+    /// Whether a client would accept the certificate for this host name.
+    pub(super) fn is_valid_for(&self, host: &str) -> bool {
+        let Some(certificate) = self.0.load_full() else {
+            return false;
+        };
+        let Ok(name) = ServerName::try_from(host) else {
+            return false;
+        };
+        ParsedCertificate::try_from(&*certificate).is_ok_and(|parsed| verify_server_name(&parsed, &name).is_ok())
+    }
+}
 
 /// Says when to read certificate files again: every ten seconds, and on SIGHUP. Once one exists, SIGHUP no longer ends the process.
 pub struct ReloadTimer {
@@ -45,19 +70,21 @@ pub(super) async fn keep_reloading(
     settings: TlsSettings,
     options: ServerOptions,
     current: Arc<ArcSwap<ServerConfig>>,
+    served: ServedCertificate,
     connections: Connections,
 ) {
     let mut timer = ReloadTimer::start();
     let mut known = None;
     loop {
         let settings = settings.clone();
-        let read = run_blocking(move || (digest(&settings), settings.server(options), settings.expires_at()));
-        let (digest, loaded, expires_at) = read.await;
+        let read = run_blocking(move || (digest(&settings), settings.server(options), settings.own_certificate()));
+        let (digest, loaded, certificate) = read.await;
         if known != Some(digest) {
             known = Some(digest);
             match loaded {
                 Ok(config) => {
-                    connections.record_certificate(port, expires_at.unwrap_or(0));
+                    connections.record_certificate(port, certificate.as_ref().and_then(expiry_of).unwrap_or(0));
+                    served.set(certificate);
                     if let Some(config) = config {
                         current.store(config);
                     }

@@ -58,6 +58,7 @@ impl Adapters {
             tls: PortTls::Files(settings.tls.clone()),
             routes: PortRoutes::new(move |request| Arc::clone(&adapters).serve(request)),
             routes_over_limit: None,
+            certificate: Default::default(),
             // At this port, the forwarded address belongs to the visitor of a proxy.
             proxies: TrustedProxies::default(),
             limits: PortLimits::adapters(

@@ -186,11 +186,21 @@ pub fn public_server(
         .accept_compressed(Gzip)
         .max_decoding_message_size(max);
     let routes = admin_routes(&admin, max)
-        .add_service(HealthServer::new(health.clone()).max_decoding_message_size(PUBLIC_REQUEST_BYTES))
-        .add_service(reflection().build_v1()?.max_decoding_message_size(PUBLIC_REQUEST_BYTES))
+        .add_service(
+            HealthServer::new(health.clone())
+                .accept_compressed(Gzip)
+                .max_decoding_message_size(PUBLIC_REQUEST_BYTES),
+        )
+        .add_service(
+            reflection()
+                .build_v1()?
+                .accept_compressed(Gzip)
+                .max_decoding_message_size(PUBLIC_REQUEST_BYTES),
+        )
         .add_service(
             reflection()
                 .build_v1alpha()?
+                .accept_compressed(Gzip)
                 .max_decoding_message_size(PUBLIC_REQUEST_BYTES),
         );
     let others = routes.prepare().into_axum_router();
@@ -215,6 +225,7 @@ pub fn public_server(
         tls: PortTls::Files(settings.tls.clone()),
         routes: PortRoutes::boxed(move |request| port_services.call(request)),
         routes_over_limit: None,
+        certificate: Default::default(),
         proxies: TrustedProxies::new(&settings.trusted_proxies),
         limits: PortLimits {
             connections: ConnectionLimits {

@@ -1,4 +1,4 @@
-//! Monitoring over HTTP: `/metrics` for Prometheus, `/healthz` and `/readyz`.
+//! The routes for monitoring, and `/metrics` for Prometheus.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::IntoResponse;
 use axum::routing::get;
@@ -20,6 +19,7 @@ use portcullis_store::Store;
 
 use super::calls::CallCounts;
 use super::exposition::{Exposition, Labels};
+use super::health;
 use super::logging::dropped_lines;
 use super::process::add_process;
 use super::refused_keys::RefusedKeys;
@@ -160,24 +160,14 @@ pub struct Sources {
 pub fn routes(sources: Sources) -> Router {
     Router::new()
         .route("/metrics", get(metrics))
-        .route("/healthz", get(async || ([(CACHE_CONTROL, "no-store")], "ok\n")))
-        .route("/readyz", get(ready))
+        .route("/healthz", get(health::live))
+        .route("/readyz", get(health::ready))
         .with_state(sources)
 }
 
 async fn metrics(State(sources): State<Sources>) -> impl IntoResponse {
     let headers = [(CACHE_CONTROL, "no-store"), (CONTENT_TYPE, "text/plain; version=0.0.4")];
     (headers, sources.exposition().text(DESCRIPTIONS))
-}
-
-/// Whether the node answers logins.
-async fn ready(State(sources): State<Sources>) -> impl IntoResponse {
-    sources.cluster.note_health_check();
-    let (status, text) = match (sources.readiness)() {
-        Ok(()) => (StatusCode::OK, "ready\n".to_owned()),
-        Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
-    };
-    (status, [(CACHE_CONTROL, "no-store")], text)
 }
 
 impl Sources {

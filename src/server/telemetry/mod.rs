@@ -2,6 +2,7 @@
 
 mod calls;
 mod exposition;
+mod health;
 mod log_limit;
 mod log_queue;
 mod logging;

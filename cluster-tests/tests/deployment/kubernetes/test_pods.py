@@ -72,8 +72,8 @@ class Cluster(unittest.TestCase):
     def check_names(self, pod, service, scheme, *options):
         for name in (service, f"{pod}.{service}-peers"):
             for suffix in DNS_SUFFIXES:
-                self.assertEqual(self.pods.request(pod, f"{scheme}://{name}{suffix}:7602/healthz", *options), 200, name + suffix)
-        self.assertEqual(self.pods.request(pod, f"{scheme}://other.example.com:7602/healthz", *options), 421)
+                self.assertEqual(self.pods.request(pod, f"{scheme}://{name}{suffix}:7602/metrics", *options), 200, name + suffix)
+        self.assertEqual(self.pods.request(pod, f"{scheme}://other.example.com:7602/metrics", *options), 421)
 
     def issue(self, certificate):
         """Does the work of cert-manager. Returns the file of the CA."""

@@ -10,28 +10,42 @@ use http::StatusCode;
 use http::header::HOST;
 use http::uri::Authority;
 
-const REFUSAL: &str = "This node does not serve this host name. Add it to `http.hosts` in the node's configuration.\n";
+use crate::net::reload::ServedCertificate;
 
-pub(super) async fn check_host(State(names): State<Arc<[String]>>, request: Request, next: Next) -> Response {
-    if !names_only_served_hosts(&request, &names) {
+const REFUSAL: &str = "This node does not serve this host name. Add it to `http.hosts` in the node's configuration.\n";
+/// Load balancers send names of their own choice, and these paths show no data.
+const HEALTH_PATHS: [&str; 2] = ["/healthz", "/readyz"];
+
+/// The names that a port serves besides `localhost` and IP addresses.
+pub(super) struct ServedHosts {
+    pub(super) names: Vec<String>,
+    pub(super) certificate: ServedCertificate,
+}
+
+pub(super) async fn check_host(State(hosts): State<Arc<ServedHosts>>, request: Request, next: Next) -> Response {
+    if !HEALTH_PATHS.contains(&request.uri().path()) && !hosts.cover(&request) {
         return (StatusCode::MISDIRECTED_REQUEST, REFUSAL).into_response();
     }
     next.run(request).await
 }
 
-/// Checks the `Host` header and the URI. Health checks of load balancers may name no host at all. Browsers always do.
-fn names_only_served_hosts(request: &Request, names: &[String]) -> bool {
-    if let Some(header) = request.headers().get(HOST) {
-        let authority = Authority::try_from(header.as_bytes());
-        let host = authority.as_ref().map_or("", Authority::host);
-        if !is_served(host, names) {
-            return false;
+impl ServedHosts {
+    /// Checks the `Host` header and the URI. Programs may name no host at all. Browsers always do.
+    fn cover(&self, request: &Request) -> bool {
+        if let Some(header) = request.headers().get(HOST) {
+            let authority = Authority::try_from(header.as_bytes());
+            if !self.contain(authority.as_ref().map_or("", Authority::host)) {
+                return false;
+            }
         }
+        request.uri().host().is_none_or(|host| self.contain(host))
     }
-    request.uri().host().is_none_or(|host| is_served(host, names))
-}
 
-fn is_served(host: &str, names: &[String]) -> bool {
-    let is_address = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
-    is_address || host.eq_ignore_ascii_case("localhost") || names.iter().any(|name| name.eq_ignore_ascii_case(host))
+    fn contain(&self, host: &str) -> bool {
+        let is_address = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+        is_address
+            || host.eq_ignore_ascii_case("localhost")
+            || self.names.iter().any(|name| name.eq_ignore_ascii_case(host))
+            || self.certificate.is_valid_for(host)
+    }
 }

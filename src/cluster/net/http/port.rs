@@ -23,12 +23,12 @@ use tokio_util::task::AbortOnDropHandle;
 use super::body::MAX_PAUSE;
 use super::connection::{ConnectionServer, CurrentTls};
 use super::forwarded::TrustedProxies;
-use super::host::check_host;
+use super::host::{ServedHosts, check_host};
 use super::routes::PortRoutes;
 use crate::net::activity::Activity;
 use crate::net::connections::{ConnectionLimits, Connections};
 use crate::net::peer_tls::PeerTls;
-use crate::net::reload::keep_reloading;
+use crate::net::reload::{ServedCertificate, keep_reloading};
 use crate::net::tls::{ServerOptions, TlsError, TlsSettings};
 
 /// Pause after the system refused to accept a connection.
@@ -48,7 +48,7 @@ pub struct HttpSettings {
     pub tls: TlsSettings,
     /// Whether other machines may reach the port without TLS.
     pub allow_plain_text: bool,
-    /// Host names that are served, besides `localhost` and IP addresses.
+    /// Host names that are served, besides `localhost`, IP addresses and the names in the certificate.
     pub hosts: Vec<String>,
     /// The addresses or networks of the reverse proxies whose `X-Forwarded-For` counts.
     pub trusted_proxies: Vec<String>,
@@ -95,6 +95,8 @@ pub struct Port {
     pub name: &'static str,
     pub listener: TcpListener,
     pub tls: PortTls,
+    /// The port keeps this up to date, for routes that need the names in its certificate.
+    pub certificate: ServedCertificate,
     pub routes: PortRoutes,
     /// These routes are served on 16 further connections while the port is over a limit. Other requests get 503 there.
     pub routes_over_limit: Option<Router>,
@@ -203,14 +205,17 @@ impl Port {
     /// The port for browsers and monitoring. `monitoring` stays available when the port is over a limit.
     pub fn http(settings: &HttpSettings, listener: TcpListener, routes: Router, monitoring: Router) -> Self {
         let advertised = settings.advertise.rsplit_once(':').map(|(host, _)| host.to_owned());
-        let hosts = from_fn_with_state(
-            Arc::from_iter(settings.hosts.iter().cloned().chain(advertised)),
-            check_host,
-        );
+        let certificate = ServedCertificate::default();
+        let served = ServedHosts {
+            names: settings.hosts.iter().cloned().chain(advertised).collect(),
+            certificate: certificate.clone(),
+        };
+        let hosts = from_fn_with_state(Arc::new(served), check_host);
         Self {
             name: "http",
             listener,
             tls: PortTls::Files(settings.tls.clone()),
+            certificate,
             routes: routes.layer(hosts.clone()).into(),
             routes_over_limit: Some(monitoring.layer(hosts)),
             proxies: TrustedProxies::new(&settings.trusted_proxies),
@@ -246,11 +251,14 @@ impl Port {
             PortTls::Files(files) => {
                 if let Some(config) = files.server(options)? {
                     let current = Arc::new(ArcSwap::new(config));
-                    let state = (files, current.clone(), connections.clone());
+                    self.certificate.set(files.own_certificate());
+                    let state = (files, current.clone(), self.certificate, connections.clone());
                     reloading = Some(supervise(
                         "certificates",
                         state,
-                        move |(files, current, connections)| keep_reloading(name, files, options, current, connections),
+                        move |(files, current, served, connections)| {
+                            keep_reloading(name, files, options, current, served, connections)
+                        },
                     ));
                     tls = Some(Arc::new(move || current.load_full()));
                 }
