@@ -39,6 +39,11 @@ pub trait NodeServices: Send + Sync {
         None
     }
 
+    /// Whether a broker or proxy has called since the start.
+    fn has_brokers(&self) -> bool {
+        false
+    }
+
     fn has_full_login_table(&self) -> bool {
         false
     }

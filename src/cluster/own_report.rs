@@ -80,6 +80,7 @@ impl Inner {
                 .into_iter()
                 .chain(peer_certificate)
                 .collect(),
+            has_brokers: self.services.has_brokers(),
             has_full_login_table: self.services.has_full_login_table(),
             hashes_per_minute: self.services.hashes_per_minute(),
             adapters_url: Some(self.services.adapters_url()),

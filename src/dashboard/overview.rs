@@ -21,9 +21,9 @@ use crate::nodes::cluster_health::{HealthWords as _, verdict_label, verdict_phra
 use crate::ui::navigation::Section;
 use crate::ui::page::DashboardPage;
 use crate::ui::{StatusText, Tone, format, icon_link, link_unless, node_name, pill, section_head};
+use crate::urls;
 use crate::web::live::{Gone, LiveParts};
 use crate::web::request::Session;
-use crate::{connect, urls};
 
 const MAX_BACKENDS: usize = 5;
 const MAX_DENIALS: i32 = 8;
@@ -46,7 +46,6 @@ pub(crate) async fn page(session: Session, Query(query): Query<ChartQuery>) -> R
     };
 
     let body = html! {
-        (connect::offer(&session))
         (addresses::warning(&session))
         div.strip { (parts.nodes) (parts.updated) }
         div.columns {

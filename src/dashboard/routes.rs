@@ -202,6 +202,7 @@ fn chain_routes() -> Routes {
         .route("/authenticators", get(chains::steps::list))
         .route("/authenticators/order", post(chains::order::reorder))
         .route("/authenticators/new", get(authenticators::types::page))
+        .route("/authenticators/new/rules", get(authenticators::types::sources_page))
         .route("/authenticators/new/{mechanism}/{backend}", new)
         .route(
             "/chains/new",

@@ -195,6 +195,11 @@ pub(crate) fn new_authenticator(chain: &str, step: &str) -> String {
     with_chain(&format!("/authenticators/new{step}"), chain)
 }
 
+/// The choice of a type of rule source.
+pub(crate) fn new_source(chain: &str) -> String {
+    new_authenticator(chain, "/rules")
+}
+
 /// JWT has no backend, and a path segment cannot be empty.
 pub(crate) const NO_BACKEND: &str = "none";
 

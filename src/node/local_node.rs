@@ -177,6 +177,10 @@ impl NodeServices for LocalNode {
         })
     }
 
+    fn has_brokers(&self) -> bool {
+        self.log.has_brokers()
+    }
+
     fn has_full_login_table(&self) -> bool {
         self.caches.is_table_full()
     }

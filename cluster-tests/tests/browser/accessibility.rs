@@ -21,6 +21,7 @@ const FIRST_HALF: usize = 14;
 const PAGES: &[(&str, &str)] = &[
     ("/authenticators", ""),
     ("/authenticators/new", ""),
+    ("/authenticators/new/rules", ""),
     ("/", ""),
     ("/?view=table", ""),
     ("/authenticators/new/password_based/postgresql", "Create authenticator"),

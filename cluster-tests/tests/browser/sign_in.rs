@@ -345,7 +345,7 @@ async fn the_setup_token_creates_the_first_account_once(test: &mut BrowserTest, 
     browser.click_button("Create account").await?;
     browser.wait_for_path("/").await?;
     browser.wait_for_text(OPEN).await?;
-    browser.click_link("Choose your broker").await?;
+    browser.click_link("Connect a broker").await?;
     browser.click_by_prefix("link", "Mosquitto").await?;
     browser.wait_for_text("No authenticator is on.").await?;
     browser.wait_for_text("listens only on loopback").await?;

@@ -41,6 +41,7 @@ const FOR_ALL: &[&str] = &[
 ];
 const FOR_EDITORS: &[&str] = &[
     "/authenticators/new",
+    "/authenticators/new/rules",
     "/authenticators/password_based:built_in_database/skip",
     "/authenticators/new/password_based/redis",
     "/authenticators/new/jwt/none",

@@ -33,6 +33,39 @@ async fn pages_explain_changes_certificates_imports_and_namespaces() -> Result<(
     cluster.passed()
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_user_of_grpc_alone_is_not_told_about_brokers_or_rule_sources() -> Result<()> {
+    let (cluster, shell, _, url) = start().await?;
+    let client = cluster.client(1).await?;
+    cluster_tests::calls::create_authenticator(&client, cluster_tests::token_fixtures::hs256_authenticator()).await?;
+    let tenants = "user create ada --generate --namespace north\nuser create ada --generate --namespace south";
+    shell.script(tenants).await?;
+    ensure_account(&client, "adele", Role::Admin, PASSWORD).await?;
+    let web = WebClient::new(url)?.sign_in("adele", PASSWORD).await?;
+    let main_of = async |path: &str| {
+        let page = web.get(path).await?.body;
+        anyhow::Ok(page.split_once("<main").context("no content")?.1.to_owned())
+    };
+
+    let doctor = shell.json("doctor").await?.to_string();
+    for text in [main_of("/").await?, main_of("/cluster").await?, doctor] {
+        assert!(!text.contains("broker") && !text.contains("RabbitMQ"), "{text}");
+    }
+    shell
+        .text("operator create rabbit --role client --adapter rabbitmq")
+        .await?;
+    has_all(
+        &shell.json("doctor").await?.to_string(),
+        &["RabbitMQ", "--client-id-prefix"],
+    );
+
+    let authenticators = main_of("/authenticators/new").await?;
+    assert!(authenticators.contains("/new/jwt/") && !authenticators.contains("/new/rules/"));
+    let sources = main_of("/authenticators/new/rules").await?;
+    assert!(sources.contains("/new/rules/") && !sources.contains("/new/jwt/"));
+    cluster.passed()
+}
+
 async fn changes_have_old_and_new_values(shell: &Shell, web: &WebClient) -> Result<()> {
     let changes = "rules set --group pumps 'allow all a'
         rules set --group pumps 'deny all <b>' 'allow all a'

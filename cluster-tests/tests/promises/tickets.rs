@@ -158,7 +158,7 @@ async fn each_node_knows_a_client_at_once_and_after_a_restart_of_all_nodes() -> 
         ""
     );
 
-    assert!(shell.json("doctor").await?.to_string().contains("--forgotten deny"));
+    crate::sites::wait_for_output(&shell, "doctor", "--forgotten deny").await?;
     shell.text("rules set --forgotten deny").await?;
     assert_eq!(first.topics(holder).await?, "");
     first.log_in("root", "superuser", "pw").await?;

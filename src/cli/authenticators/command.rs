@@ -17,7 +17,9 @@ use portcullis_client::pb::v1::{
 use portcullis_model::auth::GLOBAL_CHAIN;
 
 use super::changes::{AuthenticatorId, ChangeTarget, create, test};
-use super::tables::{authenticator_details, authenticator_list, node_outcomes, show, status_list};
+use super::tables::{
+    authenticator_details, authenticator_list, explain_piped_headings, node_outcomes, show, status_list,
+};
 use super::types::{show_backends, show_example, show_schema};
 use super::update;
 use super::update::UpdateOptions;
@@ -243,6 +245,7 @@ pub(in crate::cli) async fn run(mut command: AuthenticatorCommand, global: &Glob
         Status(AuthenticatorId { id, chain }) => {
             let request = GetAuthenticatorStatusRequest { chain, id };
             global.show(connect().await?.get_status(request).await?.get_ref(), status_list)?;
+            explain_piped_headings(global);
         }
         Test { file, chain } => return test(&file, chain, global).await,
         ResetMetrics(AuthenticatorId { id, chain }) => {

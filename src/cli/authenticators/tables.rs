@@ -11,7 +11,9 @@ use serde_json::Value;
 use super::patch::child;
 use crate::cli::layout::screen;
 use crate::cli::options::GlobalOptions;
-use crate::cli::output::{Column, author, brief, details, fields, join, list, normalize, span, time, warn, yes_no};
+use crate::cli::output::{
+    Column, OutputFormat, author, brief, details, fields, join, list, normalize, note, span, time, warn, yes_no,
+};
 
 const COLUMNS: &[Column<Authenticator>] = &[
     ("CHAIN", |authenticator| authenticator.chain.clone()),
@@ -140,6 +142,13 @@ pub(super) fn status_list(status: &AuthenticatorStatus) -> String {
     match screen().stdout {
         Some(_) => join("\n\n", &[rows, starts_of_counts(&status.nodes)]),
         None => rows,
+    }
+}
+
+/// In a pipe, the table keeps the headings by which released scripts find their columns.
+pub(super) fn explain_piped_headings(global: &GlobalOptions) {
+    if global.output == OutputFormat::Table && screen().stdout.is_none() {
+        note("SUCCESS is ALLOWED, FAILED is DENIED, NOMATCH is NOT FOUND, FAILURES is ERRORS.");
     }
 }
 

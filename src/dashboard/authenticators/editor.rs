@@ -447,7 +447,7 @@ impl Editor {
                 .lead(chain_lead(session.admin(), &self.chain))
                 .breadcrumbs([
                     (urls::chain(&self.chain), "Authenticators"),
-                    (urls::new_authenticator(&self.chain, ""), "Add authenticator"),
+                    super::types::page_of(&self.chain, self.kind),
                 ]),
         };
         session.page(page.refused(!state.errors.is_empty() || !state.warnings.is_empty() || state.conflict.is_some()))

@@ -1,5 +1,7 @@
 //! The overview page of an authenticator: its logins over time, by node and by reason.
 
+use std::time::Duration;
+
 use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
@@ -73,11 +75,19 @@ pub(crate) fn live(app: &AppState, topic: &str) -> Result<LiveParts, Gone> {
 fn figures(app: &AppState, step: &AuthenticatorDetails) -> Markup {
     let latencies = html! {
         @for (name, time) in [("p50", step.status.total.p50), ("p99", step.status.total.p99)] {
-            div { dt { "Latency " (name) } dd { @if time.is_zero() { "–" } @else { (format::number(time.as_secs_f64() * 1e3)) small { " ms" } } } }
+            div { dt { "Latency " (name) } dd { (large_latency(time)) } }
         }
     };
     let rates = app.history().of(step.key()).rates(None);
     chart::figures_with_totals(rates, counts(&step.status.total).map(Some), &latencies)
+}
+
+/// The same text as in the table, with a smaller unit.
+fn large_latency(time: Duration) -> Markup {
+    match format::latency(time).rsplit_once(' ') {
+        Some((number, unit)) => html! { (number) small { " " (unit) } },
+        None => html! { "–" },
+    }
 }
 
 /// Each row is a live part, because usually only some change.
@@ -101,7 +111,7 @@ fn node_rows(app: &AppState, step: &AuthenticatorDetails) -> Vec<Markup> {
     for node in &step.status.nodes {
         let name = html! {
             (pill(on_node(health(node)).tone, &node_name(node.node)))
-            div.small.muted { "counted since " @match node.figures.counted_since {
+            div.small.muted.counted { "counted since " @match node.figures.counted_since {
                 Some(since) => (format::moment(app.clock.now(), since)),
                 None => "its start",
             } }

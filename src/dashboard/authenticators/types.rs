@@ -4,7 +4,7 @@ use axum::extract::Query;
 use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_backends::BackendInfo;
-use portcullis_model::auth::GLOBAL_CHAIN;
+use portcullis_model::auth::{GLOBAL_CHAIN, RULES_MECHANISM};
 use portcullis_server::admin::{ClusterView, op};
 use portcullis_server::words;
 use serde_json::Value;
@@ -44,11 +44,38 @@ pub(crate) fn summary(kind: &BackendInfo) -> &str {
 
 /// `GET /authenticators/new`.
 pub(crate) async fn page(session: Session, Query(query): Query<ChainQuery>) -> Result<Response, PageError> {
+    types_page(&session, query.name(), "Add authenticator", |mechanism| {
+        mechanism != RULES_MECHANISM
+    })
+}
+
+/// `GET /authenticators/new/rules`.
+pub(crate) async fn sources_page(session: Session, Query(query): Query<ChainQuery>) -> Result<Response, PageError> {
+    types_page(&session, query.name(), "Add source", |mechanism| {
+        mechanism == RULES_MECHANISM
+    })
+}
+
+/// The address and the title of the page that offers this type.
+pub(crate) fn page_of(chain: &str, kind: &BackendInfo) -> (String, &'static str) {
+    if kind.mechanism == RULES_MECHANISM {
+        (urls::new_source(chain), "Add source")
+    } else {
+        (urls::new_authenticator(chain, ""), "Add authenticator")
+    }
+}
+
+fn types_page(
+    session: &Session,
+    chain: &str,
+    heading: &str,
+    is_offered: fn(&str) -> bool,
+) -> Result<Response, PageError> {
     session.require(op::CreateAuthenticator)?;
     let admin = session.admin();
-    let chain = query.name();
+    let offered = words::MECHANISMS.iter().filter(|mechanism| is_offered(mechanism.name));
     let body = html! {
-        div { @for words::MechanismWords { name: mechanism, title, description } in words::MECHANISMS {
+        div { @for words::MechanismWords { name: mechanism, title, description } in offered {
             section.types id=(mechanism) {
                 div { h2 { (title) } p.small.muted { (description) } }
                 div { @for kind in portcullis_backends::kinds().iter().filter(|kind| kind.mechanism == *mechanism) {
@@ -66,7 +93,7 @@ pub(crate) async fn page(session: Session, Query(query): Query<ChainQuery>) -> R
             }
         } }
     };
-    let page = DashboardPage::new(Section::Authenticators, "Add authenticator", body).lead(chain_lead(admin, chain));
+    let page = DashboardPage::new(Section::Authenticators, heading, body).lead(chain_lead(admin, chain));
     Ok(session.page(page.breadcrumbs([(urls::chain(chain), "Authenticators")])))
 }
 

@@ -39,7 +39,7 @@ pub(super) fn live_parts(app: &AppState, sources: &[AuthenticatorDetails]) -> Ve
 
 pub(super) fn section(session: &Session, chain: &str, sources: &[AuthenticatorDetails]) -> Markup {
     let why_disabled = session.why_disabled(op::UpdateAuthenticator);
-    let types = format!("{}#rules", urls::new_authenticator(chain, ""));
+    let types = urls::new_source(chain);
     let has_stored_rules = sources.iter().any(|source| source.view.record.backend == STORED_RULES);
     let (order, end) = if has_stored_rules {
         (

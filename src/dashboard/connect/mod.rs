@@ -7,4 +7,4 @@ mod pages;
 mod programs;
 
 pub(super) use self::first_login::live;
-pub(super) use self::pages::{create_key, form, offer, programs};
+pub(super) use self::pages::{create_key, form, programs};

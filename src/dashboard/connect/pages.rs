@@ -37,18 +37,6 @@ fn has_no_broker(admin: &ClusterView) -> bool {
             .all(|node| node.activity().first_logins.is_empty())
 }
 
-/// Invites the operator to connect a broker, on the overview of a new cluster.
-pub(crate) fn offer(session: &Session) -> Markup {
-    html! {
-        @if session.may(op::CreateKey) && has_no_broker(session.admin()) {
-            div.offer {
-                p { strong { "No broker is connected yet." } " Get a key and the configuration to paste, and see the first login arrive." }
-                a.button.primary href="/connect" { (icon("plug")) "Choose your broker" }
-            }
-        }
-    }
-}
-
 /// `GET /connect`.
 pub(crate) async fn programs(session: Session) -> Response {
     let body = html! {

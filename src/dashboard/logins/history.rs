@@ -17,6 +17,8 @@ const KEPT: Duration = Duration::from_secs(24 * 3600);
 const RATE_SAMPLES: usize = 6;
 /// A busy series takes about 0.7 MB.
 const MAX_SERIES: usize = 128;
+/// The logins of a node that has started within this time count as present ones.
+const JUST_STARTED_MS: u64 = 60_000;
 
 /// [`LoginCounts`] per second.
 pub(crate) type LoginRates = [f64; 4];
@@ -100,6 +102,15 @@ impl Series {
         samples.drain(..samples.len().saturating_sub(RATE_SAMPLES));
     }
 
+    /// Records that counters have begun at zero a second before their first sample, so that this sample counts.
+    fn begin(&mut self, now: Timestamp, node: u64, first: &Sample) {
+        let zero = Sample {
+            at: Timestamp(first.at.0.saturating_sub(1000)),
+            ..Sample::default()
+        };
+        self.record(now, node, zero);
+    }
+
     /// The present rates of one node, or of all.
     pub(crate) fn rates(&self, node: Option<u64>) -> LoginRates {
         let chosen = self.nodes.iter().filter(|(id, _)| node.is_none_or(|node| node == **id));
@@ -142,6 +153,8 @@ pub(crate) struct History {
     /// A key without an id is that of a chain, and the empty key that of the cluster.
     series: BTreeMap<AuthenticatorKey, Series>,
     empty: Series,
+    /// The nodes that have reported since the start of this one.
+    known_nodes: BTreeSet<u64>,
     /// Nodes that are not known to serve.
     pub(crate) nodes_down: usize,
     /// Backends that work on no answering node.
@@ -170,8 +183,15 @@ impl History {
                 *is_down.entry(&step.key).or_insert(true) &= step.health.status.is_faulty();
             }
             let samples = samples_of(node, Timestamp(report.uptime_ms));
+            let is_new_node = self.known_nodes.insert(node.id) && report.uptime_ms < JUST_STARTED_MS;
+            // Otherwise a counter that appears now has counted logins of an unknown time.
+            let has_no_gap = is_new_node || self.of(&whole_chain("")).nodes.contains_key(&node.id);
             for (key, sample) in samples.into_iter().take(MAX_SERIES) {
-                self.series.entry(key.clone()).or_default().record(now, node.id, sample);
+                let series = self.series.entry(key.clone()).or_default();
+                if has_no_gap && !series.nodes.contains_key(&node.id) {
+                    series.begin(now, node.id, &sample);
+                }
+                series.record(now, node.id, sample);
                 reported.insert((key, node.id));
             }
         }
@@ -198,9 +218,10 @@ fn samples_of(node: &NodeStatus, at: Timestamp) -> BTreeMap<AuthenticatorKey, Sa
         array::from_fn(|result| activity.chains.values().filter_map(|counts| counts.get(result)).sum());
 
     let mut samples = BTreeMap::from([(whole_chain(""), without_reasons(total))]);
+    for (chain, counts) in &activity.chains {
+        samples.insert(whole_chain(chain), without_reasons(*counts));
+    }
     for step in &node.authenticators {
-        let of_chain = activity.chains.get(&step.key.chain).copied().unwrap_or_default();
-        samples.insert(whole_chain(&step.key.chain), without_reasons(of_chain));
         let of_step = Sample {
             at,
             counts: counts(&step.metrics),
@@ -223,6 +244,8 @@ pub(crate) async fn sample(app: Arc<AppState>) {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_model::auth::{AuthenticatorReport, Health, ProviderStatus};
+
     use super::*;
 
     #[test]
@@ -251,6 +274,45 @@ mod tests {
             series.record(sample.at, 1, sample);
         }
         assert_eq!(series.between(0, u64::MAX).counts, [24, 0, 0, 0]);
+    }
+
+    #[test]
+    fn the_first_logins_of_a_new_authenticator_count_but_not_those_of_an_unknown_time() {
+        let key = AuthenticatorKey {
+            chain: "global".into(),
+            id: "new".into(),
+        };
+        let node = |id, uptime_ms, allowed: Option<u64>| NodeStatus {
+            id,
+            member: Default::default(),
+            voter: true,
+            answered: true,
+            report: Some(portcullis_cluster::NodeReport {
+                uptime_ms,
+                ..Default::default()
+            }),
+            authenticators: Vec::from_iter(allowed.map(|success| AuthenticatorReport {
+                key: key.clone(),
+                metrics: MetricsSnapshot {
+                    success,
+                    ..Default::default()
+                },
+                health: Health::new(ProviderStatus::Connected, String::new(), Timestamp(0)),
+                usage: Default::default(),
+            })),
+            age: None,
+            error: String::new(),
+            clock_offset_ms: None,
+        };
+        let mut history = History::default();
+        let mut allowed_after = |nodes: &[NodeStatus]| {
+            history.record(Timestamp(1000), nodes);
+            history.of(&key).between(0, u64::MAX).counts[0]
+        };
+        assert_eq!(allowed_after(&[node(1, 900_000, None)]), 0);
+        assert_eq!(allowed_after(&[node(1, 901_000, Some(3))]), 3);
+        let [started, long_running] = [node(2, 2000, Some(4)), node(3, 900_000, Some(500))];
+        assert_eq!(allowed_after(&[node(1, 902_000, Some(3)), started, long_running]), 7);
     }
 
     #[test]

@@ -28,7 +28,7 @@ pub(super) fn step(
     deciding: Option<&AppliedRule>,
 ) -> Markup {
     let why_disabled = session.why_disabled(op::UpdateAuthenticator);
-    let types = format!("{}#rules", urls::new_authenticator(chain, ""));
+    let types = urls::new_source(chain);
     let add = action_link(&types, "Add source", why_disabled);
     let help = if place_of_stored_rules(sources).is_some() {
         "Asked from top to bottom. “Stored rules” stands for names, groups, namespaces and the chain."

@@ -43,6 +43,8 @@ pub(crate) fn latency(time: Duration) -> String {
     let millis = time.as_secs_f64() * 1e3;
     if time.is_zero() {
         String::new()
+    } else if millis < 0.01 {
+        "< 0.01 ms".to_owned()
     } else if millis < 10.0 {
         format!("{millis:.2} ms")
     } else if millis < 1000.0 {

@@ -134,10 +134,13 @@ pub(crate) async fn page(
     let actions = html! {
         (icon_link(&urls::of_owner(&owner, "/users/import"), "import", "Import", why_disabled))
         (link_unless(&query.url(&urls::of_owner(&owner, "/bulk"), "", ""), "Change many", why_disabled))
-        @if why_disabled.is_some() || authenticator.has_certificates() {
-            (primary_link(&urls::of_owner(&owner, "/users/new"), "Add user", why_disabled))
-        } @else { (add_user(&owner)) }
-        (menu("these users", &more))
+        // On a phone, the menu must not wrap alone.
+        div.actions {
+            @if why_disabled.is_some() || authenticator.has_certificates() {
+                (primary_link(&urls::of_owner(&owner, "/users/new"), "Add user", why_disabled))
+            } @else { (add_user(&owner)) }
+            (menu("these users", &more))
+        }
     };
     Ok(session.page(
         DashboardPage::new(Section::Users, "Users", body)

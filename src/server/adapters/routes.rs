@@ -90,6 +90,7 @@ impl Adapters {
             Some(caller) if may_use(&caller, adapter) => caller,
             caller => return self.refuse(adapter, caller.as_ref(), &request, is_grpc),
         };
+        self.login.log.note_broker();
         let call = AdapterCall {
             login: &self.login,
             name: adapter.name(),

@@ -53,6 +53,7 @@ pub struct LoginLog {
     current: Mutex<CurrentSecond>,
     /// Whether the last login was allowed because no authenticator is enabled.
     is_open: AtomicBool,
+    has_brokers: AtomicBool,
     activity: Mutex<Activity>,
     pub(super) topics: TopicLog,
     pub undecided: Arc<UndecidedCounts>,
@@ -154,6 +155,7 @@ impl LoginLog {
             undecided: Arc::default(),
             refused_keys: Arc::default(),
             readmissions: Arc::default(),
+            has_brokers: AtomicBool::new(false),
         }
     }
 
@@ -168,6 +170,17 @@ impl LoginLog {
             LoginOutcome::Deny(reason) => self.log_denial(chain, credentials, decision, reason, now),
             LoginOutcome::Continue(_) => tracing::debug!(listener, authenticator, "login continues"),
         }
+    }
+
+    /// Records a call of a broker or proxy. Only the first one writes, so that the cores keep sharing the cache line.
+    pub(crate) fn note_broker(&self) {
+        if !self.has_brokers() {
+            self.has_brokers.store(true, Ordering::Relaxed);
+        }
+    }
+
+    pub fn has_brokers(&self) -> bool {
+        self.has_brokers.load(Ordering::Relaxed)
     }
 
     /// Counts a login for the dashboard. Keeps it if it was denied, or if its broker has had no allowed login before.

@@ -41,6 +41,12 @@ const fn noun(kind: UndecidedKind, number: u64) -> &'static str {
 }
 
 impl Admin {
+    /// Whether a broker or proxy has a key of its own, or has called a node. Otherwise advice on brokers would only confuse.
+    pub(super) fn has_brokers(&self, reports: &[&NodeReport]) -> bool {
+        reports.iter().any(|report| report.has_brokers)
+            || self.operators().iter().any(|key| key.scope.adapter.is_some())
+    }
+
     pub(super) fn check_brokers(&self, reports: &[&NodeReport]) -> Vec<Finding> {
         let mut troubles = BTreeMap::<&str, BrokerTrouble<'_>>::new();
         for requests in reports.iter().flat_map(|report| &report.undecided) {

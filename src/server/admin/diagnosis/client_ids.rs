@@ -33,13 +33,19 @@ impl Admin {
             .collect()
     }
 
+    /// Whether user names have a separator before which they name their tenant, as they must where tenants share a broker.
+    pub(super) fn has_tenants_in_names(&self) -> bool {
+        self.store.authenticators().iter().any(|record| {
+            let has_separator = user_source(record).is_some_and(|users| users.separator.is_some());
+            has_separator && !self.store.namespaces_of(&record.key).is_empty()
+        })
+    }
+
     /// Finds chains in which a tenant can take the client ID of another, and with it the session.
     pub(super) fn check_shared_client_ids(&self) -> Vec<Finding> {
         let mut namespaces_by_chain = BTreeMap::<String, BTreeSet<String>>::new();
-        let mut has_separator = false;
         for record in self.store.authenticators() {
             let owners = self.store.namespaces_of(&record.key);
-            has_separator |= !owners.is_empty() && user_source(&record).is_some_and(|users| users.separator.is_some());
             let namespaces = namespaces_by_chain.entry(record.key.chain).or_default();
             namespaces.extend(owners.iter().map(|(owner, _)| owner.namespace().to_owned()));
         }
@@ -47,7 +53,7 @@ impl Admin {
         let keys = self.store.operators();
         let brokers: Vec<_> = keys.iter().filter(|key| key.role == Role::Client).collect();
         let has_separate_brokers = !brokers.is_empty() && brokers.iter().all(|key| key.scope.namespace.is_some());
-        if has_separate_brokers && !has_separator {
+        if has_separate_brokers && !self.has_tenants_in_names() {
             return Vec::new();
         }
 
@@ -56,7 +62,7 @@ impl Admin {
         });
         let finding = |(chain, namespaces): (String, BTreeSet<String>)| {
             let found = format!(
-                "{} namespaces can share a broker, and take each other's client IDs there",
+                "{} namespaces can take each other's client IDs, and with them the sessions",
                 namespaces.len()
             );
             let advice = format!(

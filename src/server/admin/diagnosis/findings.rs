@@ -55,12 +55,17 @@ impl Admin {
         findings.extend(self.check_group_order());
         findings.extend(self.check_quarantines());
         findings.extend(self.check_stored_rules());
-        findings.extend(self.check_shared_client_ids());
-        findings.extend(self.check_forgotten_clients());
+        let reports: Vec<_> = list.nodes.iter().filter_map(|node| node.report.as_ref()).collect();
+        let has_brokers = self.has_brokers(&reports);
+        if has_brokers || self.has_tenants_in_names() {
+            findings.extend(self.check_shared_client_ids());
+        }
+        if has_brokers {
+            findings.extend(self.check_forgotten_clients());
+        }
         findings.extend(self.check_limited_addresses());
         findings.extend(check_cluster_settings(&settings));
 
-        let reports: Vec<_> = list.nodes.iter().filter_map(|node| node.report.as_ref()).collect();
         findings.extend(self.check_brokers(&reports));
         findings.extend(self.check_login_tables(&reports));
         findings.extend(
