@@ -5,8 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use cluster_tests::calls::{create_operator, login, message};
-use cluster_tests::ports::PortBlock;
-use cluster_tests::servers::{Launch, ServerProcess, find};
+use cluster_tests::servers::{Prometheus, find};
 use cluster_tests::{Cluster, node_binary, wait_for};
 use portcullis::wire::pb::v1::{CreateSiteRequest, PollSiteRequest, Role};
 use serde_json::{Value, json};
@@ -66,39 +65,12 @@ fn each_alert_fires_in_one_case_and_not_in_another() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_query_of_alerts_and_dashboard_returns_data() -> Result<()> {
-    let (cluster, folder, mut ports) = (
-        Cluster::start(node_binary!(), 3).await?,
-        tempfile::tempdir()?,
-        PortBlock::reserve()?,
-    );
-    let (client, address) = (cluster.client(1).await?, ports.take()?);
+    let cluster = Cluster::start(node_binary!(), 3).await?;
+    let client = cluster.client(1).await?;
     create_operator(&client, "expires", Role::Client).await?;
     call_as_site(&cluster).await?;
-    let targets = [cluster.node(1)?.http, cluster.node(2)?.http, cluster.node(3)?.http];
-    let config = json!({
-        "global": { "scrape_interval": "1s", "evaluation_interval": "1s" },
-        "rule_files": [file("alerts.yaml")],
-        "scrape_configs": [{ "job_name": "portcullis", "static_configs": [{ "targets": targets }] }],
-    });
-    fs::write(folder.path().join("config.yaml"), config.to_string())?;
-    let ask = async |path: &str, query: &str| -> Result<Value> {
-        let url = reqwest::Url::parse_with_params(&format!("http://{address}/api/v1/{path}"), [("query", query)])?;
-        Ok(serde_json::from_slice(
-            &reqwest::get(url).await?.error_for_status()?.bytes().await?,
-        )?)
-    };
-    let launch = Launch {
-        name: "Prometheus",
-        program: find("prometheus", "prometheus")?,
-        arguments: vec![
-            "--config.file=config.yaml".into(),
-            "--storage.tsdb.path=data".into(),
-            format!("--web.listen-address={address}"),
-        ],
-        folder: folder.path().into(),
-        user: "root",
-    };
-    let _prometheus = ServerProcess::start(launch, async || ask("rules", "").await.map(drop)).await?;
+    let prometheus = Prometheus::watch(&cluster).await?;
+    let ask = async |path: &str, query: &str| prometheus.ask(path, query).await;
 
     let (dashboard, rules) = (fs::read_to_string(file("dashboard.json"))?, ask("rules", "").await?);
     let dashboard = serde_json::from_str(

@@ -73,6 +73,8 @@ pub(super) struct Case {
     pub syncs: BTreeMap<u64, Duration>,
     /// The value of `raft.election_min_ms` that `doctor` advises for the delay. Without it, the nodes have the shipped timing.
     pub election_min: Option<Duration>,
+    /// A short `max_staleness` in seconds, so that a node without a quorum refuses logins while the test watches it.
+    pub max_staleness: Option<u32>,
     /// This event comes together with the faults.
     pub first_event: Option<Event>,
     /// This event comes when the cluster has adapted to the faults.
@@ -90,6 +92,7 @@ impl Case {
             delay: Duration::from_secs(1),
             syncs: BTreeMap::new(),
             election_min: None,
+            max_staleness: None,
             first_event: None,
             later_event: None,
         }
@@ -124,7 +127,11 @@ impl Case {
         calls.all(|call| self.works(call))
     }
 
-    fn works(&self, call: Direction) -> bool {
+    pub(super) fn all_calls_work(&self) -> bool {
+        self.are_connected(&Vec::from_iter(1..=self.voters))
+    }
+
+    pub(super) fn works(&self, call: Direction) -> bool {
         let has_late_request = self.late_calls.contains(&call) || self.late_packets.contains(&call);
         let has_late_response = self.late_packets.contains(&call.reversed());
         let round_trip = self.delay * (u32::from(has_late_request) + u32::from(has_late_response));
@@ -159,6 +166,9 @@ impl fmt::Display for Case {
         }
         if let Some(timeout) = self.election_min {
             write!(f, ", election timeout of {timeout:?}")?;
+        }
+        if let Some(seconds) = self.max_staleness {
+            write!(f, ", max_staleness of {seconds}s")?;
         }
         if let Some(event) = self.first_event {
             write!(f, ", with {event:?}")?;

@@ -33,6 +33,7 @@ pub(super) fn all(seed: u64) -> Vec<Case> {
             ..case
         });
     }
+    cases.extend([FIRST_LEADER, FOLLOWER].map(isolated_until_stale));
     cases.extend(Event::ALL.map(|event| Case {
         first_event: Some(event),
         ..Case::without_faults(3)
@@ -92,6 +93,16 @@ fn partition_around_a_majority(voters: u64, rng: &mut Rng) -> Case {
 pub(super) fn directions_to(node: u64, voters: u64) -> BTreeSet<Direction> {
     let all = Direction::all_among(voters).into_iter();
     all.filter(|direction| direction.to == node).collect()
+}
+
+fn isolated_until_stale(node: u64) -> Case {
+    let mut calls = Direction::all_among(3);
+    calls.retain(|call| call.from == node || call.to == node);
+    Case {
+        blocked_calls: calls.into_iter().collect(),
+        max_staleness: Some(5),
+        ..Case::without_faults(3)
+    }
 }
 
 fn delays() -> Vec<Case> {

@@ -1,12 +1,17 @@
-//! While a fault lasts, a majority of voters that can call each other takes writes and answers logins.
+//! While a fault lasts, a majority of voters that can call each other takes writes and answers logins. Within ten seconds,
+//! each interface says what the nodes really do.
 //!
 //! The nodes have the shipped timing. `AVAILABILITY_SEED` draws other samples, and `AVAILABILITY_CASES` chooses the cases whose
 //! description matches that regular expression.
 
+mod behaviour;
 mod case;
 mod cases;
+mod healthy;
+mod interfaces;
 mod observer;
 mod trial;
+mod verdicts;
 
 use std::env;
 use std::time::Duration;
@@ -15,7 +20,7 @@ use anyhow::{Result, ensure};
 use futures_util::{StreamExt as _, stream};
 use regex::Regex;
 
-use self::case::{Case, Event, FIRST_LEADER};
+use self::case::{Case, Direction, Event, FIRST_LEADER};
 pub(crate) use self::observer::{Demand, Observer};
 use self::trial::{Recoveries, Trial};
 
@@ -57,6 +62,19 @@ async fn a_leader_that_gets_every_answer_too_late_is_replaced() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_reaches_only_the_other_follower_is_named_by_every_interface() -> Result<()> {
+    let call = Direction {
+        from: FIRST_LEADER,
+        to: 2,
+    };
+    let case = Case {
+        blocked_calls: [call, call.reversed()].into(),
+        ..Case::without_faults(3)
+    };
+    run(&case, SLACK_OF_CI).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_disks_elect_a_leader() -> Result<()> {
     let case = Case {
         first_event: Some(Event::KillLeader),
@@ -82,7 +100,10 @@ async fn a_connected_majority_serves_under_every_lasting_fault() -> Result<()> {
             Ok(times) => {
                 let during = times.under_faults;
                 let after = times.after_faults;
-                eprintln!("PASSED {case}: a majority after {during:.1?}, all nodes {after:.1?} after the end");
+                let judged = times.judged_nodes;
+                eprintln!(
+                    "PASSED {case}: a majority after {during:.1?}, all nodes {after:.1?} after the end, judged {judged:?}"
+                );
                 slowest = during.into_iter().fold(slowest, Duration::max);
             }
             Err(error) => {

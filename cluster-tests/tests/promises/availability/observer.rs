@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use cluster_tests::calls::{authenticate, create_user, credentials};
+use cluster_tests::calls::{authenticate, create_user, credentials, staleness};
 use cluster_tests::{Cluster, let_pass};
 use portcullis::wire::pb::v1;
 use portcullis::wire::{Client, Connection};
@@ -60,15 +60,18 @@ pub(crate) struct Observer {
 }
 
 impl Observer {
-    pub(crate) fn start(cluster: &Cluster, nodes: &[u64]) -> Result<Self> {
+    /// A node does not serve if it names a staleness above `max_staleness`, because it would refuse logins with that setting.
+    pub(crate) fn start(cluster: &Cluster, nodes: &[u64], max_staleness: Duration) -> Result<Self> {
         let records = Arc::new(watch::Sender::new(Records::new()));
         let mut tasks = JoinSet::new();
         for id in nodes {
-            let connection = Connection {
-                timeout: CALL_TIMEOUT,
-                ..cluster.connection(*id)?
-            };
-            tasks.spawn(keep_probing(*id, connection.clone(), Arc::clone(&records)));
+            let connection = patient_connection(cluster, *id)?;
+            tasks.spawn(keep_probing(
+                *id,
+                connection.clone(),
+                max_staleness,
+                Arc::clone(&records),
+            ));
             tasks.spawn(keep_monitoring(connection));
         }
         Ok(Self {
@@ -119,11 +122,11 @@ impl Observer {
     }
 }
 
-async fn keep_probing(id: u64, connection: Connection, records: Arc<watch::Sender<Records>>) {
+async fn keep_probing(id: u64, connection: Connection, max_staleness: Duration, records: Arc<watch::Sender<Records>>) {
     let client = connect(&connection).await;
     loop {
         let began = Instant::now();
-        let result = probe(&client).await;
+        let result = probe(&client, max_staleness).await;
         records.send_modify(|records| records.entry(id).or_default().add(began, result));
         let_pass(PROBE_INTERVAL).await;
     }
@@ -155,7 +158,7 @@ impl NodeRecord {
 }
 
 /// Creates a user at the node, and logs in there as that user.
-async fn probe(client: &Client) -> Result<Leadership> {
+async fn probe(client: &Client, max_staleness: Duration) -> Result<Leadership> {
     let name = uuid::Uuid::new_v4().to_string();
     let created = create_user(client, &name, "lovelace").await;
     let user = created.map_err(short).context("the write has failed")?;
@@ -166,6 +169,7 @@ async fn probe(client: &Client) -> Result<Leadership> {
     let answer = authenticate(client, login).await;
     let answer = answer.map_err(short).context("the login has failed")?;
     ensure!(answer.decision() == v1::Decision::Allow, "the login was denied");
+    ensure!(staleness(&answer) <= max_staleness, "the node gets no confirmations");
     let node = cluster_tests::calls::status(client).await.map_err(short)?;
     Ok(Leadership {
         term: node.term,
@@ -186,7 +190,14 @@ async fn keep_monitoring(connection: Connection) {
     }
 }
 
-async fn connect(connection: &Connection) -> Client {
+pub(super) fn patient_connection(cluster: &Cluster, id: u64) -> Result<Connection> {
+    Ok(Connection {
+        timeout: CALL_TIMEOUT,
+        ..cluster.connection(id)?
+    })
+}
+
+pub(super) async fn connect(connection: &Connection) -> Client {
     loop {
         if let Ok(client) = Client::connect(connection).await {
             return client;

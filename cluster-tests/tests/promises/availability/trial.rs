@@ -1,23 +1,28 @@
 //! Runs one case on a cluster of its own.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
-use cluster_tests::calls::{set_max_staleness, transfer_leadership};
+use anyhow::{Context as _, Result, ensure};
+use cluster_tests::calls::{create_user, set_max_staleness, transfer_leadership};
 use cluster_tests::line::NetworkPath;
 use cluster_tests::slow_disk::SlowDisk;
 use cluster_tests::{Cluster, Options, TIMEOUT, let_pass, node_binary, wait_for};
 
+use super::behaviour::Probes;
 use super::case::{Case, Direction, Event, FIRST_LEADER};
+use super::interfaces::Interfaces;
 use super::observer::{Demand, Observer};
+use super::verdicts::wrong_verdicts;
 
-/// With this limit, a node that gets no confirmations refuses logins while the test still watches it.
-const MAX_STALENESS_SECONDS: u32 = 5;
+/// A node that serves has a confirmation that is no older than this.
+const MAX_STALENESS: Duration = Duration::from_secs(5);
 /// The leader must stay for this time, and for as many syncs. It is longer than each timer that replaces a leader.
 const STEADY_SECONDS: u32 = 7;
-/// Faults that leave no majority stay for this time.
-const OUTAGE: Duration = Duration::from_secs(5);
+/// The interfaces say the truth within this time after a change.
+const VERDICT_TIME: Duration = Duration::from_secs(10);
+/// The first probes after a change can still see the state before it.
+const PROBE_TIME: Duration = Duration::from_secs(1);
 
 /// The times until the nodes have served again.
 #[derive(Default)]
@@ -25,6 +30,8 @@ pub(super) struct Recoveries {
     /// One for each phase in which a majority was connected.
     pub under_faults: Vec<Duration>,
     pub after_faults: Duration,
+    /// For each comparison with the interfaces, the number of nodes that were steady enough for it.
+    pub judged_nodes: Vec<usize>,
 }
 
 pub(super) struct Trial<'a> {
@@ -35,6 +42,16 @@ pub(super) struct Trial<'a> {
     disks: BTreeMap<u64, SlowDisk>,
     leader: u64,
     frozen: Option<u64>,
+    interfaces: Interfaces,
+    judged_nodes: Vec<usize>,
+    /// Whether each node was stopped, after an interface had said that one may be lost.
+    has_tried_losses: bool,
+}
+
+/// The result of one comparison between the interfaces and the nodes.
+struct Comparison {
+    judged_nodes: usize,
+    says_one_may_be_lost: bool,
 }
 
 impl<'a> Trial<'a> {
@@ -56,12 +73,13 @@ impl<'a> Trial<'a> {
         cluster.initialize().await?;
         cluster.ready().await?;
         cluster.create_built_in().await?;
-        // Confirmations from distant voters take longer.
-        let extra_seconds = 4 * case.election_min.unwrap_or_default().as_secs();
-        let max_staleness = MAX_STALENESS_SECONDS + u32::try_from(extra_seconds)?;
+        create_user(&cluster.client(FIRST_LEADER).await?, "ada", "lovelace").await?;
+        let interfaces = Interfaces::of(&cluster).await?;
         wait_for("the first node to lead", async || {
             let client = cluster.client(FIRST_LEADER).await?;
-            set_max_staleness(&client, max_staleness).await?;
+            if let Some(seconds) = case.max_staleness {
+                set_max_staleness(&client, seconds).await?;
+            }
             transfer_leadership(&client, FIRST_LEADER).await?;
             Ok((cluster.leader().await? == FIRST_LEADER).then_some(()))
         })
@@ -74,6 +92,9 @@ impl<'a> Trial<'a> {
             disks,
             leader: FIRST_LEADER,
             frozen: None,
+            interfaces,
+            judged_nodes: Vec::new(),
+            has_tried_losses: false,
         })
     }
 
@@ -98,12 +119,13 @@ impl<'a> Trial<'a> {
             limit: TIMEOUT * self.slack,
             steady_for: Duration::ZERO,
         };
-        let observer = Observer::start(&self.cluster, &self.cluster.ids())?;
+        let observer = self.observer(&self.cluster.ids())?;
         recoveries.after_faults = observer.judge(&demand).await.context("after the faults")?;
         drop(observer);
         self.cluster.ready().await?;
         self.cluster.agree().await?;
         self.cluster.passed()?;
+        recoveries.judged_nodes = self.judged_nodes;
         Ok(recoveries)
     }
 
@@ -165,23 +187,97 @@ impl<'a> Trial<'a> {
         Ok(())
     }
 
+    fn observer(&self, nodes: &[u64]) -> Result<Observer> {
+        // Confirmations from distant voters take longer.
+        let max_staleness = MAX_STALENESS + 4 * self.case.election_min.unwrap_or_default();
+        Observer::start(&self.cluster, nodes, max_staleness)
+    }
+
+    fn demand(&self, nodes: usize, steady_for: Duration) -> Demand {
+        Demand {
+            nodes,
+            limit: self.case.limit() * self.slack,
+            steady_for,
+        }
+    }
+
     /// Returns the time until a majority has served, or `None` if no majority is connected.
     async fn observe(&mut self) -> Result<Option<Duration>> {
         let mut running = self.cluster.running();
         running.retain(|id| Some(*id) != self.frozen);
-        let observer = Observer::start(&self.cluster, &running)?;
-        if !self.case.has_connected_majority(&running) {
-            let_pass(OUTAGE).await;
-            return Ok(None);
-        }
-        let demand = Demand {
-            nodes: self.case.majority(),
-            limit: self.case.limit() * self.slack,
-            steady_for: (Duration::from_secs(1) + self.case.longest_sync()) * STEADY_SECONDS,
+        let began = Instant::now();
+        let observer = self.observer(&running)?;
+        let probes = Probes::start(&self.cluster, &running, self.case.longest_sync())?;
+        let recovered = async {
+            if !self.case.has_connected_majority(&running) {
+                return Ok(None);
+            }
+            let steady_for = (Duration::from_secs(1) + self.case.longest_sync()) * STEADY_SECONDS;
+            observer
+                .judge(&self.demand(self.case.majority(), steady_for))
+                .await
+                .map(Some)
         };
-        let recovery = observer.judge(&demand).await?;
+        let (recovery, mut last) = tokio::try_join!(recovered, self.compare(&probes, &running, began))?;
+        self.judged_nodes.push(last.judged_nodes);
+
+        // The nodes that have recovered or were stale meanwhile get their verdict now.
+        if last.judged_nodes < self.cluster.ids().len() {
+            let stale_after = Duration::from_secs(self.case.max_staleness.unwrap_or_default().into());
+            let settled = recovery.unwrap_or_default().max(stale_after).max(2 * PROBE_TIME);
+            last = self.compare(&probes, &running, began + settled).await?;
+            self.judged_nodes.push(last.judged_nodes);
+        }
+        if recovery.is_some() {
+            self.leader = observer.leader().context("no node serves any more")?;
+        }
+        drop((observer, probes));
+        if last.says_one_may_be_lost && !self.has_tried_losses {
+            self.has_tried_losses = true;
+            self.lose_each_node(&running).await?;
+        }
+        Ok(recovery)
+    }
+
+    /// Asks the interfaces ten seconds after `change`. A test with slack asks again until they are right.
+    async fn compare(&self, probes: &Probes, running: &[u64], change: Instant) -> Result<Comparison> {
+        let_pass(VERDICT_TIME.saturating_sub(change.elapsed())).await;
+        loop {
+            let is_last_try = change.elapsed() >= VERDICT_TIME * self.slack;
+            let since = Instant::now() - VERDICT_TIME + PROBE_TIME;
+            let statements = self.interfaces.ask(&self.cluster, running).await?;
+            let mut steady = probes.steady_since(since);
+            if !wrong_verdicts(self.case, &steady, &statements).is_empty() {
+                // A node can have changed while the interfaces were asked.
+                probes.catch_up().await?;
+                steady = probes.steady_since(since);
+            }
+            let wrong = wrong_verdicts(self.case, &steady, &statements);
+            if wrong.is_empty() {
+                return Ok(Comparison {
+                    judged_nodes: steady.len(),
+                    says_one_may_be_lost: statements.iter().any(|one| one.says_one_may_be_lost),
+                });
+            }
+            ensure!(!is_last_try, "the nodes do {steady:?}\n    {}", wrong.join("\n    "));
+        }
+    }
+
+    /// Freezes each node in turn, and demands a write from one of the others.
+    async fn lose_each_node(&mut self, running: &[u64]) -> Result<()> {
+        for lost in running {
+            let others: Vec<_> = running.iter().copied().filter(|id| id != lost).collect();
+            self.cluster.node(*lost)?.pause()?;
+            let written = self.observer(&others)?.judge(&self.demand(1, Duration::ZERO)).await;
+            written.with_context(|| format!("WRONG one node may be lost, but not node {lost}"))?;
+            self.cluster.node(*lost)?.resume()?;
+        }
+        let observer = self.observer(running)?;
+        observer
+            .judge(&self.demand(self.case.majority(), Duration::ZERO))
+            .await?;
         self.leader = observer.leader().context("no node serves any more")?;
-        Ok(Some(recovery))
+        Ok(())
     }
 }
 

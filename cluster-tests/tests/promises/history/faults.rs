@@ -205,7 +205,7 @@ impl FaultyCluster {
             limit,
             steady_for: Duration::ZERO,
         };
-        let observer = Observer::start(&self.cluster, &self.cluster.running())?;
+        let observer = Observer::start(&self.cluster, &self.cluster.running(), Duration::MAX)?;
         let recovery = observer.judge(&demand).await?;
         eprintln!("a majority serves after {recovery:.1?}");
         Ok(())
