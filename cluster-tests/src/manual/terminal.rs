@@ -46,8 +46,22 @@ pub struct TerminalOutput {
 impl Terminal {
     /// Starts `bash` in `home`, with only these variables.
     pub async fn open(home: &Path, variables: &BTreeMap<String, String>) -> Result<Self> {
+        Self::open_with(Command::new("script"), home, variables).await
+    }
+
+    /// Like [`Self::open`], in a network and with mounts that only this terminal has. Its user is root there.
+    pub async fn open_isolated(home: &Path, variables: &BTreeMap<String, String>) -> Result<Self> {
+        let mut command = Command::new("unshare");
+        if !rustix::process::geteuid().is_root() {
+            command.args(["--user", "--map-root-user"]);
+        }
+        command.args(["--net", "--mount", "script"]);
+        Self::open_with(command, home, variables).await
+    }
+
+    async fn open_with(mut script: Command, home: &Path, variables: &BTreeMap<String, String>) -> Result<Self> {
         fs::write(home.join(".shell"), SHELL)?;
-        let script = Command::new("script")
+        let script = script
             .args(["--quiet", "--echo=always", "--command=exec bash .shell", "/dev/null"])
             .env_clear()
             .envs([

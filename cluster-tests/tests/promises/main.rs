@@ -18,6 +18,7 @@ mod authenticators;
 mod authorization;
 mod availability;
 mod backends;
+mod balancers;
 mod benchmarks;
 mod blocked_log;
 mod bootstrap;

@@ -3,33 +3,37 @@
 use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
 use axum::http::header::CACHE_CONTROL;
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse as _, Response};
 
 use super::metrics::Sources;
 
+/// Envoy has one result for each host, so it cannot fall back from one check to another. With this header, it uses a node only if
+/// too few others are healthy.
+const ENVOY_DEGRADED: &str = "x-envoy-degraded";
+
 /// Whether the process runs.
-pub(super) async fn live() -> impl IntoResponse {
-    ([(CACHE_CONTROL, "no-store")], "ok\n")
+pub(super) async fn live() -> Response {
+    response(StatusCode::OK, "ok")
 }
 
 /// Whether the node answers logins. With `?quorum`, whether it also has current data and takes changes.
-pub(super) async fn ready(State(sources): State<Sources>, RawQuery(query): RawQuery) -> impl IntoResponse {
+pub(super) async fn ready(State(sources): State<Sources>, RawQuery(query): RawQuery) -> Response {
     sources.cluster.note_health_check();
-    let checked = if query.is_some_and(|query| asks_for_quorum(&query)) {
-        let verdict = sources.cluster.verdict();
-        if verdict.is_serving() {
-            Ok(())
-        } else {
-            Err(format!("this node {verdict}"))
-        }
-    } else {
-        (sources.readiness)()
-    };
-    let (status, text) = match checked {
-        Ok(()) => (StatusCode::OK, "ready\n".to_owned()),
-        Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
-    };
-    (status, [(CACHE_CONTROL, "no-store")], text)
+    let verdict = sources.cluster.verdict();
+    if verdict.is_serving() {
+        return response(StatusCode::OK, "ready");
+    }
+    if query.is_some_and(|query| asks_for_quorum(&query)) {
+        return response(StatusCode::SERVICE_UNAVAILABLE, &format!("this node {verdict}"));
+    }
+    match (sources.readiness)() {
+        Ok(()) => ([(ENVOY_DEGRADED, "true")], response(StatusCode::OK, "ready")).into_response(),
+        Err(why) => response(StatusCode::SERVICE_UNAVAILABLE, &why),
+    }
+}
+
+fn response(status: StatusCode, line: &str) -> Response {
+    (status, [(CACHE_CONTROL, "no-store")], format!("{line}\n")).into_response()
 }
 
 /// Some programs can send a parameter only with a value.

@@ -12,6 +12,7 @@ use cluster_tests::wait::pause;
 use regex::Regex;
 
 use super::machine::{INSTALLED_PLUGIN, Machine, plugin_folder};
+use super::three_hosts;
 
 /// `tests/deployment` runs these pages.
 const DEPLOYMENT_PAGES: &[&str] = &[
@@ -119,6 +120,9 @@ fn name(page: &Page) -> &str {
 
 fn job_pages() -> Result<Vec<Page>> {
     let mut pages = Page::all()?;
+    for page in &mut pages {
+        page.blocks.retain(|block| block.section != three_hosts::SECTION);
+    }
     pages.retain(|page| page.blocks.iter().any(|block| block.language == "console"));
     pages.retain(|page| !DEPLOYMENT_PAGES.contains(&name(page)) && !ADAPTER_PAGES.contains(&name(page)));
     if let Ok(chosen) = env::var("MANUAL_PAGES") {

@@ -8,3 +8,4 @@ mod links;
 mod machine;
 mod references;
 mod settings;
+mod three_hosts;
