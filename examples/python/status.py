@@ -4,7 +4,7 @@ import sys
 
 import grpc
 from portcullis.v1.authenticators_pb2 import AuthenticatorStatus, Metrics
-from portcullis.v1.nodes_pb2 import ClusterStatus, GetClusterStatusRequest
+from portcullis.v1.nodes_pb2 import ClusterStatus, GetClusterStatusRequest, NodeVerdict
 from portcullis.v1.nodes_pb2_grpc import NodesStub
 
 from cluster import Cluster
@@ -33,7 +33,8 @@ def counts(metrics: Metrics) -> str:
 def main() -> None:
     status = read_status(Cluster())
     for node in status.members.nodes:
-        print(f"node {node.id}: {'ready' if node.ready else node.error}")
+        state = NodeVerdict.State.Name(node.verdict.state)
+        print(f"node {node.id}: {state} {node.verdict.reason}".rstrip())
     for authenticator in status.authenticators:
         print(f"{authenticator.id} in {authenticator.chain}")
         for row in authenticator.status.nodes:
