@@ -57,8 +57,9 @@ impl Watchdog {
 
 fn run(mut api_threads: ApiThreads, raft: &Raft, journal: &Journal, stopped: &Receiver<()>) {
     let mut checks_with_successor = 0_u32;
+    let mut stall = DiskStall::default();
     while stopped.recv_timeout(WATCHDOG_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-        let disk_hangs = journal.stalled_for();
+        let disk_hangs = stall.without_pauses(journal.stalled_for());
         if disk_hangs > STOP_AFTER {
             journal::stop_process(&format!("its disk has been hanging for {disk_hangs:?}"));
         }
@@ -80,6 +81,25 @@ fn run(mut api_threads: ApiThreads, raft: &Raft, journal: &Journal, stopped: &Re
         if api_hangs > HAND_OVER_AFTER {
             hand_over(raft, successor, "the API threads are blocked", api_hangs);
         }
+    }
+}
+
+/// Counts the checks that have found a write of the journal waiting.
+#[derive(Default)]
+struct DiskStall {
+    checks: u32,
+}
+
+impl DiskStall {
+    /// A write also waits while this process or its machine is paused, but that says nothing about the disk. Must be called once
+    /// per [`WATCHDOG_INTERVAL`].
+    fn without_pauses(&mut self, waited: Duration) -> Duration {
+        self.checks = if waited < WATCHDOG_INTERVAL {
+            1
+        } else {
+            self.checks.saturating_add(1)
+        };
+        waited.min(WATCHDOG_INTERVAL * self.checks)
     }
 }
 
@@ -180,5 +200,21 @@ pub(super) async fn update_disk(disk: Disk) {
         ticks.tick().await;
         let disk = disk.clone();
         run_blocking(move || disk.update()).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pause_of_the_process_is_no_hanging_disk() {
+        let mut stall = DiskStall::default();
+        stall.without_pauses(Duration::ZERO);
+        assert!(stall.without_pauses(2 * STOP_AFTER) < HAND_OVER_AFTER);
+
+        stall.without_pauses(Duration::ZERO);
+        let hangs = (1..=61).map(|check| stall.without_pauses(WATCHDOG_INTERVAL * check));
+        assert!(hangs.max() > Some(STOP_AFTER));
     }
 }
