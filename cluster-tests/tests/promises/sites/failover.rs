@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use cluster_tests::proxy::Fault;
-use cluster_tests::{Cluster, Options, node_binary, wait_at_most};
+use cluster_tests::{Cluster, Options, node_binary, wait_at_most, wait_for};
 
 use super::{USERS, follow, login, token_of};
+use crate::partition::is_serving;
 use crate::shell::Shell;
 
 /// A site that had chosen the bad node would stay there for 30 seconds or more.
@@ -22,6 +23,10 @@ async fn a_site_passes_over_a_frozen_or_isolated_node_of_its_centre() -> Result<
     centre.agree().await?;
     centre.isolate(bad, Fault::Silence);
     at_centre.script(USERS).await?;
+    wait_for("the node to notice its isolation", async || {
+        Ok((!is_serving(&centre, bad, "portcullis.quorum").await?).then_some(()))
+    })
+    .await?;
     // The site picks its first endpoint at random. Listing the bad node many times makes it the likely choice.
     let mut endpoints = vec![centre.connection(bad)?.endpoints.concat(); 15];
     endpoints.extend(centre.connection(leader)?.endpoints);
