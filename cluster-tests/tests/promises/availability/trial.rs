@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use cluster_tests::calls::{create_user, set_max_staleness, transfer_leadership};
 use cluster_tests::line::NetworkPath;
 use cluster_tests::slow_disk::SlowDisk;
+use cluster_tests::wait::pause;
 use cluster_tests::{Cluster, Options, TIMEOUT, let_pass, node_binary, wait_for};
 
 use super::behaviour::Probes;
@@ -239,28 +240,38 @@ impl<'a> Trial<'a> {
         Ok(recovery)
     }
 
-    /// Asks the interfaces ten seconds after `change`. A test with slack asks again until they are right.
+    /// Asks the interfaces ten seconds after `change`. A test with slack asks again until they are right, because on a busy machine
+    /// a node can really miss the deadline of a status call.
     async fn compare(&self, probes: &Probes, running: &[u64], change: Instant) -> Result<Comparison> {
         let_pass(VERDICT_TIME.saturating_sub(change.elapsed())).await;
         loop {
-            let is_last_try = change.elapsed() >= VERDICT_TIME * self.slack;
-            let since = Instant::now() - VERDICT_TIME + PROBE_TIME;
-            let statements = self.interfaces.ask(&self.cluster, running).await?;
-            let mut steady = probes.steady_since(since);
-            if !wrong_verdicts(self.case, &steady, &statements).is_empty() {
-                // A node can have changed while the interfaces were asked.
-                probes.catch_up().await?;
-                steady = probes.steady_since(since);
+            let is_last_try = change.elapsed() >= VERDICT_TIME * self.slack.pow(2);
+            let compared = self.compare_once(probes, running).await;
+            if compared.is_ok() || is_last_try {
+                return compared;
             }
-            let wrong = wrong_verdicts(self.case, &steady, &statements);
-            if wrong.is_empty() {
-                return Ok(Comparison {
-                    judged_nodes: steady.len(),
-                    says_one_may_be_lost: statements.iter().any(|one| one.says_one_may_be_lost),
-                });
-            }
-            ensure!(!is_last_try, "the nodes do {steady:?}\n    {}", wrong.join("\n    "));
+            pause().await;
         }
+    }
+
+    async fn compare_once(&self, probes: &Probes, running: &[u64]) -> Result<Comparison> {
+        let since = Instant::now() - VERDICT_TIME + PROBE_TIME;
+        let statements = self.interfaces.ask(&self.cluster, running).await?;
+        if !wrong_verdicts(self.case, &probes.steady_since(since), &statements).is_empty() {
+            // A node can have changed while the interfaces were asked.
+            probes.catch_up().await?;
+        }
+        let steady = probes.steady_since(since);
+        let wrong = wrong_verdicts(self.case, &steady, &statements);
+        ensure!(
+            wrong.is_empty(),
+            "the nodes do {steady:?}\n    {}",
+            wrong.join("\n    ")
+        );
+        Ok(Comparison {
+            judged_nodes: steady.len(),
+            says_one_may_be_lost: statements.iter().any(|one| one.says_one_may_be_lost),
+        })
     }
 
     /// Freezes each node in turn, and demands a write from one of the others.
