@@ -85,7 +85,7 @@ pub use self::openid::{
 };
 pub use self::parsed::ParsedSettings;
 pub use self::reconcile::Reconciler;
-pub use self::scram::rewrite_scram_message;
+pub use self::scram::{is_behind_scram_exchange, rewrite_scram_message};
 pub use self::secret_folder::{SecretFolder, names_missing_secret};
 pub use self::secrets::{SecretReference, named_secrets, names_a_secret};
 pub use self::settings::Settings;

@@ -22,6 +22,7 @@ use portcullis_model::auth::{
 use portcullis_model::fields::to_json;
 use sha2::{Digest as _, Sha256};
 
+pub use self::exchange::is_behind_scram_exchange;
 use self::exchange::{CompletedExchanges, ScramExchange};
 pub use self::fuzzing::rewrite_scram_message;
 use self::http::KeyLookup;

@@ -386,6 +386,12 @@ impl UserDirectory for Store {
         self.view().read(&key, |record| record.is_some())
     }
 
+    fn authenticator_revision(&self, key: &AuthenticatorKey) -> u64 {
+        let decoded = self.view().decoded.load();
+        let record = decoded.authenticators.iter().find(|record| record.key == *key);
+        record.map_or(0, |record| record.revision)
+    }
+
     fn has_users(&self, chain: &str, owner: &str) -> bool {
         if self.view().blocks.has_table(&key::user(chain, owner, "")) {
             return true;

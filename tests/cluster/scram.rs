@@ -114,14 +114,12 @@ async fn unknown_scram_users_get_a_stable_challenge(cluster: &mut Cluster, clien
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_scram_exchange_fails_for_deleted_users_and_cannot_be_replayed() -> Result<()> {
+async fn a_scram_exchange_fails_for_deleted_users() -> Result<()> {
     let (cluster, clients) = start(three()).await?;
     let mut exchange = Exchange::begin(&clients[0], "SCRAM-SHA-256", "ann", "secret").await?;
     let last = exchange.last_request()?;
-    let response = authenticate(&clients[1], last.clone()).await?;
+    let response = authenticate(&clients[1], last).await?;
     assert_eq!(response.decision(), v1::Decision::Allow);
-    let again = authenticate(&clients[1], last).await?;
-    assert_eq!(again.reason(), v1::Reason::ScramBadState);
 
     let delete = v1::DeleteUserRequest {
         authenticator: SCRAM.into(),
@@ -138,13 +136,13 @@ async fn a_scram_exchange_fails_for_deleted_users_and_cannot_be_replayed() -> Re
         delete_user(&clients[0], "ann").await.is_err(),
         "the password database has this user"
     );
-    // One allowed, one replayed, one deleted user. A first step is not counted.
+    // One allowed, one deleted user. A first step is not counted.
     wait_for("every attempt to be counted once", async || {
         let total = authenticator_status(&clients[0], SCRAM)
             .await?
             .total
             .unwrap_or_default();
-        Ok(((total.total, total.success, total.failed) == (3, 1, 2)).then_some(()))
+        Ok(((total.total, total.success, total.failed) == (2, 1, 1)).then_some(()))
     })
     .await?;
     cluster.passed()

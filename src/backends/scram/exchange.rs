@@ -47,6 +47,9 @@ pub(super) struct ScramExchange {
     pub(super) nonce: String,
     pub(super) client_first_bare: String,
     pub(super) server_first: String,
+    /// The revision of the authenticator. It follows the other fields, where releases up to 0.5.0 neither write nor read it.
+    #[serde(skip)]
+    pub(super) authenticator_revision: u64,
 }
 
 /// The user whose salt the client got.
@@ -113,7 +116,7 @@ impl ScramExchange {
         let key = keys.sealing.first()?;
         let mut sealed = vec![VERSION];
         sealed.extend_from_slice(&key.id.to_be_bytes());
-        let mut state = postcard::to_allocvec(self).ok()?;
+        let mut state = postcard::to_allocvec(&(self, self.authenticator_revision)).ok()?;
         let nonce = cipher(key)?
             .seal_in_place_append_tag(Aad::from(&sealed), &mut state)
             .ok()?;
@@ -136,7 +139,9 @@ impl ScramExchange {
             let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
             let mut state = ciphertext.to_vec();
             let state = cipher(key)?.open_in_place(nonce, Aad::from(header), &mut state).ok()?;
-            postcard::from_bytes::<Self>(state).ok()
+            let (mut exchange, rest) = postcard::take_from_bytes::<Self>(state).ok()?;
+            exchange.authenticator_revision = postcard::from_bytes(rest).unwrap_or(0);
+            Some(exchange)
         };
         decrypt().ok_or_else(modified)
     }
@@ -152,6 +157,18 @@ impl ScramExchange {
         }
         Ok(exchange)
     }
+}
+
+/// Whether a node that has applied this revision lacks the user, the settings or the key with which an exchange has begun.
+///
+/// Such a node must not check the proof. A denial could be wrong, and a wrong proof that it did not count would be a free guess.
+pub fn is_behind_scram_exchange(sealed: &[u8], keys: &SharedKeys, applied: u64) -> bool {
+    let Ok(exchange) = ScramExchange::decrypt(sealed, keys) else {
+        let newest_key = keys.sealing.first().map_or(0, |key| key.id);
+        return matches!(sealed.first_chunk::<HEADER_BYTES>(), Some([VERSION, id @ ..]) if u32::from_be_bytes(*id) > newest_key);
+    };
+    let lacks_user = matches!(exchange.user, ChallengedUser::BuiltIn { revision } if revision > applied);
+    lacks_user || exchange.authenticator_revision > applied
 }
 
 fn cipher(key: &SealingKey) -> Option<RandomizedNonceKey> {
@@ -177,7 +194,11 @@ struct CompletedExchange {
 }
 
 impl CompletedExchanges {
-    /// Fails if the exchange was completed before.
+    /// Leaves an exchange undecided that was completed before.
+    ///
+    /// The caller can have lost the first response, so a denial could refuse a right password. The first verdict is not
+    /// repeated either: a recorded last step would then log in any number of times, and now does so at most once at each node.
+    /// The repetition is not compared with a password, so it is no guess, and its result tells nothing about the first one.
     pub(super) fn add(&self, id: ExchangeId, now: Instant) -> Result<(), ScramError> {
         let mut completed = self.state.lock();
         let is_expired = |exchange: &mut CompletedExchange| now.since(exchange.completed_at) > 2 * LIFETIME;
@@ -185,7 +206,7 @@ impl CompletedExchanges {
             completed.ids.remove(&oldest.id);
         }
         if completed.ids.contains(&id) {
-            return Err(ScramError::bad_state("the exchange is already completed"));
+            return Err(ProviderError::new(Reason::NotReady, "the exchange is already completed").into());
         }
         if completed.ids.len() >= MAX_REMEMBERED {
             let why = "too many SCRAM exchanges within a minute";
@@ -232,6 +253,7 @@ mod tests {
             nonce: "abc".to_owned(),
             client_first_bare: "n=ann,r=a".to_owned(),
             server_first: "r=abc,s=c2FsdA==,i=4096".to_owned(),
+            authenticator_revision: 2,
         }
     }
 
@@ -287,8 +309,23 @@ mod tests {
         clock.advance(Duration::from_secs(59));
         assert!(matches!(
             completed.add([1; 16], clock.instant()),
-            Err(ScramError::Denied { .. })
+            Err(ScramError::Undecided(_))
         ));
+    }
+
+    #[test]
+    fn a_node_is_behind_an_exchange_whose_user_authenticator_or_key_it_lacks() {
+        let sealed = exchange().seal(&keys(&[2, 1])).unwrap();
+        assert!(!is_behind_scram_exchange(&sealed, &keys(&[2, 1]), 4));
+        assert!(is_behind_scram_exchange(&sealed, &keys(&[2, 1]), 3));
+        assert!(is_behind_scram_exchange(&sealed, &keys(&[1]), 4));
+        assert!(!is_behind_scram_exchange(&sealed, &keys(&[5, 4, 3]), 4));
+
+        let mut of_unknown_user = exchange();
+        of_unknown_user.user = ChallengedUser::Unknown;
+        let sealed = of_unknown_user.seal(&keys(&[1])).unwrap();
+        assert!(!is_behind_scram_exchange(&sealed, &keys(&[1]), 2));
+        assert!(is_behind_scram_exchange(&sealed, &keys(&[1]), 1));
     }
 
     #[test]

@@ -97,6 +97,7 @@ impl ScramAuthenticator {
             nonce,
             client_first_bare: client_first.bare,
             server_first: server_first.clone(),
+            authenticator_revision: self.context.users.authenticator_revision(&self.key),
         };
         let exchange = exchange.seal_within_limit(&shared_keys);
         Ok(Verdict::Continue(Challenge {
@@ -125,7 +126,7 @@ impl ScramAuthenticator {
             return Err(ScramError::bad_state("the nonce is not the one of this exchange"));
         }
 
-        let user = self.challenged_user(credentials, &exchange)?;
+        let user = self.challenged_user(credentials, &exchange, algorithm.hash)?;
         let decoy = algorithm.decoy(shared_keys.decoy.expose(), &exchange.username);
         let auth_message = [
             exchange.client_first_bare.as_str(),
@@ -185,8 +186,14 @@ impl ScramAuthenticator {
         &self,
         credentials: &Credentials,
         exchange: &ScramExchange,
+        hash: ScramHash,
     ) -> Result<Option<ScramUser>, ScramError> {
         let challenged = match &exchange.user {
+            // The client has got the salt of a decoy, so no proof can be right. The first node can have lagged.
+            ChallengedUser::Unknown if self.has_built_in_keys(credentials, &exchange.username, hash) => {
+                let why = "the exchange began at a node that did not have the user yet";
+                return Err(ProviderError::new(Reason::NotReady, why).into());
+            }
             ChallengedUser::Unknown => return Ok(None),
             ChallengedUser::Fetched(user) => return Ok(Some(ScramUser::clone(user))),
             ChallengedUser::FetchedKeys { record } => {
@@ -202,14 +209,18 @@ impl ScramAuthenticator {
             ChallengedUser::BuiltIn { revision } => *revision,
         };
         match self.built_in_user(credentials, &exchange.username) {
-            Some(found) if found.revision < challenged => {
-                let why = "this node does not have the user's last change yet";
-                Err(ProviderError::new(Reason::NotReady, why).into())
-            }
             // A rotation keeps the salt, so the challenge still fits.
-            Some(found) if found.revision > challenged && found.user.old.is_none() => Err(USER_CHANGED),
+            Some(found) if found.revision != challenged && found.user.old.is_none() => Err(USER_CHANGED),
             found => Ok(found.map(|found| found.user)),
         }
+    }
+
+    fn has_built_in_keys(&self, credentials: &Credentials, username: &str, hash: ScramHash) -> bool {
+        if let ScramUsers::Http(_) = self.users {
+            return false;
+        }
+        let found = self.built_in_user(credentials, username);
+        found.is_some_and(|found| found.user.keys(hash).is_some())
     }
 
     /// Decides about a user with a valid proof.

@@ -154,19 +154,14 @@ async fn a_user_deleted_during_an_exchange_fails_at_the_proof() {
 }
 
 #[tokio::test]
-async fn a_node_with_an_older_user_does_not_decide() {
+async fn a_user_that_the_first_step_did_not_know_is_not_denied() {
     let cluster = cluster().await;
     let node = cluster.node();
-    let challenge = challenged(&node, "n,,n=user,r=nonce").await;
-    let (last, _) = final_message(ScramHash::Sha256, "n=user,r=nonce", &challenge, "pencil", "n,,");
-    cluster.change("user", |user| user.revision = 3);
-    assert_eq!(
-        send(&node, METHOD, &last, &challenge.exchange)
-            .await
-            .unwrap_err()
-            .reason,
-        Reason::NotReady
-    );
+    let challenge = challenged(&node, "n,,n=new,r=nonce").await;
+    let (last, _) = final_message(ScramHash::Sha256, "n=new,r=nonce", &challenge, "pencil", "n,,");
+    cluster.put("new", "pencil", "sha256").await;
+    let undecided = send(&node, METHOD, &last, &challenge.exchange).await.unwrap_err();
+    assert_eq!(undecided.reason, Reason::NotReady);
 }
 
 #[tokio::test]

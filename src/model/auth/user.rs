@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::authenticator::AuthenticatorKey;
 use super::clock::Timestamp;
 use super::reason::Reason;
 use super::secrets::Secret;
@@ -42,6 +43,11 @@ pub trait UserDirectory: Send + Sync {
     /// Can be faster than [`Self::user`], because it need not decode the record.
     fn has_user(&self, chain: &str, authenticator: &str, user_id: &str) -> bool {
         self.user(chain, authenticator, user_id).is_some()
+    }
+
+    /// The revision of the last change of an authenticator; 0 if it is not stored.
+    fn authenticator_revision(&self, _key: &AuthenticatorKey) -> u64 {
+        0
     }
 
     /// Whether an authenticator, or one of its namespaces, has any user.

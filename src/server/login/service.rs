@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use portcullis_backends::{Reconciler, Violation};
+use portcullis_backends::{Reconciler, Violation, is_behind_scram_exchange};
 use portcullis_cluster::{Cluster, Freshness, ReadRequirement};
 use portcullis_hash::Hasher;
 use portcullis_model::auth;
 use portcullis_model::auth::{
-    Chain, ClientIdentity, ClientRules, Clock, Credentials, Decision, Feature, LoginMetrics, LoginOutcome, LoginResult,
-    LoginStep, LoginTrace, Permission, Reason, UserDirectory as _,
+    Chain, ClientIdentity, ClientRules, Clock, Credentials, Decision, Feature, KeyRing as _, LoginMetrics,
+    LoginOutcome, LoginResult, LoginStep, LoginTrace, Permission, Reason, UserDirectory as _,
 };
 use portcullis_store::Store;
 use tokio::time::Instant;
@@ -111,7 +111,9 @@ impl LoginService {
             detailed_reasons,
             ..
         } = decided?;
-        Ok(response.unless_undecided()?.for_client(detailed_reasons))
+        Ok(response
+            .unless_undecided(&request.credentials)?
+            .for_client(detailed_reasons))
     }
 
     /// Shows an operator how a login would be decided. Only a wrong password leaves a trace: it counts as a guess.
@@ -131,7 +133,7 @@ impl LoginService {
         }
         hide_shared_rules(&mut permissions, &request);
         Ok(Explanation {
-            response: response.unless_undecided(),
+            response: response.unless_undecided(&request.credentials),
             steps,
             permissions,
             chain: self.authenticators.chain(&request.credentials.listener).name.clone(),
@@ -149,6 +151,13 @@ impl LoginService {
         }
         request.choose_namespace()?;
         let mut freshness = self.wait_until_fresh(request.requirement, request.timeout).await?;
+        let exchange = &request.credentials.exchange;
+        if !exchange.is_empty()
+            && let Some(keys) = self.store.shared_keys()
+            && is_behind_scram_exchange(exchange, &keys, freshness.revision)
+        {
+            return Err(cannot_continue_exchange());
+        }
         let chain = self.decider().choose_chain(request)?;
         if let Some(following) = self.store.following()
             && self.store.is_copied(&chain.name)
@@ -277,6 +286,13 @@ impl LoginService {
     }
 }
 
+fn cannot_continue_exchange() -> LoginError {
+    LoginError::Undecided {
+        reason: Reason::NotReady,
+        message: "this node cannot continue the SCRAM exchange: ask another node, or begin the exchange again".into(),
+    }
+}
+
 fn share(logins: usize, streams: usize) -> usize {
     (logins / streams.max(1)).max(MIN_SHARE.min(logins)).max(1)
 }
@@ -304,8 +320,9 @@ impl LoginResponse {
     }
 
     /// Turns a denial into an error if its reason is this node and not the client.
-    fn unless_undecided(self) -> Result<Self, LoginError> {
+    fn unless_undecided(self, sent: &Credentials) -> Result<Self, LoginError> {
         match self.decision.outcome {
+            LoginOutcome::Deny(Reason::NotReady) if !sent.exchange.is_empty() => Err(cannot_continue_exchange()),
             LoginOutcome::Deny(reason) if reason.is_undecided() => {
                 let authenticator = &self.decision.authenticator;
                 let message = format!("authenticator `{authenticator}` could not decide: {reason}");
@@ -441,7 +458,7 @@ mod tests {
 
     #[test]
     fn an_overload_is_an_error_and_a_wrong_password_is_a_denial() {
-        let is_denial = |reason| denied(reason, "a").unless_undecided().is_ok();
+        let is_denial = |reason| denied(reason, "a").unless_undecided(&Credentials::default()).is_ok();
         assert!(!is_denial(Reason::Overloaded));
         assert!(is_denial(Reason::BadUsernameOrPassword));
         assert!(is_denial(Reason::BackendUnavailable));

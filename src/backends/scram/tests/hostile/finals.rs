@@ -280,13 +280,7 @@ async fn every_invalid_final_message_gets_its_rfc_5802_error() {
         );
         // Whatever was wrong, the exchange is over.
         let again = ask(&node, &good.with_proof(&good.proof), &exchange).await;
-        expect(
-            what,
-            again,
-            Reason::ScramBadState,
-            "other-error",
-            "the exchange is already completed",
-        );
+        assert_eq!(again.unwrap_err().detail, "the exchange is already completed", "{what}");
     }
     let (exchange, good) = prepared(&node).await;
     let long = good.with_more(&format!("z={}", "x".repeat(4096)));

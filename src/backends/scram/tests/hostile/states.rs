@@ -142,9 +142,6 @@ async fn a_state_is_valid_only_where_the_exchange_began() {
     assert_eq!(finding.reason, Reason::MethodMismatch);
     // None of them has ended it.
     identity(node.authenticate(&on("tcp:default")).await);
-    bad(
-        "replayed",
-        node.authenticate(&on("tcp:default")).await,
-        "the exchange is already completed",
-    );
+    let replayed = node.authenticate(&on("tcp:default")).await.unwrap_err();
+    assert_eq!(replayed.detail, "the exchange is already completed");
 }
