@@ -57,6 +57,10 @@ impl Inner {
         let Command::SetClusterVersion(command::SetClusterVersion(version)) = *command else {
             return Ok(());
         };
+        // A repeated request changes nothing, so it does not depend on the members.
+        if version <= self.store.cluster_version() {
+            return Ok(());
+        }
         let membership = self.raft.status().membership;
         // Just after its start, this node has no reports yet.
         let knows_silent_nodes = self.clock.instant().since(self.started) > SILENT_AFTER;

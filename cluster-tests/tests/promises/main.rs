@@ -12,6 +12,7 @@
 mod accidents;
 mod accounts;
 mod adapters;
+mod any_method;
 mod apply;
 mod audit;
 mod authenticators;
@@ -84,6 +85,7 @@ mod questions;
 mod recovery;
 mod regions;
 mod rehash;
+mod repeats;
 mod reports;
 mod request_id;
 mod revocation;

@@ -86,6 +86,11 @@ impl From<AdminError> for PageError {
                 "Already exists",
                 "Choose another name, or edit the existing one.",
             ),
+            AdminError::SecretLost { .. } => (
+                StatusCode::CONFLICT,
+                "Already saved",
+                "The form was sent twice. Open it again to get a new secret.",
+            ),
             AdminError::RevisionMismatch { .. } => (
                 StatusCode::PRECONDITION_FAILED,
                 "Changed by another editor",

@@ -7,7 +7,7 @@ use portcullis_foreign::user_files::UserFileError;
 use portcullis_hash::HashError;
 use portcullis_model::auth::Reason;
 use portcullis_model::fields::Violation;
-use portcullis_store::{RecordLimit, Refusal, StoreError};
+use portcullis_store::{RecordLimit, Refusal, StoreError, WriteOptions};
 
 use super::authenticators::secrets::USE_FILES;
 
@@ -44,6 +44,31 @@ impl UnavailableReason {
     }
 }
 
+/// A secret that only the response to the first attempt of a request has had.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LostSecret {
+    Password,
+    ApiKey { id: String },
+    Invitation,
+}
+
+impl LostSecret {
+    fn advice(&self) -> String {
+        match self {
+            Self::Password => "a generated password cannot be shown again: rotate the password".to_owned(),
+            Self::ApiKey { id } => format!("its API key cannot be shown again: rotate the key `{id}`"),
+            Self::Invitation => "its invitation cannot be shown again: invite the account without a role".to_owned(),
+        }
+    }
+
+    pub(crate) fn error(self, options: &WriteOptions) -> AdminError {
+        AdminError::SecretLost {
+            secret: self,
+            request_id: options.request_id.clone(),
+        }
+    }
+}
+
 /// Why an operation failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdminError {
@@ -54,6 +79,9 @@ pub enum AdminError {
     /// The user exists in one of several databases in which it was to be created.
     #[error("user `{user_id}` of `{authenticator}` already exists")]
     UserExists { user_id: String, authenticator: String },
+    /// A retry cannot get the secret that its first attempt has made, because only a hash of it is stored.
+    #[error("an earlier request had this id, and {} with a new request id", .secret.advice())]
+    SecretLost { secret: LostSecret, request_id: String },
     /// The object has changed since it was read.
     #[error("{kind} `{name}` is at revision {actual}, not {expected}")]
     RevisionMismatch {

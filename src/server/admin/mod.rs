@@ -57,7 +57,7 @@ pub use self::diagnosis::findings::KEY_WARNING;
 pub use self::diagnosis::links::check_calls_to;
 pub use self::diagnosis::login_test::{NodeLoginTest, OwnLoginTest};
 pub use self::diagnosis::nodes::{CLOCK_WARNING, check_node};
-pub use self::error::{AdminError, UnavailableReason};
+pub use self::error::{AdminError, LostSecret, UnavailableReason};
 pub use self::grammar::{capitalized, count, count_of, sentence};
 pub use self::handle::{Admin, AdminParts, Caller, CallerKind, NodeResult};
 pub use self::history::ObjectEdit;

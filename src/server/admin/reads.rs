@@ -32,10 +32,11 @@ impl Admin {
         self.authenticator(call.role, &call.target)
     }
 
-    pub fn get_authenticator_status(
+    pub async fn get_authenticator_status(
         &self,
         call: &Call<op::GetAuthenticator>,
     ) -> Result<AuthenticatorStatus, AdminError> {
+        self.catch_up_if_missing(&call.target).await?;
         self.authenticator_status(&call.target)
     }
 

@@ -53,7 +53,7 @@ impl Admin {
         let Some(VersionContent::SignIn(old)) = version.and_then(|version| version.content) else {
             return Err(AdminError::not_found("version", &revision.to_string()));
         };
-        let present = self.store.sign_in();
+        let present = self.sign_in_before(&call.options);
         let command = command::UpdateSignIn {
             provider: provider_change(old.provider, &present),
             refuses_passwords: Some(old.refuses_passwords),
@@ -105,17 +105,32 @@ impl Admin {
         } else {
             self.content(&object, revision)?
         };
+        let replaced = self.version_before_retry(&options, &object);
         let command = match (content, object) {
             (Some(VersionContent::Authenticator(old)), _) => {
-                self.restore_authenticator(old, &mut options, &mut warnings)?
+                let present = match replaced.map(|version| version.content) {
+                    Some(Some(VersionContent::Authenticator(record))) => Some(record),
+                    Some(_deleted) => None,
+                    None => self.store.authenticator(&old.key),
+                };
+                self.restore_authenticator(old, present, &mut options, &mut warnings)?
             }
             (Some(VersionContent::Order(old)), VersionedObject::Order(chain)) => self.restore_order(chain, &old),
             (Some(VersionContent::Rules(old)), VersionedObject::Rules(chain)) => {
-                self.restore_rules(chain, old, &mut warnings)
+                let present = match replaced.and_then(|version| version.content) {
+                    Some(VersionContent::Rules(rules)) => rules.into(),
+                    _ => self.store.chain_rules(&chain),
+                };
+                restore_rules(chain, old, &present, &mut warnings)
             }
-            (Some(VersionContent::Settings(old)), _) => Command::from(command::UpdateSettings {
-                change: restoring_change(&old, &self.store.settings()).for_version(self.store.cluster_version()),
-            }),
+            (Some(VersionContent::Settings(old)), _) => {
+                let present = match replaced.and_then(|version| version.content) {
+                    Some(VersionContent::Settings(settings)) => settings.into(),
+                    _ => self.store.settings(),
+                };
+                let change = restoring_change(&old, &present).for_version(self.store.cluster_version());
+                Command::from(command::UpdateSettings { change })
+            }
             _ => {
                 return Err(AdminError::invalid(
                     "revision",
@@ -145,40 +160,14 @@ impl Admin {
         })
     }
 
-    fn restore_rules(&self, chain: String, old: ChainRules, warnings: &mut Vec<String>) -> Command {
-        let present = self.store.chain_rules(&chain);
-        warnings.extend(Consequence::of_rules(&chain, &old));
-        if old.shares_tenant_topics != present.shares_tenant_topics {
-            let mode = if present.shares_tenant_topics {
-                "shared"
-            } else {
-                "apart"
-            };
-            warnings.push(format!(
-                "`tenant_topics` is not restored, and stays `{mode}`. Set it with the rules of the chain."
-            ));
-        }
-        let command = command::UpdateChainRules {
-            chain,
-            acl: Some(old.acl),
-            allows_no_match: Some(old.allows_no_match),
-            denies_forgotten: Some(old.denies_forgotten),
-            client_id_prefix: Some(old.client_id_prefix),
-            // A version from before this setting would turn it off.
-            shares_tenant_topics: None,
-            emqx_ignores_denials: Some(old.emqx_ignores_denials),
-        };
-        Command::from(command.without_unchanged(&present))
-    }
-
     /// Secrets and their receiver come back together.
     pub(super) fn restore_authenticator(
         &self,
         old: AuthenticatorRecord,
+        present: Option<AuthenticatorRecord>,
         options: &mut WriteOptions,
         warnings: &mut Vec<String>,
     ) -> Result<Command, AdminError> {
-        let present = self.store.authenticator(&old.key);
         let before = present.as_ref().map(ParsedSettings::stored);
         let after = ParsedSettings::stored(&old);
         self.check_references(options.by.name(), &old.key, before.as_ref(), &after)?;
@@ -209,4 +198,29 @@ impl Admin {
         };
         Ok(command::UpdateAuthenticator { key: old.key, change }.into())
     }
+}
+
+fn restore_rules(chain: String, old: ChainRules, present: &ChainRules, warnings: &mut Vec<String>) -> Command {
+    warnings.extend(Consequence::of_rules(&chain, &old));
+    if old.shares_tenant_topics != present.shares_tenant_topics {
+        let mode = if present.shares_tenant_topics {
+            "shared"
+        } else {
+            "apart"
+        };
+        warnings.push(format!(
+            "`tenant_topics` is not restored, and stays `{mode}`. Set it with the rules of the chain."
+        ));
+    }
+    let command = command::UpdateChainRules {
+        chain,
+        acl: Some(old.acl),
+        allows_no_match: Some(old.allows_no_match),
+        denies_forgotten: Some(old.denies_forgotten),
+        client_id_prefix: Some(old.client_id_prefix),
+        // A version from before this setting would turn it off.
+        shares_tenant_topics: None,
+        emqx_ignores_denials: Some(old.emqx_ignores_denials),
+    };
+    Command::from(command.without_unchanged(present))
 }

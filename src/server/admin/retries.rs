@@ -1,15 +1,40 @@
-//! Tells a retry from another change with the same request id, by comparing it with the first attempt.
+//! Finds the first attempt of a retry, and tells a retry from another change with the same request id by comparing the two.
 //!
 //! The store refuses another kind of change, object or set of fields by itself. It does not keep the values: only the log has them.
 
 use portcullis_hash::StoredHash;
 use portcullis_model::auth::{BoxFuture, Secret};
-use portcullis_store::{Command, FirstAttempt, NewUser, Outcome, Refusal, Reply, command};
+use portcullis_store::{
+    ChangeRecord, Command, FirstAttempt, NewUser, Outcome, Refusal, Reply, Version, VersionedObject, WriteOptions,
+    command,
+};
 
 use crate::admin::error::AdminError;
 use crate::admin::handle::Admin;
 
 impl Admin {
+    /// The change that this author has already made with this request id, as far as this node has applied it.
+    pub(crate) fn first_change(&self, options: &WriteOptions) -> Option<ChangeRecord> {
+        if options.request_id.is_empty() {
+            return None;
+        }
+        let texts = [options.request_id.as_str()];
+        let mut changes = self.store.changes_containing(&texts);
+        changes.find(|change| change.request_id == options.request_id && change.by == options.by.name())
+    }
+
+    /// For a retry, the version of an object that its first attempt has replaced.
+    ///
+    /// An operation that builds its command from the present object must use this version instead. Otherwise the retry has
+    /// another command than the first attempt, and is refused.
+    pub(crate) fn version_before_retry(&self, options: &WriteOptions, object: &VersionedObject) -> Option<Version> {
+        let first = self.first_change(options)?;
+        let newest_first = self.store.versions(object).into_iter();
+        newest_first
+            .skip_while(|version| version.revision != first.revision)
+            .nth(1)
+    }
+
     /// Fails unless `command` asks for the same as the first request with its id, whose `outcome` it has got.
     ///
     /// `plain` has the passwords that were hashed for `command`, in the order of its hashes. A retry has other salts.

@@ -189,7 +189,7 @@ impl Authenticators for Admin {
     ) -> RpcResult<pb::AuthenticatorStatus> {
         let (caller, request) = with_caller(request)?;
         let call = call_by_id(self, op::GetAuthenticator, caller, &request.chain, &request.id)?;
-        let status = self.get_authenticator_status(&call)?;
+        let status = self.get_authenticator_status(&call).await?;
         Ok(authenticator_status(status, self.get_user_count(&call)).into())
     }
 

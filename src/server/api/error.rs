@@ -8,7 +8,7 @@ use portcullis_model::fields::Violation;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
-use crate::admin::{AdminError, UnavailableReason};
+use crate::admin::{AdminError, LostSecret, UnavailableReason};
 use crate::login::LoginError;
 
 /// The domain of the reasons in `google.rpc.ErrorInfo`.
@@ -124,6 +124,16 @@ impl From<AdminError> for Status {
                 let kind = ("kind", "user".to_owned());
                 let metadata = vec![kind, ("name", user_id), ("authenticator", authenticator)];
                 (Code::AlreadyExists, "ALREADY_EXISTS", metadata)
+            }
+            AdminError::SecretLost { secret, request_id } => {
+                let outcome = ("outcome", "secret_lost".to_owned());
+                // Callers of earlier releases know these errors by their different codes.
+                if secret == LostSecret::Password {
+                    (Code::FailedPrecondition, "FAILED_PRECONDITION", vec![outcome])
+                } else {
+                    let metadata = vec![outcome, ("kind", "request".to_owned()), ("name", request_id)];
+                    (Code::AlreadyExists, "ALREADY_EXISTS", metadata)
+                }
             }
             AdminError::RevisionMismatch {
                 kind,

@@ -1,6 +1,5 @@
 //! Finds the caller of each call, and refuses what the table of `admin` forbids before a service reads the request.
 
-use std::fmt::Display;
 use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt as _};
@@ -72,7 +71,8 @@ impl Guard {
         }
         let class = policy.map_or(AuditClass::Unrecorded, |policy| policy.class);
         let is_behind = own_writes::must_catch_up(&self.cluster, class, &request);
-        let (checked, actor) = match authorize(path, policy, headers, find_caller, name, || self.cluster.ready()) {
+        let knows_key = |key: &str| self.check_knows_key(key);
+        let (checked, actor) = match authorize(path, policy, headers, find_caller, name, knows_key) {
             Ok(caller) if class == AuditClass::Unrecorded && !is_behind => return pass_on(caller, request, next).await,
             Ok(caller) => {
                 let checked = policy.map_or(Ok(()), |policy| self.admin.check_node_for(policy, caller.as_ref()));
@@ -138,6 +138,19 @@ impl Guard {
             return response.map(|body| own_writes::with_final_revision(self.cluster.clone(), body));
         }
         response
+    }
+
+    /// Fails if a key that this node has refused can be newer than its data.
+    fn check_knows_key(&self, key: &str) -> Result<(), Status> {
+        if let Err(why) = self.cluster.ready() {
+            return Err(status(Code::Unavailable, "NOT_READY", why.to_string()));
+        }
+        if admin::shown_key_id(key).is_some() && !self.cluster.has_quorum() {
+            let why =
+                "this node does not accept the API key, but has no quorum and can lack a new key: ask another node";
+            return Err(status(Code::Unavailable, "NO_QUORUM", why));
+        }
+        Ok(())
     }
 
     /// Before the cluster has its first admin, an operator cannot send a key, and must learn what the node waits for.
@@ -241,13 +254,13 @@ fn set_outcome(event: &mut AuditEvent, headers: &HeaderMap) {
 }
 
 /// Returns the caller, or `None` if the method is public.
-fn authorize<E: Display>(
+fn authorize(
     path: &str,
     policy: Option<admin::Policy>,
     headers: &HeaderMap,
     find_caller: impl Fn(&str) -> Option<Caller>,
     name: impl Fn(&str) -> String,
-    check_ready: impl Fn() -> Result<(), E>,
+    check_knows_key: impl Fn(&str) -> Result<(), Status>,
 ) -> Result<Option<Caller>, Status> {
     let Some(policy) = policy else {
         let why = format!("no such method: `{path}`");
@@ -257,9 +270,8 @@ fn authorize<E: Display>(
         return Ok(None);
     }
     let key = bearer(headers).ok_or_else(|| unauthenticated("send an API key: `authorization: Bearer pck_…`"))?;
-    let caller = find_caller(key).ok_or_else(|| match check_ready() {
-        // The key may be valid: this node may not have heard of the operator yet.
-        Err(why) => status(Code::Unavailable, "NOT_READY", why.to_string()),
+    let caller = find_caller(key).ok_or_else(|| match check_knows_key(key) {
+        Err(undecided) => undecided,
         Ok(()) => unauthenticated("the API key is not valid, has expired, or does not work from this address"),
     })?;
     match policy.check(&caller) {
@@ -310,7 +322,8 @@ mod tests {
         if let Some(value) = authorization {
             headers.insert(AUTHORIZATION, value.parse().unwrap());
         }
-        let check_ready = || if is_ready { Ok(()) } else { Err("starting") };
+        let starting = || status(Code::Unavailable, "NOT_READY", "starting");
+        let check_ready = |_: &str| if is_ready { Ok(()) } else { Err(starting()) };
         authorize(
             path,
             admin::Policy::of_method(method(path)),

@@ -103,6 +103,7 @@ impl Admin {
     pub async fn reset_metrics(&self, call: &Call<op::ResetMetrics>) -> Result<Vec<NodeResult<()>>, AdminError> {
         let key = call.target.clone();
         audit_authenticator(&key);
+        self.catch_up_if_missing(&key).await?;
         self.authenticator_record(&key)?;
         let request = request::ResetMetrics { key };
         Ok(self.ask_nodes(None, request, RESET_TIMEOUT).await)
@@ -112,6 +113,7 @@ impl Admin {
     pub async fn purge_cache(&self, call: &Call<op::PurgeCache>) -> Result<Vec<NodeResult<()>>, AdminError> {
         let key = call.target.clone();
         audit_authenticator(&key);
+        self.catch_up_if_missing(&key).await?;
         self.authenticator_record(&key)?;
         let request = request::PurgeCache { key: key.clone() };
         let results = self.ask_nodes(None, request, RESET_TIMEOUT).await;
@@ -128,9 +130,23 @@ impl Admin {
         call: &Call<op::TestAuthenticator>,
         draft: AuthenticatorDraft,
     ) -> Result<Vec<NodeTest>, AdminError> {
-        let record = Box::new(self.record_to_test(call.options.by.name(), draft.at(&call.target))?);
+        let by = call.options.by.name();
+        let draft = draft.at(&call.target);
+        // The draft can refer to the secrets of a stored authenticator.
+        if self.record_to_test(by, draft.clone()).is_err() {
+            self.catch_up_if_missing(&call.target).await?;
+        }
+        let record = Box::new(self.record_to_test(by, draft)?);
         let request = request::TestAuthenticator { record };
         Ok(self.ask_nodes(None, request, TEST_TIMEOUT).await)
+    }
+
+    /// This node can lag, so it needs a quorum to say that an authenticator does not exist.
+    pub(in crate::admin) async fn catch_up_if_missing(&self, key: &AuthenticatorKey) -> Result<(), AdminError> {
+        if self.store.authenticator(key).is_none() {
+            self.ensure_linearizable().await?;
+        }
+        Ok(())
     }
 }
 

@@ -69,7 +69,8 @@ impl Admin {
             has_stored_secrets,
         } = check_patch(&before, &stored, patch)?;
         let is_current = options.if_revision.is_none_or(|revision| revision == before.revision);
-        if is_current && !changes(&before, &change) && !self.is_recorded(&options.request_id) {
+        // The store must compare a retry with its first attempt.
+        if is_current && !changes(&before, &change) && self.first_change(options).is_none() {
             audit_authenticator(key);
             return Ok(self.view_with(before, &stored, Role::Editor));
         }
@@ -105,11 +106,6 @@ impl Admin {
     pub fn is_unchanged_by(&self, call: &Call<op::UpdateAuthenticator>, patch: AuthenticatorPatch) -> bool {
         self.authenticator_record(call.target())
             .is_ok_and(|before| patch.change_of(&before).is_ok_and(|change| !changes(&before, &change)))
-    }
-
-    /// Whether a change was made with this request id. The store must then compare the two requests.
-    fn is_recorded(&self, request_id: &str) -> bool {
-        !request_id.is_empty() && self.store.changes().any(|change| change.request_id == request_id)
     }
 
     /// Enables or disables an authenticator.

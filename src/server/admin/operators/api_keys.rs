@@ -10,12 +10,12 @@ use portcullis_client::pb::v1::DeleteOperatorResponse;
 use portcullis_cluster::net::{client_address, secret_digest};
 use portcullis_model::auth::{KeyScope, Timestamp, namespace_error};
 use portcullis_model::fields::Violation;
-use portcullis_store::{OperatorRecord, Role, SecretHash, TypedCommand, command};
+use portcullis_store::{OperatorRecord, Role, SecretHash, command};
 use sha2::{Digest as _, Sha256};
 
 use crate::admin::access::{Call, Operation, op};
-use crate::admin::error::AdminError;
-use crate::admin::handle::{Admin, Caller, CallerKind, WriteOptions};
+use crate::admin::error::{AdminError, LostSecret};
+use crate::admin::handle::{Admin, Caller, CallerKind, WriteOptions, already_applied};
 use crate::admin::operators::tokens::{SecretToken, random_bytes};
 
 const PREFIX: &str = "pck_";
@@ -234,7 +234,24 @@ impl Admin {
             certificate,
             ..OperatorRecord::new(&id, name, role, secret_hash)
         }));
-        self.write_key(options, command, secret_hash, key).await
+        let outcome = self.write(options, command).await?;
+        // The command of a retry has another id, so its reply lacks the operator of the first attempt.
+        let is_first = |operator: &Arc<OperatorRecord>| operator.revision == outcome.revision;
+        let Some(operator) = outcome
+            .reply
+            .clone()
+            .or_else(|| self.operators().into_iter().find(is_first))
+        else {
+            return Err(LostSecret::ApiKey { id: name.to_owned() }.error(options));
+        };
+        // An operator with a certificate has no secret, so a retry loses nothing.
+        if certificate.is_some() && operator.certificate == certificate && operator.name == name {
+            return Ok(NewOperator {
+                operator,
+                api_key: None,
+            });
+        }
+        with_key(options, operator, secret_hash, key)
     }
 
     /// Gives an API key a new secret. The old one works for `overlap`. A key that expires gets `expires_at`, or the default.
@@ -276,27 +293,11 @@ impl Admin {
             expires_at,
             guessed_seen_by: self.recordable(self.colleague_behind(&old)),
         };
-        self.write_key(options, command, secret_hash, key).await
-    }
-
-    async fn write_key(
-        &self,
-        options: &WriteOptions,
-        command: impl TypedCommand<Reply = Arc<OperatorRecord>>,
-        hash: SecretHash,
-        key: SecretToken,
-    ) -> Result<NewOperator, AdminError> {
-        match self.write(options, command).await?.reply {
-            Some(operator) if operator.secret_hash == hash => Ok(NewOperator {
-                api_key: operator.certificate.is_none().then_some(key),
-                operator,
-            }),
-            // A retry is applied once, and the key of the first attempt cannot be shown again.
-            _ => Err(AdminError::AlreadyExists {
-                kind: "request".into(),
-                name: options.request_id.clone(),
-            }),
-        }
+        let outcome = self.write(options, command).await?;
+        let operator = outcome
+            .reply
+            .ok_or_else(|| already_applied(options, outcome.revision))?;
+        with_key(options, operator, secret_hash, key)
     }
 
     /// Deletes an operator. Its API key stops working. Returns the revision.
@@ -313,6 +314,23 @@ impl Admin {
         let revision = self.write(&call.options, command).await?.revision;
         Ok(DeleteOperatorResponse { revision, warnings })
     }
+}
+
+/// Fails for a retry, whose operator has the key of the first attempt.
+fn with_key(
+    options: &WriteOptions,
+    operator: Arc<OperatorRecord>,
+    hash: SecretHash,
+    key: SecretToken,
+) -> Result<NewOperator, AdminError> {
+    if operator.secret_hash != hash {
+        let id = operator.id.clone();
+        return Err(LostSecret::ApiKey { id }.error(options));
+    }
+    Ok(NewOperator {
+        api_key: operator.certificate.is_none().then_some(key),
+        operator,
+    })
 }
 
 /// Fails if the caller has narrower limits. Accounts have none.

@@ -9,7 +9,7 @@ use portcullis_model::text::non_empty;
 use portcullis_store::{AccountRecord, InvitationRecord, Role, command};
 
 use crate::admin::access::{Call, op};
-use crate::admin::error::AdminError;
+use crate::admin::error::{AdminError, LostSecret};
 use crate::admin::handle::{Admin, WriteOptions};
 use crate::admin::operators::accounts::{check_name, check_password, check_role};
 use crate::admin::operators::tokens::{SecretToken, new_token, token_hash};
@@ -69,11 +69,8 @@ impl Admin {
             let stored = account.invitation.as_ref();
             stored.is_some_and(|stored| stored.token_hash == token_hash)
         };
-        // A retry is applied once, and the token of the first attempt cannot be shown again.
-        let account = account.filter(has_token).ok_or_else(|| AdminError::AlreadyExists {
-            kind: "request".into(),
-            name: options.request_id.clone(),
-        })?;
+        let account = account.filter(has_token);
+        let account = account.ok_or_else(|| LostSecret::Invitation.error(options))?;
         tracing::info!(account = name, by = options.by.name(), "account invited");
         Ok(Invitation { account, token })
     }

@@ -7,7 +7,9 @@ use portcullis_client::pb::v1::ObjectVersion;
 use portcullis_model::auth::{Feature, Timestamp};
 use portcullis_model::fields::Violation;
 use portcullis_store::command::{ProviderChange, SetProviderDraft, UpdateSignIn};
-use portcullis_store::{PROVIDER_ACCOUNT_PREFIX, Role, SecretText, SignInRecord, VersionedObject};
+use portcullis_store::{
+    PROVIDER_ACCOUNT_PREFIX, Role, SecretText, SignInRecord, VersionContent, VersionedObject, WriteOptions,
+};
 use serde_json::{Map, Value};
 
 use super::provider_test::SignInTest;
@@ -155,11 +157,12 @@ impl Admin {
         if patch.is_empty() {
             return Err(nothing_to_change().into());
         }
-        let old = self.current_sign_in().await?;
+        let present = self.current_sign_in().await?;
+        let old = self.sign_in_before(&call.options);
         let command = sign_in_command(patch, &old)?;
         self.check_sign_in_change(call, &command, &old)?;
         let new = command.applied_to(&old);
-        let needs_test = new.provider != old.provider || new.refuses_passwords && !old.refuses_passwords;
+        let needs_test = new.provider != present.provider || new.refuses_passwords && !present.refuses_passwords;
         let mut test = SignInTest::default();
         if needs_test
             && !skips_test
@@ -241,6 +244,15 @@ impl Admin {
         let draft = self.store.provider_draft().filter(|draft| draft.revision == revision);
         let why = "an admin has tested or saved other settings since: open the provider again";
         draft.ok_or_else(|| AdminError::Precondition(why.to_owned()))
+    }
+
+    /// The settings that a write replaces, or that its first attempt has replaced.
+    pub(in crate::admin) fn sign_in_before(&self, options: &WriteOptions) -> SignInRecord {
+        let replaced = self.version_before_retry(options, &VersionedObject::SignIn);
+        match replaced.and_then(|version| version.content) {
+            Some(VersionContent::SignIn(record)) => record,
+            _ => self.store.sign_in(),
+        }
     }
 
     async fn current_sign_in(&self) -> Result<SignInRecord, AdminError> {

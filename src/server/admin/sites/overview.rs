@@ -104,6 +104,10 @@ impl Admin {
     }
 
     pub async fn get_site(&self, _: &Call<op::ListSites>, name: &str) -> Result<pb::Site, AdminError> {
+        // This node can lag, so it needs a quorum to say that a site does not exist.
+        if self.stored_site(name).is_err() {
+            self.ensure_linearizable().await?;
+        }
         let site = self.stored_site(name)?;
         self.gather_contacts().await;
         let mut shown = self.site_with_advice(&site);

@@ -53,7 +53,9 @@ async fn apply_refuses_an_authenticator_that_needs_a_newer_cluster_version() {
 async fn an_authenticator_that_needs_a_newer_cluster_version_is_not_restored() {
     let restore = |node: &TestNode| {
         let old = check_draft(database_with_separator(), |_| None).unwrap().record;
-        node.admin.restore_authenticator(old, &mut options(), &mut Vec::new())
+        let present = node.admin.store.authenticator(&old.key);
+        node.admin
+            .restore_authenticator(old, present, &mut options(), &mut Vec::new())
     };
     let unfinalised = TestNode::without_cluster().await;
     assert_eq!(fields_at_fault(restore(&unfinalised)), ["settings.namespace_separator"]);

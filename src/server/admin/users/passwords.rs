@@ -10,7 +10,7 @@ use portcullis_store::{TypedCommand, WrittenUser};
 use serde_json::Value;
 
 use super::list::User;
-use crate::admin::error::AdminError;
+use crate::admin::error::{AdminError, LostSecret};
 use crate::admin::handle::{Admin, WriteOptions};
 
 /// A plain password, a hash, or the keys of a SCRAM user. Exactly one must be given.
@@ -295,9 +295,7 @@ impl Admin {
     ) -> Result<User, AdminError> {
         let written = self.write_with_passwords(options, command, plain).await;
         if generated.is_some() && written.as_ref().is_err_and(is_about_request_id) {
-            let why = "an earlier request had this id, and a generated password cannot be shown again: \
-                rotate the password with a new request id";
-            return Err(AdminError::Precondition(why.to_owned()));
+            return Err(LostSecret::Password.error(options));
         }
         let user = self.user_from_outcome(options, written?)?;
         Ok(User { generated, ..user })

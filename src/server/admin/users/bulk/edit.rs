@@ -95,7 +95,9 @@ impl Admin {
             batch.add(key.owner(), key.user_id);
         }
         check.plan_twins(Vec::new());
-        if !batch.is_empty() {
+        if batch.is_empty() {
+            self.count_first_attempt(options, owner, &mut response);
+        } else {
             let command = batch.into_command(|owner, user_ids| EditUsers {
                 owner,
                 user_ids,
@@ -121,6 +123,21 @@ impl Admin {
             revision: self.store.applied().index,
             ..BatchUsersResponse::default()
         })
+    }
+
+    /// A retry finds the users as its first attempt has left them, and so has nothing to write. It reports that attempt.
+    pub(super) fn count_first_attempt(
+        &self,
+        options: &WriteOptions,
+        owner: &UserOwner,
+        response: &mut BatchUsersResponse,
+    ) {
+        let Some(first) = self.first_change(options).filter(|first| first.summary.owner == *owner) else {
+            return;
+        };
+        response.changed = first.users.min(response.unchanged);
+        response.unchanged -= response.changed;
+        response.revision = first.revision;
     }
 
     /// Counts the enabled users with these names in each other database of the chain. Their devices can still log in there.

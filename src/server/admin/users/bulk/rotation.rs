@@ -110,7 +110,9 @@ impl Admin {
             names.push(user_id);
             accepted.push((key, password));
         }
-        if !batch.is_empty() {
+        if batch.is_empty() {
+            self.count_first_attempt(options, owner, &mut response);
+        } else {
             let command = batch.into_command(|owner, users| RotateUsers {
                 owner,
                 users,
