@@ -37,7 +37,7 @@ pub(crate) fn method_named(name: &str) -> Result<MethodDescriptor> {
 
 #[derive(Clone)]
 pub(crate) struct AnyMethodClient {
-    pub(crate) channel: Channel,
+    channel: Channel,
     bearer: AsciiMetadataValue,
 }
 

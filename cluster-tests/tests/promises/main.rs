@@ -40,6 +40,7 @@ mod disk_faults;
 mod doctor;
 mod emqx_paths;
 mod emqx_recordings;
+mod error_sizes;
 mod examples; // the programs in `examples`
 mod explanations;
 mod export;

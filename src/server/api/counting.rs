@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::error::add_missing_reason;
+use super::error_size::shorten_to_fit;
 use crate::telemetry::CallCounts;
 
 /// Counts the call when it is dropped, so that a cancelled one counts too.
@@ -56,6 +57,7 @@ impl CountedCall {
         if let Some(code) = headers.get(Status::GRPC_STATUS) {
             self.code = Some(Code::from_bytes(code.as_bytes()));
             add_missing_reason(headers);
+            shorten_to_fit(headers);
         }
     }
 }

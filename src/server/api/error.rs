@@ -8,6 +8,7 @@ use portcullis_model::fields::Violation;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
+use super::error_size::truncate;
 use crate::admin::{AdminError, LostSecret, UnavailableReason};
 use crate::login::LoginError;
 
@@ -16,14 +17,12 @@ const DOMAIN: &str = "portcullis";
 /// When a client should retry, here or at another node.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-// Error details are sent in a header, which has a limited size.
+// These limits keep an error readable. `error_size.rs` makes it fit its trailers.
 const MAX_VIOLATIONS: usize = 32;
-/// Size of all violations together.
-const MAX_VIOLATION_BYTES: usize = 6144;
 /// Size of a violation's field and of its description. Both may repeat what the client sent.
 const MAX_TEXT_BYTES: usize = 512;
-/// A longer message is replaced by the number of violations.
-const MAX_MESSAGE_BYTES: usize = 2048;
+/// A longer message is replaced by the number of violations. So the message has that number if some must be left out.
+const MAX_MESSAGE_BYTES: usize = 1024;
 
 /// A status with a reason. UNAVAILABLE and RESOURCE_EXHAUSTED also say when to retry.
 pub fn status(code: Code, reason: &str, message: impl Into<String>) -> Status {
@@ -181,22 +180,9 @@ impl From<AdminError> for Status {
 }
 
 fn add_violations(details: &mut ErrorDetails, violations: &[Violation]) {
-    let mut bytes_left = MAX_VIOLATION_BYTES;
     for violation in violations.iter().take(MAX_VIOLATIONS) {
-        let field = truncate(&violation.field);
-        let why = truncate(&violation.why);
-        let Some(left) = bytes_left.checked_sub(field.len() + why.len()) else {
-            return;
-        };
-        bytes_left = left;
-        details.add_bad_request_violation(field, why);
-    }
-}
-
-fn truncate(text: &str) -> String {
-    match text.char_indices().find(|(at, _)| *at >= MAX_TEXT_BYTES) {
-        Some((end, _)) => format!("{}…", text.get(..end).unwrap_or_default()),
-        None => text.to_owned(),
+        let field = truncate(&violation.field, MAX_TEXT_BYTES);
+        details.add_bad_request_violation(field, truncate(&violation.why, MAX_TEXT_BYTES));
     }
 }
 
@@ -285,28 +271,6 @@ mod tests {
         assert_eq!(status.code(), Code::ResourceExhausted);
         assert_eq!(status.get_details_error_info().unwrap().reason, "OVERLOADED");
         assert!(status.get_details_retry_info().is_some());
-    }
-
-    #[test]
-    fn many_violations_fit_a_header() {
-        let violation = Violation {
-            field: "data".into(),
-            why: "is bad".into(),
-        };
-        let status = Status::from(AdminError::Invalid(vec![violation; 5000]));
-        assert!(status.details().len() + status.message().len() < 4096);
-    }
-
-    #[test]
-    fn long_texts_in_violations_fit_a_header() {
-        let violation = Violation {
-            field: format!("settings.{}", "é".repeat(1 << 20)),
-            why: "is unknown".into(),
-        };
-        let status = Status::from(AdminError::Invalid(vec![violation; 32]));
-        let listed = status.get_details_bad_request().unwrap().field_violations;
-        assert!(listed.len() > 5 && listed[0].field.ends_with('…'));
-        assert!(status.details().len() + status.message().len() < 9000);
     }
 
     #[test]

@@ -11,6 +11,7 @@ mod convert;
 mod counting;
 mod denials;
 mod error;
+mod error_size;
 mod guard;
 mod health;
 mod login;
