@@ -85,6 +85,8 @@ pub(super) const FORMER_COPY: u8 = 39;
 pub(super) const COPIED_FILES: u8 = 40;
 /// The last runs of a site; one record.
 pub(super) const SITE_RUNS: u8 = 41;
+/// The revision that ends each range of lost revisions, by the first one of the range. Releases up to 0.5.0 keep this table unread.
+pub(super) const LOST_REVISIONS: u8 = 42;
 
 /// The kind in the key of a ban of addresses.
 const NETWORK_BAN: &str = "3";

@@ -22,6 +22,7 @@ mod handle;
 mod history;
 pub mod journal;
 mod key;
+mod lost_revisions;
 mod namespaces;
 mod operators;
 mod paced_file;

@@ -19,7 +19,7 @@ use super::transaction::Changes;
 use super::version::{NEWEST_VERSION, check_version};
 use super::view::{AppliedState, View, changes_authenticators};
 use super::write_behind::{UNFINISHED, WriteBehind};
-use super::{apply, data_dir, key, value};
+use super::{apply, data_dir, key, lost_revisions, value};
 use crate::disk::{Disk, is_mostly_waste};
 
 /// A new database takes up to this multiple of the bytes of its records.
@@ -263,8 +263,11 @@ impl Writer {
         }
         let mut changes = Changes::new();
         let mut outcomes = Vec::with_capacity(entries.len());
+        let mut previous = self.view.applied.load().index;
         for entry in entries {
+            lost_revisions::record(&mut changes, previous, entry)?;
             outcomes.push(apply::entry(&self.view, &mut changes, &mut self.requests, entry)?);
+            previous = entry.index;
         }
         let writes = self.view.update(&changes, &mut applied)?;
         self.applied_run(outcomes, writes, &applied)

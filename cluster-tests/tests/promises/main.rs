@@ -89,6 +89,7 @@ mod rehash;
 mod repeats;
 mod reports;
 mod request_id;
+mod restored_revisions;
 mod revocation;
 mod revoked_clients;
 mod rights;

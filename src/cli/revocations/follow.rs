@@ -99,7 +99,7 @@ async fn print_each_once(
 ) -> anyhow::Result<()> {
     while let Some(message) = received.recv().await {
         let mut news = message.news;
-        // A node goes back only if the cluster was restored from a backup.
+        // A node goes back only if the cluster was restored from older disks, or by a release up to 0.5.0.
         let was_restored = news.check_everybody && message.began_after.is_some_and(|began| began > news.revision);
         let known = if was_restored { None } else { *position.borrow() };
         if let Some(known) = known {

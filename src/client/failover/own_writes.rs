@@ -27,7 +27,7 @@ impl OwnWrites {
         };
         let mut wanted = self.0.lock();
         let is_newer = matches!(*wanted, Some(MinRevision::AtLeast(known)) if known < revision);
-        // A node that has caught up has less than was asked only after a restore. The old revision must then be forgotten.
+        // A node that has caught up has less than was asked only if its cluster has gone back. The old revision must then be forgotten.
         if is_newer || *wanted == asked {
             *wanted = Some(MinRevision::AtLeast(revision));
         }

@@ -55,6 +55,10 @@ impl Admin {
         if revision == 0 || self.revision() < revision {
             return Err(AdminError::invalid("revision", "must be that of a change"));
         }
+        if self.store.is_lost_revision(revision) {
+            let why = "was lost when the cluster was restored from a backup: make the change again";
+            return Err(AdminError::invalid("revision", why));
+        }
         let mut receipt = Receipt {
             revision,
             ..Receipt::default()

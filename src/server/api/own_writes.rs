@@ -15,7 +15,7 @@ const LONGEST_ELECTION: Duration = Duration::from_secs(6);
 
 /// Whether this node may lack changes that the call must see.
 ///
-/// The node then catches up with its leader, and does not wait for the revision itself: a restored cluster may never reach it.
+/// The node then catches up with its leader, and does not wait for the revision itself: a cluster on older disks may never reach it.
 pub(super) fn must_catch_up(cluster: &Cluster, class: AuditClass, request: &Request<RequestBody>) -> bool {
     let Some(wanted) = MinRevision::of_request(request.headers()) else {
         return false;

@@ -60,8 +60,8 @@ impl LoginService {
         Some(self.caches.memory.key(&self.store)?.id.clone())
     }
 
-    /// Fails if this node can lack changes that a broker has seen at another one. After a restore it is behind for good, and a quorum
-    /// confirms that.
+    /// Fails if this node can lack changes that a broker has seen at another one. If all nodes have gone back to older disks,
+    /// it is behind for good, and a quorum confirms that.
     pub(crate) async fn catch_up_with_broker(&self, seen_revision: u64) -> Result<(), Reason> {
         if seen_revision <= self.cluster.freshness().revision {
             return Ok(());

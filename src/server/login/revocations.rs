@@ -54,14 +54,15 @@ struct AffectedClients {
 impl LoginService {
     /// Reads the next revocations, and advances the feed. Does not wait for new ones.
     pub async fn read_revocations(&self, feed: &mut RevocationFeed) -> Result<RevocationNews, LoginError> {
-        // This node lags, or the cluster was restored from a backup and counts its revisions again. A quorum tells which.
+        // This node lags, or all nodes have gone back to older disks and count their revisions again. A quorum tells which.
         let linearizable = feed.after > Some(self.cluster.freshness().revision);
         let requirement = ReadRequirement {
             linearizable,
             min_revision: 0,
         };
         let freshness = self.wait_until_fresh(requirement, READ_TIMEOUT).await?;
-        let after = feed.after.filter(|after| *after <= freshness.revision);
+        let is_known = |after: &u64| *after <= freshness.revision && !self.store.is_lost_revision(*after);
+        let after = feed.after.filter(is_known);
         let page = self.store.revocations_after(after.unwrap_or(freshness.revision), PAGE);
         feed.after = Some(page.revision);
         let mut news = RevocationNews {
