@@ -37,6 +37,7 @@ const SECRET_MESSAGES: &[&str] = &[
     ".portcullis.v1.BackupResponse",
     ".portcullis.v1.GeneratedPassword",
     ".portcullis.v1.ImportUsersRequest",
+    ".portcullis.v1.AddToImportRequest",
     ".portcullis.v1.ExportUsersResponse",
     ".portcullis.v1.CreateOperatorResponse",
     ".portcullis.v1.CreateAccountRequest",

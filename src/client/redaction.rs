@@ -26,6 +26,7 @@ hide_fields!(
     v1::BackupResponse,
     v1::GeneratedPassword,
     v1::ImportUsersRequest,
+    v1::AddToImportRequest,
     v1::ExportUsersResponse,
     v1::CreateOperatorResponse,
     v1::CreateAccountRequest,

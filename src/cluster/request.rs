@@ -8,11 +8,11 @@ use portcullis_client::pb::peer::v1::node_request::Request;
 use portcullis_client::pb::peer::v1::{AuditCheckpoints, AuditQuery, Authenticator, CacheCursor, ImportRepetition};
 use portcullis_model::auth::{
     AuthenticatorKey, AuthenticatorRecord, CachePages, ClusterKey, CopyPage, CopyRequest, GuessCursor, GuessPage,
-    Health, LoginCursor, LoginEntry, LoginPage, LoginTest, LoginTestResult, ProviderTest,
+    Health, LoginCursor, LoginEntry, LoginPage, LoginTest, LoginTestResult, ProviderTest, Secret,
 };
 use portcullis_store::SecretText;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use crate::raft::{decode, encode};
 use crate::silences::Silences;
@@ -42,6 +42,15 @@ impl NodeResponse {
         let (_tag, response): (u32, R::Response) = decode(&self.0).map_err(invalid)?;
         Ok(response)
     }
+}
+
+/// What a node has done with a piece of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PieceResult {
+    Taken,
+    /// The import still works on earlier pieces, or lacks one of them.
+    TooEarly,
+    NoSuchImport,
 }
 
 /// Declares a type for each `Name { fields } -> Response as TAG`, and [`NodeRequest`] with a variant for each.
@@ -116,6 +125,8 @@ requests! {
     ContinueBulkChange { id: String } -> () as 0;
     /// Asks for a part of the file with the passwords that an import has generated. At its end, the node forgets them.
     TakeImportPasswords { id: String, session: String, offset: u64 } -> Vec<u8> as 3;
+    /// Adds a piece to the file of an import that the API key `by` runs.
+    AddToImport { upload: String, by: String, offset: u64, data: Secret } -> PieceResult as 13;
     /// Asks for the encoded `SiteContacts` of the node.
     ReadSiteContacts {} -> Vec<u8> as 3;
     /// Tests an OpenID provider that need not be stored. The error says why the provider has failed the test.
@@ -155,6 +166,9 @@ impl NodeRequest {
             Self::TakeImportPasswords(request) => {
                 Request::TakeImportPasswords(encode(&(request.id, request.session, request.offset))?)
             }
+            Self::AddToImport(piece) => {
+                Request::AddToImport(encode(&(piece.upload, piece.by, piece.offset, piece.data.expose()))?)
+            }
             Self::ImportBadRows(request) => Request::ImportBadRows(request.id),
             Self::RepeatImport(request) => Request::RepeatImport(*request.repetition),
             Self::ReadCaches(request) => Request::ReadCaches(request.cursor),
@@ -193,6 +207,17 @@ impl NodeRequest {
             Request::TakeImportPasswords(sent) => decode(&sent)
                 .map(|(id, session, offset)| TakeImportPasswords { id, session, offset })?
                 .into(),
+            Request::AddToImport(sent) => {
+                let (upload, by, offset, data): (_, _, _, Vec<u8>) = decode(&sent)?;
+                let data = Secret::new(data);
+                AddToImport {
+                    upload,
+                    by,
+                    offset,
+                    data,
+                }
+                .into()
+            }
             Request::ImportBadRows(id) => ImportBadRows { id }.into(),
             Request::RepeatImport(sent) => RepeatImport {
                 repetition: sent.into(),

@@ -122,6 +122,7 @@ impl LocalNode {
                 &request.session,
                 request.offset,
             )?),
+            NodeRequest::AddToImport(piece) => piece.respond(self.imports.add_piece(&piece).await),
             NodeRequest::RepeatImport(request) => {
                 self.imports.repeat((*request.repetition).clone()).await?;
                 request.respond(())

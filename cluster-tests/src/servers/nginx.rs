@@ -19,7 +19,7 @@ pub struct Nginx {
 impl Nginx {
     /// Starts nginx, and waits until it listens.
     pub async fn start(address: SocketAddr, lines: &str) -> Result<Self> {
-        Self::start_with_upstream(address, "", lines).await
+        Self::launch(address, "", "", lines).await
     }
 
     /// Starts nginx as a load balancer. It answers with 502 or 504 if it reaches none of the servers.
@@ -31,17 +31,24 @@ impl Nginx {
         let upstream = format!("upstream servers {{ {servers} keepalive 16; }}");
         let lines = "location / { proxy_pass http://servers; proxy_http_version 1.1; proxy_set_header Connection ''; \
                      proxy_read_timeout 4s; }";
-        Self::start_with_upstream(address, &upstream, lines).await
+        Self::launch(address, "", &upstream, lines).await
     }
 
-    async fn start_with_upstream(address: SocketAddr, upstream: &str, lines: &str) -> Result<Self> {
+    /// Starts nginx with its default limits. It passes each gRPC call to the next of the servers.
+    pub async fn balance_grpc(address: SocketAddr, servers: &[SocketAddr]) -> Result<Self> {
+        let servers: String = servers.iter().map(|server| format!("server {server};")).collect();
+        let upstream = format!("upstream servers {{ {servers} }}");
+        Self::launch(address, "http2", &upstream, "location / { grpc_pass grpc://servers; }").await
+    }
+
+    async fn launch(address: SocketAddr, protocol: &str, upstream: &str, lines: &str) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let temporary =
             ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|name| format!("{name}_temp_path temp;"));
         let temporary = temporary.concat();
         let process = "daemon off; master_process off; pid pid; error_log stderr; events {}";
         let text = format!(
-            "{process} http {{ access_log off; {temporary} {upstream} server {{ listen {address}; {lines} }} }}"
+            "{process} http {{ access_log off; {temporary} {upstream} server {{ listen {address} {protocol}; {lines} }} }}"
         );
         fs::write(folder.path().join("nginx.conf"), text)?;
         let launch = Launch {

@@ -54,6 +54,7 @@ mod guesses;
 mod history;
 mod http_tls;
 mod import;
+mod import_behind_proxy;
 mod interrupted_import;
 mod join;
 mod join_address;

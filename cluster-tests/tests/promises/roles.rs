@@ -88,10 +88,8 @@ async fn allowed_methods(cluster: &Cluster, options: &str) -> Result<BTreeSet<St
                 )
                 .await;
             let is_denied = code(response) == Code::PermissionDenied;
-            expected_events.extend(
-                (is_denied || !name.starts_with("Login/") || name == "Login/Explain")
-                    .then(|| (name.clone(), is_denied)),
-            );
+            let is_unrecorded = name.starts_with("Login/") && name != "Login/Explain" || name == "Users/AddToImport";
+            expected_events.extend((is_denied || !is_unrecorded).then(|| (name.clone(), is_denied)));
             allowed.extend((!is_denied).then_some(name));
         }
     }
@@ -121,7 +119,7 @@ async fn every_method_checks_role_and_scope(cluster: &Cluster) -> Result<()> {
         Authenticators/Restore Users/Restore Users/Unlock Users/Rotate RuleSets/Set Bans/Add Bans/Remove \
         Configuration/Apply Configuration/Preview Denials/UnlockAddress Users/BatchUpdate Users/BatchRotate \
         Users/UpdateWithTwins Users/RotateWithTwins Users/DeleteWithTwins Users/BatchDeleteWithTwins \
-        Users/BatchUpdateWithTwins Users/BatchRotateWithTwins Users/ImportWithTwins";
+        Users/BatchUpdateWithTwins Users/BatchRotateWithTwins Users/ImportWithTwins Users/AddToImport";
     create_built_in(&cluster.client(1).await?, json!({"chain": "shop"})).await?;
     for (options, expected) in [
         ("client", &[LOGINS][..]),
@@ -131,9 +129,16 @@ async fn every_method_checks_role_and_scope(cluster: &Cluster) -> Result<()> {
         // Its logins go to its own chain.
         (
             "editor --chain shop",
-            &[LOGINS, CONSTANTS, "Login/Explain Configuration/Preview"],
+            &[
+                LOGINS,
+                CONSTANTS,
+                "Login/Explain Configuration/Preview Users/AddToImport",
+            ],
         ),
-        ("editor --authenticator other", &[CONSTANTS, "Configuration/Preview"]),
+        (
+            "editor --authenticator other",
+            &[CONSTANTS, "Configuration/Preview Users/AddToImport"],
+        ),
     ] {
         let expected: BTreeSet<_> = expected
             .iter()

@@ -104,8 +104,8 @@ pub use self::users::create::UserDraft;
 pub use self::users::file::as_spreadsheet_text;
 pub use self::users::import::count_rows;
 pub use self::users::import::{
-    ImportFormat, ImportJobs, ImportOptions, NodeImport, PasswordType, RowEstimate, Upload, attribute_name,
-    check_user_file,
+    ImportFormat, ImportJobs, ImportOptions, IncomingFile, NodeImport, PasswordType, RowEstimate, Upload,
+    attribute_name, check_user_file,
 };
 pub use self::users::list::{User, UserList, UserListRequest};
 pub use self::users::locks::Unlocked;

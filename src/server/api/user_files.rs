@@ -1,14 +1,11 @@
 //! Files of users over gRPC: import, export and templates.
 
-use std::io;
-use std::io::Read;
 use std::time::Duration;
 
-use bytes::{Buf as _, Bytes};
+use bytes::Bytes;
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::import_users_header as header;
 use portcullis_client::pb::v1::import_users_request::Part;
-use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt as _};
@@ -17,10 +14,10 @@ use tonic::{Status, Streaming};
 use super::convert::{MessageStream, named_database};
 use super::guard::while_key_works;
 use super::new_password::generated_length;
-use crate::admin::{Admin, AdminError, Caller, ImportFormat, ImportOptions, PasswordType, Twins, op, user_database};
+use crate::admin::{
+    Admin, AdminError, Caller, ImportFormat, ImportOptions, IncomingFile, PasswordType, Twins, op, user_database,
+};
 
-/// Chunks of an uploaded file that are received ahead of the import.
-const CHUNKS_AHEAD: usize = 4;
 /// A caller who sends nothing for so long is disconnected, because few imports can run at once.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -44,52 +41,47 @@ pub(super) async fn import(
     }
 
     let permit = admin.reserve_import(&call)?;
-    let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
-    let chunk = Bytes::new();
-    let file = Box::new(UploadReader { chunks, chunk });
+    let (incoming, file) = admin.receive_file(&call);
     let progress = admin.import_users(&call, permit, options, file).await?;
-    tokio::spawn(receive(while_key_works(admin, caller, upload), sender));
-    Ok(Box::pin(ReceiverStream::new(progress).map(|progress| Ok(progress?))))
+    let mut name = incoming.upload.clone();
+    let upload = while_key_works(admin, caller, upload);
+    tokio::spawn(async move {
+        if let Err(why) = receive(upload, &incoming).await {
+            incoming.fail(why).await;
+        }
+    });
+    Ok(Box::pin(ReceiverStream::new(progress).map(move |progress| {
+        let mut progress = progress?;
+        if !progress.done {
+            progress.upload = std::mem::take(&mut name);
+        }
+        Ok(progress)
+    })))
 }
 
 /// Passes the chunks of the file on until it ends or the import stops.
 async fn receive(
     mut upload: impl Stream<Item = Result<pb::ImportUsersRequest, Status>> + Unpin,
-    chunks: mpsc::Sender<io::Result<Bytes>>,
-) {
+    file: &IncomingFile,
+) -> Result<(), String> {
+    let silent = |_| format!("no data for {UPLOAD_TIMEOUT:?}");
     loop {
-        let chunk = match timeout(UPLOAD_TIMEOUT, upload.try_next()).await {
-            Ok(Ok(None)) => return,
-            Ok(Ok(Some(message))) => match message.part {
-                Some(Part::Data(data)) => Ok(data),
-                Some(Part::Header(_)) => Err(io::Error::other("there is a second header")),
-                None => Ok(Bytes::new()),
-            },
-            Ok(Err(status)) => Err(io::Error::other(status.message().to_owned())),
-            Err(_) => Err(io::Error::other(format!("no data for {UPLOAD_TIMEOUT:?}"))),
+        let message = timeout(UPLOAD_TIMEOUT, upload.try_next()).await.map_err(silent)?;
+        let Some(message) = message.map_err(|status| status.message().to_owned())? else {
+            return Ok(());
         };
-        let has_failed = chunk.is_err();
-        if chunks.send(chunk).await.is_err() || has_failed {
-            return;
-        }
-    }
-}
-
-/// The chunks as a blocking reader.
-struct UploadReader {
-    chunks: mpsc::Receiver<io::Result<Bytes>>,
-    chunk: Bytes,
-}
-
-impl Read for UploadReader {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.chunk.is_empty() {
-            match self.chunks.blocking_recv() {
-                Some(chunk) => self.chunk = chunk?,
-                None => return Ok(0),
+        let goes_on = match message.part {
+            Some(Part::Data(data)) => file.append(data).await,
+            Some(Part::Piece(piece)) if piece.offset > file.received_bytes() => {
+                return Err(format!("the bytes before {} are missing", piece.offset));
             }
+            Some(Part::Piece(piece)) => file.add_at(piece.offset, piece.data).await,
+            Some(Part::Header(_)) => return Err("there is a second header".to_owned()),
+            None => file.append(Bytes::new()).await,
+        };
+        if !goes_on {
+            return Ok(());
         }
-        (&mut self.chunk).reader().read(buffer)
     }
 }
 

@@ -235,6 +235,12 @@ impl Users for Admin {
             .into())
     }
 
+    async fn add_to_import(&self, request: Request<pb::AddToImportRequest>) -> RpcResult<pb::AddToImportResponse> {
+        let (caller, request) = with_caller(request)?;
+        let call = self.call(op::AddToImport, caller, ())?;
+        Ok(Admin::add_to_import(self, &call, request).await?.into())
+    }
+
     type ImportWithTwinsStream = Self::ImportStream;
 
     async fn import_with_twins(

@@ -8,14 +8,15 @@ use portcullis_client::pb::v1::import_users_request::Part;
 use portcullis_client::pb::v1::{ImportUsersHeader, ImportUsersProgress, ImportUsersRequest};
 use portcullis_client::{Client, ClientError};
 use portcullis_server::admin::Twins;
-use tokio::io::{AsyncRead, AsyncReadExt as _};
-use tokio::sync::{Notify, mpsc};
+use tokio::io::AsyncRead;
+use tokio::sync::{SetOnce, mpsc};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-const CHUNK_BYTES: usize = 64 * 1024;
+use super::sender::FileSender;
+
 /// Chunks read ahead of the network.
 const CHUNKS_AHEAD: usize = 4;
 /// Nodes report the progress every second.
@@ -52,13 +53,10 @@ pub(super) async fn exchange(
     let mut keep_open = Some(parts.clone());
     // An older node takes a merge for a replacement. So a node gets the file only after it has shown that it can merge.
     let merges = header.on_conflict() == OnConflict::Merge;
-    let may_send = Notify::new();
     // It would also ignore the meanings of columns, and generate no passwords.
     let has_columns = header.generate_passwords || header.generate_length > 0 || !header.columns.is_empty();
-    if !merges && !has_columns {
-        may_send.notify_one();
-    }
-    let on_progress = |progress: ImportUsersProgress| {
+    let upload = SetOnce::new();
+    let on_progress = |mut progress: ImportUsersProgress| {
         ensure!(
             !merges || progress.losses.is_some(),
             "this node is too old to merge users. Upgrade it."
@@ -67,39 +65,24 @@ pub(super) async fn exchange(
             !has_columns || progress.takes_columns,
             "this node is too old for --column and --generate-passwords. Upgrade it."
         );
-        may_send.notify_one();
+        let _ = upload.set(std::mem::take(&mut progress.upload));
         on_progress(progress)
     };
     let sending = async {
-        send(header, may_send.notified(), file, parts).await?;
+        let sender = FileSender {
+            client,
+            parts,
+            upload: &upload,
+        };
+        sender.send_on_stream(Part::Header(header)).await;
+        if merges || has_columns {
+            upload.wait().await;
+        }
+        sender.send_file(file).await.context("cannot read the file")?;
         keep_open.take();
         Ok(())
     };
     tokio::try_join!(receive(client, twins, received, on_progress), sending)?;
-    Ok(())
-}
-
-/// Sends the header, and after `may_send` the file. It stops early if the node has ended the call; `receive` gets the reason.
-async fn send(
-    header: ImportUsersHeader,
-    may_send: impl Future<Output = ()>,
-    file: &mut (dyn AsyncRead + Unpin),
-    parts: mpsc::Sender<ImportUsersRequest>,
-) -> anyhow::Result<()> {
-    let request = |part| ImportUsersRequest { part: Some(part) };
-    if parts.send(request(Part::Header(header))).await.is_err() {
-        return Ok(());
-    }
-    may_send.await;
-    loop {
-        let mut chunk = bytes::BytesMut::with_capacity(CHUNK_BYTES);
-        if file.read_buf(&mut chunk).await.context("cannot read the file")? == 0 {
-            break;
-        }
-        if parts.send(request(Part::Data(chunk.freeze()))).await.is_err() {
-            break;
-        }
-    }
     Ok(())
 }
 
@@ -136,35 +119,6 @@ mod tests {
     use tonic_types::ErrorDetails;
 
     use super::*;
-
-    #[tokio::test]
-    async fn the_header_is_sent_first_and_the_file_follows_in_order() {
-        let text = "user_id,password\n".repeat(20_000);
-        let (parts, mut received) = mpsc::channel(CHUNKS_AHEAD);
-        let mut file = text.as_bytes();
-        let sending = send(ImportUsersHeader::default(), async {}, &mut file, parts);
-        let receiving = async {
-            let first = received.recv().await.and_then(|request| request.part);
-            assert!(matches!(first, Some(Part::Header(_))));
-            let mut all = Vec::new();
-            while let Some(Part::Data(data)) = received.recv().await.and_then(|request| request.part) {
-                all.extend_from_slice(&data);
-            }
-            all
-        };
-        let (sent, all) = tokio::join!(sending, receiving);
-        sent.unwrap();
-        assert_eq!(all, text.as_bytes());
-    }
-
-    #[tokio::test]
-    async fn a_file_that_cannot_be_read_to_its_end_is_an_error() {
-        let (parts, _received) = mpsc::channel(CHUNKS_AHEAD);
-        // A folder can be opened and not read.
-        let mut folder = tokio::fs::File::open("/").await.unwrap();
-        let sent = send(ImportUsersHeader::default(), async {}, &mut folder, parts).await;
-        assert!(format!("{:#}", sent.unwrap_err()).starts_with("cannot read the file: "));
-    }
 
     #[test]
     fn a_lost_connection_is_temporary_and_a_refusal_permanent() {

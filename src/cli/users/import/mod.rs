@@ -6,6 +6,7 @@ mod file;
 mod options;
 mod parsers;
 mod run;
+mod sender;
 mod summary;
 
 pub(super) use self::options::ImportArgs;

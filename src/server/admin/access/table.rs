@@ -68,6 +68,8 @@ operations! {
     RestoreUser ["Users/Restore"] on UserOwner: AtLeast(Editor), Change, in_namespaces;
     UnlockUser ["Users/Unlock"] on WholeCluster: AtLeast(Editor), Change, in_namespaces;
     ImportUsers ["Users/Import" "Users/ImportWithTwins"] on UserOwner: AtLeast(Editor), Change, in_namespaces;
+    // A piece goes to an import that the same key has begun, and that import is recorded.
+    AddToImport ["Users/AddToImport"] on (): AtLeast(Editor), Unrecorded, in_namespaces;
     // An export contains the password hashes.
     ExportUsers ["Users/Export"] on UserOwner: AtLeast(Admin), Sensitive;
     GetImportTemplate ["Users/GetImportTemplate"] on (): AtLeast(Viewer), Read, in_namespaces;

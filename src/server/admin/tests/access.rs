@@ -276,6 +276,7 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- --- y-- yyy -yy" Change ChangeBans => admin.add_bans(call, "", Vec::new(), false).await;
         "yy- --- yy- yyy -yy" Unrecorded WatchRevocations => done(call);
         "--- --- y21 yyy -yy" Change ImportUsers => import(call).await;
+        "--- --- yyy yyy -yy" Unrecorded AddToImport => admin.add_to_import(call, Default::default()).await;
         "--- --- --- yyy --y" Sensitive ExportUsers => admin.export_users(call, String::new(), csv).await;
         "--- --- y21 yyy -yy" Change DeleteAuthenticator => admin.delete_authenticator(call).await;
 

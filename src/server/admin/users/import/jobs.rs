@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 use std::fs::File;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -14,6 +14,7 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::handover::GeneratedPasswords;
+use super::incoming::IncomingFile;
 use super::kept::{RepeatRequest, WaitingImports};
 use super::options::ImportOptions;
 use super::run::ImportPermit;
@@ -52,6 +53,8 @@ pub struct ImportJobs {
     /// The oldest job is the first.
     jobs: Mutex<VecDeque<ImportJob>>,
     pub(super) waiting: Mutex<WaitingImports>,
+    /// The files that callers of the API are sending.
+    pub(super) incoming: Mutex<Vec<Weak<IncomingFile>>>,
 }
 
 struct ImportJob {
@@ -79,6 +82,7 @@ impl Default for ImportJobs {
             permits: Arc::new(Semaphore::new(MAX_RUNNING)),
             jobs: Mutex::default(),
             waiting: Mutex::default(),
+            incoming: Mutex::default(),
         }
     }
 }

@@ -4,6 +4,7 @@ mod batches;
 mod comparison;
 mod estimate;
 mod handover;
+mod incoming;
 mod jobs;
 mod kept;
 mod offline;
@@ -24,6 +25,7 @@ mod writing;
 pub use portcullis_foreign::user_files::{ImportFormat, attribute_name};
 
 pub use self::estimate::RowEstimate;
+pub use self::incoming::IncomingFile;
 pub use self::jobs::{ImportJobs, NodeImport, Upload};
 pub use self::offline::{check_user_file, count_rows};
 pub use self::options::{ImportOptions, PasswordType};
