@@ -101,7 +101,7 @@ pub(super) struct GlobalOptions {
     #[arg(long, global = true, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
     /// ID of a change; a retry with it is applied once, and another change is refused [default: random]
-    #[arg(long, global = true, value_name = "ID")]
+    #[arg(long, global = true, value_name = "ID", overrides_with = "request_id")]
     request_id: Option<String>,
     /// Whether the command cannot be meant for a running `dev`.
     #[arg(skip)]

@@ -35,6 +35,7 @@ mod cluster_settings;
 mod cluster_status;
 mod confirmations;
 mod connections;
+mod continued_import;
 mod credential_cache;
 mod disk_faults;
 mod doctor;

@@ -3,6 +3,7 @@
 mod columns;
 mod exchange;
 mod file;
+mod generated;
 mod options;
 mod parsers;
 mod run;

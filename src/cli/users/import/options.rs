@@ -73,6 +73,7 @@ pub(in crate::cli) struct ImportArgs {
     #[arg(
         long,
         alias = "resume-after-row",
+        overrides_with = "skip_rows",
         value_name = "ROWS",
         default_value_t = 0,
         hide_default_value = true

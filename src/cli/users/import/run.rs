@@ -11,8 +11,7 @@ use indicatif::{HumanDuration, ProgressBar, ProgressStyle};
 use portcullis_client::Client;
 use portcullis_client::pb::v1::import_users_header::{Format, OnConflict};
 use portcullis_client::pb::v1::{ImportUsersHeader, ImportUsersProgress};
-use portcullis_hash::PasswordSeed;
-use portcullis_server::admin::{PasswordColumns, Twins};
+use portcullis_server::admin::Twins;
 use serde_json::json;
 use tokio::time::Instant;
 use tonic::{Code, Status};
@@ -21,13 +20,13 @@ use tonic_types::StatusExt as _;
 use super::columns::suggestion;
 use super::exchange::{exchange, is_temporary};
 use super::file::SourceFile;
+use super::generated::GeneratedPasswords;
 use super::options::ImportArgs;
 use super::summary::ImportSummary;
 use crate::cli::error::describe;
 use crate::cli::options::GlobalOptions;
-use crate::cli::output::{OutputFormat, count, exit_code, note, note_verbatim, warn};
+use crate::cli::output::{OutputFormat, exit_code, note, note_verbatim, warn};
 use crate::cli::users::offers::{makes_offers, offer_twins};
-use crate::cli::users::password_file::PasswordFile;
 
 /// Hashing a million plain passwords takes hours.
 const TIMEOUT: Duration = Duration::from_secs(6 * 3600);
@@ -49,16 +48,12 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
         Some(_) if options.algorithm.contains('{') => bail!("with --algorithm as JSON, put `salt_position` into that"),
         Some(position) => json!({"name": options.algorithm, "salt_position": position}).to_string(),
     };
-    let new_file = |path| {
-        PasswordFile::create(
-            path,
-            PasswordColumns::WithNamespace,
-            "Name a new file for the passwords.",
-        )
-    };
-    let passwords = options.generate_passwords.as_deref().map(new_file).transpose()?;
-    // With the same seed, an attempt also gets the passwords whose message the one before it has lost.
-    let password_seed = PasswordSeed::random()?.expose().to_vec().into();
+    let passwords = options
+        .generate_passwords
+        .as_deref()
+        .map(GeneratedPasswords::open)
+        .transpose()?;
+    let password_seed = passwords.as_ref().map(|passwords| passwords.seed.expose().to_vec());
     let client = global.connect_with_timeout(TIMEOUT).await?;
     options.length.check_node(&client).await?;
     let generation = options.length.request(passwords.is_some());
@@ -75,7 +70,7 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
             guess_columns: false,
             generate_passwords: generation.generate,
             generate_length: generation.generate_length,
-            password_seed,
+            password_seed: password_seed.unwrap_or_default().into(),
             chain: options.database.chain,
             authenticator: options.database.authenticator,
             format: format.into(),
@@ -107,26 +102,28 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
     }
 
     import.summary = ImportSummary::new(options.skip_rows, options.rejects.as_deref())?;
+    if let Some(passwords) = import.passwords.as_ref().filter(|_| !options.dry_run) {
+        passwords.save_seed()?;
+    }
     let result = import.run(client.clone(), global, options.retry_for).await;
     import.bar.finish_and_clear();
     warn(&import.summary.loss_warnings(options.dry_run, MERGE_OPTION));
     import.summary.print(&import.header, result.is_ok(), global)?;
-    let has_suggestion = import.summary.total.preview.as_ref().and_then(suggestion).is_some();
-    if import.summary.total.has_bad_header && !has_suggestion {
-        import.suggest_columns(client, global).await?;
+    let can_lack_passwords = result.as_ref().is_err_and(|error| import.can_lack_passwords(error));
+    if let Some(passwords) = import.passwords.take().filter(|_| !options.dry_run) {
+        passwords.finish(can_lack_passwords);
     }
-    if let Some(file) = &options.generate_passwords
-        && !options.dry_run
-    {
-        import.report_passwords(file, result.as_ref().is_err_and(is_temporary));
-    }
-    if result.as_ref().is_err_and(is_temporary) {
+    if can_lack_passwords || result.as_ref().is_err_and(is_temporary) {
         let ImportUsersHeader {
             request_id, skip_rows, ..
         } = &import.header;
         note(&format!(
             "To continue, run the same command with --request-id {request_id} --skip-rows {skip_rows}"
         ));
+    }
+    let has_suggestion = import.summary.total.preview.as_ref().and_then(suggestion).is_some();
+    if import.summary.total.has_bad_header && !has_suggestion {
+        import.suggest_columns(client, global).await?;
     }
     result.map_err(|error| match global.output {
         OutputFormat::Table => in_words(error, &options.file),
@@ -168,6 +165,13 @@ pub(in crate::cli) async fn import_file(
     Ok(import.summary.total)
 }
 
+/// Whether a node has found the file damaged, or cannot read it with these options.
+fn is_about_file(error: &anyhow::Error) -> bool {
+    let invalid = error.downcast_ref::<Status>().and_then(Status::get_details_bad_request);
+    let mut violations = invalid.into_iter().flat_map(|invalid| invalid.field_violations);
+    violations.any(|violation| ["data", "columns", "algorithm", "skip_rows"].contains(&violation.field.as_str()))
+}
+
 /// Names the file and the options instead of the fields of the API.
 fn in_words(error: anyhow::Error, file: &Path) -> anyhow::Error {
     let details = error.downcast_ref::<Status>().map(|status| status.get_error_details());
@@ -198,7 +202,7 @@ struct FileImport {
     bar: ProgressBar,
     /// Whether a node has reported progress.
     has_begun: bool,
-    passwords: Option<PasswordFile>,
+    passwords: Option<GeneratedPasswords>,
 }
 
 impl FileImport {
@@ -222,23 +226,13 @@ impl FileImport {
         Ok(())
     }
 
-    fn report_passwords(&self, file: &Path, is_broken_off: bool) {
-        match self.passwords.as_ref().map_or(0, |passwords| passwords.saved) {
-            0 => note(&format!(
-                "No password was generated, so `{}` was not written.",
-                file.display()
-            )),
-            saved => note(&format!(
-                "`{}` has {}.",
-                file.display(),
-                count(saved, "generated password")
-            )),
-        }
-        if is_broken_off {
-            note(
-                "warning: the next rows can be stored without their passwords being in the file. `portcullis user bulk rotate` gives such users new ones.",
-            );
-        }
+    /// Whether users can be stored without their generated passwords being in the file, after the import has ended with this error.
+    fn can_lack_passwords(&self, error: &anyhow::Error) -> bool {
+        let Some(passwords) = self.passwords.as_ref().filter(|_| !self.header.dry_run) else {
+            return false;
+        };
+        // A node gets no row before its first message, and reports all stored rows before it refuses the rest of a file.
+        passwords.is_continued || self.has_begun && !is_about_file(error)
     }
 
     /// Finds out in a dry run what existing users would lose. Returns the warnings that need a confirmation.
@@ -332,8 +326,8 @@ impl FileImport {
                 self.has_begun = true;
                 // The summary is printed, so it must not get them.
                 let generated = std::mem::take(&mut progress.generated);
-                if let Some(file) = &mut self.passwords {
-                    file.add(&generated)?;
+                if let Some(passwords) = &mut self.passwords {
+                    passwords.file.add(&generated)?;
                 }
                 // Slow hashes show before their batch is stored.
                 let rows = progress
