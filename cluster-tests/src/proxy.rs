@@ -84,7 +84,12 @@ pub struct Proxy {
 impl Proxy {
     /// Starts a proxy without faults.
     pub async fn open(target: SocketAddr) -> Result<Self> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        Self::open_at((Ipv4Addr::LOCALHOST, 0).into(), target).await
+    }
+
+    /// Like [`Self::open`], at a given address.
+    pub async fn open_at(address: SocketAddr, target: SocketAddr) -> Result<Self> {
+        let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?;
         let (fault, faults) = watch::channel(Fault::None);
         let (target, targets) = watch::channel(target);

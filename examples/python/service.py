@@ -69,7 +69,8 @@ class Service:
             request.id = number
             request.fail_if_undecided = True
             request.min_revision = self.revision
-        stream = LoginStub(self.cluster.with_quorum).AuthenticateStream(
+        node = next(self.cluster.nodes_to_try())
+        stream = LoginStub(node.channel).AuthenticateStream(
             iter(requests), metadata=self.cluster.metadata, timeout=ATTEMPT_SECONDS
         )
         decided: dict[int, AuthenticateResponse] = {}

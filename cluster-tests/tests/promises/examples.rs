@@ -103,20 +103,25 @@ async fn the_example_in_rust_fails_over() -> Result<()> {
     check_failover(Path::new(env!("CARGO_BIN_EXE_login-example"))).await
 }
 
-/// Generates, checks and builds the example with Debian's Go libraries, so that nothing is downloaded.
-async fn build_go_example(workspace: &Path) -> Result<PathBuf> {
+/// Generates, checks and builds the example with Debian's Go libraries, so that nothing is downloaded. `main` is the file with its function `main`.
+pub(super) async fn build_go_example(workspace: &Path, main: &str) -> Result<PathBuf> {
     let folder = workspace.join("src/example.com/login");
     fs::create_dir_all(&folder)?;
     for file in ["cluster.go", "main.go"] {
         fs::copy(in_repository("examples/go").join(file), folder.join(file))?;
     }
+    fs::copy(in_repository(main), folder.join("program.go"))?;
     symlink(in_repository("proto"), workspace.join("src/proto"))?;
-    for arguments in [&["generate", "main.go"][..], &["vet", "."], &["build"]] {
+    for line in [
+        "generate main.go",
+        "vet cluster.go program.go",
+        "build -o login cluster.go program.go",
+    ] {
         let mut go = Command::new(find("go", "golang-go")?);
         go.env("GO111MODULE", "off").env("CGO_ENABLED", "0");
         go.env("GOPATH", format!("{}:/usr/share/gocode", workspace.display()));
         go.env("GOCACHE", Path::new(env!("CARGO_TARGET_TMPDIR")).join("go"));
-        let output = go.args(arguments).current_dir(&folder).output().await?;
+        let output = go.args(line.split(' ')).current_dir(&folder).output().await?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
     Ok(folder.join("login"))
@@ -125,7 +130,7 @@ async fn build_go_example(workspace: &Path) -> Result<PathBuf> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_example_in_go_asks_about_a_login_and_a_topic_and_fails_over() -> Result<()> {
     let workspace = tempfile::tempdir()?;
-    let program = build_go_example(workspace.path()).await?;
+    let program = build_go_example(workspace.path(), "examples/go/main.go").await?;
     check_example(&program).await?;
     check_failover(&program).await
 }

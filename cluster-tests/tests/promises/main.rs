@@ -42,6 +42,7 @@ mod doctor;
 mod emqx_paths;
 mod emqx_recordings;
 mod error_sizes;
+mod example_load;
 mod examples; // the programs in `examples`
 mod explanations;
 mod export;

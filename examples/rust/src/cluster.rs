@@ -4,6 +4,7 @@ use std::error::Error;
 use std::time::{Duration, Instant};
 use std::{env, fs};
 
+use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{interval, timeout};
 use tonic::metadata::AsciiMetadataValue;
@@ -17,11 +18,21 @@ const DEADLINE: Duration = Duration::from_secs(10);
 /// An attempt that hangs leaves time for other nodes. Raise this for a slow backend.
 const ATTEMPT_TIME: Duration = Duration::from_secs(3);
 const CHECK_TIME: Duration = Duration::from_secs(1);
+/// The calls of a busy service share the result of a health check for this time.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const PING_INTERVAL: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(100);
 
 pub(crate) struct Cluster {
     nodes: Vec<Channel>,
     bearer: AsciiMetadataValue,
+    last_check: Mutex<Option<Check>>,
+}
+
+#[derive(Clone, Copy)]
+struct Check {
+    first_node: usize,
+    ended_at: Instant,
 }
 
 impl Cluster {
@@ -34,11 +45,20 @@ impl Cluster {
         };
         let mut nodes = Vec::new();
         for url in urls.split(',') {
-            let endpoint = Endpoint::from_shared(url.trim().to_owned())?.connect_timeout(ATTEMPT_TIME);
+            // Pings end a dead connection. The next one resolves the name again, and so finds a node that has moved.
+            let endpoint = Endpoint::from_shared(url.trim().to_owned())?
+                .connect_timeout(ATTEMPT_TIME)
+                .http2_keep_alive_interval(PING_INTERVAL)
+                .keep_alive_timeout(ATTEMPT_TIME)
+                .keep_alive_while_idle(true);
             nodes.push(endpoint.tls_config(tls.clone().timeout(ATTEMPT_TIME))?.connect_lazy());
         }
         let bearer = format!("Bearer {api_key}").parse()?;
-        Ok(Self { nodes, bearer })
+        Ok(Self {
+            nodes,
+            bearer,
+            last_check: Mutex::default(),
+        })
     }
 
     /// Repeats a call at one node after the other until its deadline, so a write needs a `request_id`.
@@ -50,13 +70,7 @@ impl Cluster {
         let started = Instant::now();
         let mut error = Status::deadline_exceeded("no node has answered");
         let mut pauses = interval(PAUSE);
-        // Logins go on while no node has a quorum.
-        let first = timeout(CHECK_TIME, self.node_with_quorum())
-            .await
-            .ok()
-            .flatten()
-            .unwrap_or(0);
-        for node in self.nodes.iter().cycle().skip(first) {
+        for node in self.nodes.iter().cycle().skip(self.first_node().await) {
             pauses.tick().await;
             let Some(left) = DEADLINE.checked_sub(started.elapsed()) else {
                 break;
@@ -72,7 +86,22 @@ impl Cluster {
         Err(error)
     }
 
-    /// The quickest node with a quorum. A busy service would keep the result for a second.
+    async fn first_node(&self) -> usize {
+        let mut last_check = self.last_check.lock().await;
+        if let Some(check) = *last_check
+            && check.ended_at.elapsed() < CHECK_INTERVAL
+        {
+            return check.first_node;
+        }
+        let found = timeout(CHECK_TIME, self.node_with_quorum()).await;
+        // Logins go on while no node has a quorum.
+        let first_node = found.ok().flatten().unwrap_or(0);
+        let ended_at = Instant::now();
+        *last_check = Some(Check { first_node, ended_at });
+        first_node
+    }
+
+    /// The quickest node with a quorum.
     async fn node_with_quorum(&self) -> Option<usize> {
         let mut checks = JoinSet::new();
         for (index, node) in self.nodes.iter().cloned().enumerate() {

@@ -42,20 +42,8 @@ pub(super) enum Caller {
 impl Caller {
     /// The generated code is written to `folder`.
     pub(super) async fn python(variables: Variables, folder: &Path) -> Result<Self> {
-        let python = in_repository("target/tests-python/bin/python");
-        let generate =
-            r#""$0" -m grpc_tools.protoc -I . --python_out="$1" --grpc_python_out="$1" portcullis/v1/*.proto"#;
-        let mut shell = Command::new("sh");
-        shell.args(["-c", generate]).arg(&python).arg(folder);
-        ensure!(shell.current_dir(in_repository("proto")).status().await?.success());
-        let mut process = Command::new(python)
-            .arg("-B")
-            .arg(in_repository("cluster-tests/data/python_caller.py"))
-            .env_clear()
-            .env(
-                "PYTHONPATH",
-                std::env::join_paths([folder, &in_repository("examples/python")])?,
-            )
+        let mut process = python_with_example("cluster-tests/data/python_caller.py", folder)
+            .await?
             .envs(variables)
             .stdout(Stdio::piped())
             .kill_on_drop(true)
@@ -91,6 +79,23 @@ impl Caller {
             }
         }
     }
+}
+
+/// The command for a script that imports the Python example. The generated code is written to `folder`.
+pub(crate) async fn python_with_example(script: &str, folder: &Path) -> Result<Command> {
+    let python = in_repository("target/tests-python/bin/python");
+    let generate = r#""$0" -m grpc_tools.protoc -I . --python_out="$1" --grpc_python_out="$1" portcullis/v1/*.proto"#;
+    let mut shell = Command::new("sh");
+    shell.args(["-c", generate]).arg(&python).arg(folder);
+    ensure!(shell.current_dir(in_repository("proto")).status().await?.success());
+    let modules = std::env::join_paths([folder, &in_repository("examples/python")])?;
+    let mut command = Command::new(python);
+    command
+        .arg("-B")
+        .arg(in_repository(script))
+        .env_clear()
+        .env("PYTHONPATH", modules);
+    Ok(command)
 }
 
 /// No request has a request ID or a revision, because the client must add them.

@@ -1,6 +1,6 @@
 //! No caller notices one bad node among three with TLS. Each test prints the failed calls and the slowest call of each caller.
 
-mod callers;
+pub(crate) mod callers;
 mod database;
 mod downloads;
 mod load;
