@@ -116,6 +116,7 @@ const CALLS: &[(&str, &str)] = &[
         "downloaded the passwords of an import",
     ),
     ("POST /authenticators/*/users/imports/*/stop", "stopped an import"),
+    ("Users/AddToImport", "sent a piece of an import"),
     ("Users/Export|POST /authenticators/*/export", "exported users"),
     ("Users/GetImportTemplate", "read the template for imports"),
     (
