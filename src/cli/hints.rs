@@ -210,7 +210,8 @@ fn connection_hint(error: &anyhow::Error, target: &TargetCluster) -> Option<Stri
         }
         (Code::Unknown | Code::Internal | Code::Unimplemented, _) if !is_from_node => format!(
             "The connection to `{}` broke. If the node has TLS, use `--endpoint https://…` and `--ca`. Use the port of \
-             `api.listen` (7600 by default), because the dashboard's port (7602) is no gRPC port.",
+             `api.listen` (7600 by default), because the dashboard's port (7602) is no gRPC port. \
+             A proxy can also have refused the size of the request.",
             target.context.endpoints.join(",")
         ),
         _ => return None,

@@ -11,6 +11,7 @@ use cluster_tests::calls::{is_allowed, status};
 use cluster_tests::command_line::ask;
 use cluster_tests::proxy::{Fault, Proxy};
 use cluster_tests::{Cluster, isolated_command, node_binary, wait_for};
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Child;
@@ -99,12 +100,8 @@ impl Import {
         Ok(process)
     }
 
-    /// Cuts the connection, and adds the options that the command then prints.
-    async fn follow_advice_of(&mut self, mut process: Child) -> Result<()> {
-        let mut input = process.stdin.take().context("no input")?;
-        self.proxy.set(Fault::Cut);
-        input.shutdown().await?;
-        drop(input);
+    /// Adds the options that the command prints at its end.
+    async fn follow_advice_of(&mut self, process: Child) -> Result<()> {
         let errors = String::from_utf8(process.wait_with_output().await?.stderr)?;
         let advice = errors
             .lines()
@@ -141,6 +138,7 @@ async fn the_printed_command_saves_every_password_after_two_interruptions() -> R
     let mut import = Import::prepare().await?;
     for reported in [1000, 3000] {
         let process = import.lose_responses_after(reported).await?;
+        import.proxy.set(Fault::Cut);
         import.follow_advice_of(process).await?;
     }
     import.finish().await
@@ -152,5 +150,21 @@ async fn the_same_command_saves_every_password_after_it_was_killed() -> Result<(
     import.lose_responses_after(1000).await?.kill().await?;
     let seed = std::fs::metadata(import.folder.path().join("new.csv.seed"))?;
     assert_eq!(seed.permissions().mode() & 0o777, 0o600);
+
+    let mut with_other_length: Vec<_> = import.arguments.iter().map(String::as_str).collect();
+    with_other_length.extend(["--password-length", "28"]);
+    let refused = ask(&import.cluster, 1, &with_other_length, "").await?;
+    let errors = String::from_utf8_lossy(&refused.stderr);
+    assert!(errors.contains("with passwords of 32 characters"), "{errors}");
+    import.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_import_says_how_to_continue_after_ctrl_c() -> Result<()> {
+    let mut import = Import::prepare().await?;
+    let process = import.lose_responses_after(1000).await?;
+    let id = Pid::from_raw(process.id().context("it has ended")?.try_into()?).context("no process ID")?;
+    kill_process(id, Signal::INT)?;
+    import.follow_advice_of(process).await?;
     import.finish().await
 }

@@ -6,12 +6,14 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail, ensure};
 use portcullis_hash::PasswordSeed;
 use portcullis_server::admin::PasswordColumns;
 use portcullis_store::disk::write_private;
 use zeroize::Zeroizing;
 
+use super::options::ImportArgs;
+use crate::cli::options::DatabaseOptions;
 use crate::cli::output::{count, note};
 use crate::cli::users::password_file::PasswordFile;
 
@@ -24,13 +26,26 @@ pub(super) struct GeneratedPasswords {
     pub(super) is_continued: bool,
     path: PathBuf,
     seed_path: PathBuf,
+    purpose: String,
+}
+
+/// Describes what decides which passwords an import returns. A run with another purpose would lose those of the interrupted one.
+fn purpose_of(options: &ImportArgs) -> String {
+    let source = std::fs::canonicalize(&options.file).ok().filter(|path| path.is_file());
+    let source = source.map_or_else(|| "a pipe".to_owned(), |path| format!("`{}`", path.display()));
+    let DatabaseOptions {
+        authenticator, chain, ..
+    } = &options.database;
+    let length = options.length.length().letters();
+    format!("{source} into `{authenticator}` of the chain `{chain}`, with passwords of {length} characters")
 }
 
 impl GeneratedPasswords {
     /// Creates the file, unless an interrupted run has left its seed.
-    pub(super) fn open(path: &Path) -> anyhow::Result<Self> {
+    pub(super) fn open(path: &Path, options: &ImportArgs) -> anyhow::Result<Self> {
         let seed_path = path.with_added_extension("seed");
-        let earlier_seed = read_seed(&seed_path)?;
+        let purpose = purpose_of(options);
+        let earlier_seed = read_seed(&seed_path, &purpose)?;
         let is_continued = earlier_seed.is_some();
         let file = if is_continued && path.exists() {
             PasswordFile::reopen(path, COLUMNS)?
@@ -49,12 +64,13 @@ impl GeneratedPasswords {
             is_continued,
             path: path.to_owned(),
             seed_path,
+            purpose,
         })
     }
 
     /// Call this before a node can store a user.
     pub(super) fn save_seed(&self) -> anyhow::Result<()> {
-        let text = Zeroizing::new(hex::encode(self.seed.expose()));
+        let text = Zeroizing::new(format!("{}\n{}\n", hex::encode(self.seed.expose()), self.purpose));
         let written = std::path::absolute(&self.seed_path).and_then(|path| write_private(&path, text.as_bytes()));
         written.with_context(|| format!("cannot write `{}`", self.seed_path.display()))
     }
@@ -70,7 +86,7 @@ impl GeneratedPasswords {
         }
         if can_lack_passwords {
             note(&format!(
-                "warning: further users can be stored. Keep the secret file `{seed_path}`, with which the next run adds their passwords to `{path}`."
+                "warning: some stored users may lack a saved password. Keep the secret file `{seed_path}`, with which the next run adds their passwords to `{path}`."
             ));
         } else if let Err(error) = std::fs::remove_file(&self.seed_path) {
             note(&format!(
@@ -80,17 +96,20 @@ impl GeneratedPasswords {
     }
 }
 
-fn read_seed(path: &Path) -> anyhow::Result<Option<PasswordSeed>> {
-    let text = match std::fs::read(path) {
+fn read_seed(path: &Path, purpose: &str) -> anyhow::Result<Option<PasswordSeed>> {
+    let shown = path.display();
+    let text = match std::fs::read_to_string(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        read => Zeroizing::new(read.with_context(|| format!("cannot read `{}`", path.display()))?),
+        read => Zeroizing::new(read.with_context(|| format!("cannot read `{shown}`"))?),
     };
-    let bytes = Zeroizing::new(hex::decode(text.trim_ascii()).unwrap_or_default());
-    let seed = PasswordSeed::from_bytes(&bytes).with_context(|| {
-        format!(
-            "`{}` is not the seed of an import. Name another file for the passwords.",
-            path.display()
-        )
-    })?;
+    let (digits, earlier_purpose) = text.trim_end().split_once('\n').unwrap_or_default();
+    let bytes = Zeroizing::new(hex::decode(digits).unwrap_or_default());
+    let Some(seed) = PasswordSeed::from_bytes(&bytes) else {
+        bail!("`{shown}` is not the seed of an import. Name another file for the passwords.");
+    };
+    ensure!(
+        earlier_purpose == purpose,
+        "`{shown}` belongs to the interrupted import of {earlier_purpose}. Finish that import first, or its users can stay without saved passwords."
+    );
     Ok(Some(seed))
 }

@@ -38,6 +38,8 @@ const MERGE_OPTION: &str = "--on-conflict merge";
 /// Imports a file. Fails if a row is invalid.
 pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> anyhow::Result<ExitCode> {
     let mut source = SourceFile::open(&options.file).await?;
+    let open_passwords = |path| GeneratedPasswords::open(path, &options);
+    let passwords = options.generate_passwords.as_deref().map(open_passwords).transpose()?;
     // The format is only a hint, but a node of release 0.1.0 needs one.
     let format = options
         .format
@@ -48,11 +50,6 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
         Some(_) if options.algorithm.contains('{') => bail!("with --algorithm as JSON, put `salt_position` into that"),
         Some(position) => json!({"name": options.algorithm, "salt_position": position}).to_string(),
     };
-    let passwords = options
-        .generate_passwords
-        .as_deref()
-        .map(GeneratedPasswords::open)
-        .transpose()?;
     let password_seed = passwords.as_ref().map(|passwords| passwords.seed.expose().to_vec());
     let client = global.connect_with_timeout(TIMEOUT).await?;
     options.length.check_node(&client).await?;
@@ -105,7 +102,12 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
     if let Some(passwords) = import.passwords.as_ref().filter(|_| !options.dry_run) {
         passwords.save_seed()?;
     }
-    let result = import.run(client.clone(), global, options.retry_for).await;
+    // The operator must learn of the seed, so Ctrl-C does not end such an import in silence.
+    let has_seed = import.passwords.is_some() && !options.dry_run;
+    let result = tokio::select! {
+        result = import.run(client.clone(), global, options.retry_for) => result,
+        Ok(()) = tokio::signal::ctrl_c(), if has_seed => Err(anyhow!("the import was interrupted")),
+    };
     import.bar.finish_and_clear();
     warn(&import.summary.loss_warnings(options.dry_run, MERGE_OPTION));
     import.summary.print(&import.header, result.is_ok(), global)?;
@@ -117,7 +119,7 @@ pub(in crate::cli) async fn run(options: ImportArgs, global: &GlobalOptions) -> 
         let ImportUsersHeader {
             request_id, skip_rows, ..
         } = &import.header;
-        note(&format!(
+        note_verbatim(&format!(
             "To continue, run the same command with --request-id {request_id} --skip-rows {skip_rows}"
         ));
     }

@@ -13,6 +13,7 @@ use portcullis_client::pb::v1::{AddToImportRequest, ImportUsersRequest};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::sync::{SetOnce, mpsc};
 use tokio::time::{Interval, interval, timeout};
+use tonic::Code;
 
 /// The size of a message on the stream.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -20,6 +21,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 const REQUEST_BYTES: usize = 512 << 10;
 /// If the link is too slow for a piece in this time, the stream takes the rest of the file.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(20);
+/// During an upgrade, a load balancer sends some pieces to nodes that do not know them yet.
+const MAX_ATTEMPTS: u32 = 50;
 /// Nodes and proxies end a stream that is silent.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -57,7 +60,7 @@ impl FileSender<'_> {
         let _ = self.parts.send(ImportUsersRequest { part: Some(part) }).await;
     }
 
-    /// Returns false if the piece had to take the stream, for example because it has reached a node of an earlier release.
+    /// Returns false if the piece had to take the stream, for example because it is too large for the node.
     async fn send_piece(&self, offset: u64, mut data: Bytes, keep_alive: &mut Interval) -> bool {
         let piece = |offset, data| AddToImportRequest {
             upload: self.upload.get().cloned().unwrap_or_default(),
@@ -103,7 +106,12 @@ impl FileSender<'_> {
     }
 
     async fn add(&self, piece: AddToImportRequest) -> anyhow::Result<bool> {
-        let response = timeout(PIECE_TIMEOUT, self.client.users().add_to_import(piece)).await??;
-        Ok(response.get_ref().is_taken)
+        let mut attempts = 1;
+        loop {
+            match timeout(PIECE_TIMEOUT, self.client.users().add_to_import(piece.clone())).await? {
+                Err(error) if error.code() == Code::Unimplemented && attempts < MAX_ATTEMPTS => attempts += 1,
+                response => return Ok(response?.get_ref().is_taken),
+            }
+        }
     }
 }
