@@ -7,16 +7,17 @@ use portcullis_client::pb::v1::{DeleteAccountRequest, Operator, Role};
 use portcullis_server::admin::Consequence;
 
 use super::accounts::list_accounts;
-use super::input::{can_ask, confirm};
+use super::confirmation::Confirmation;
+use super::input::confirm;
 use super::operators::list_operators;
 use super::options::{GlobalOptions, IfRevision};
 use super::output::{count, printable, warn};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-On a terminal, the command asks about each API key that the account has seen.
-Without a terminal, it keeps these keys and names them. If the account is
-deleted already, the command still deletes its keys.
+The command asks about each API key that the account has seen. In a script or
+with --yes, it keeps these keys and names them. If the account is deleted
+already, the command still deletes its keys.
 
 Example:
   portcullis operator account delete ann@example.com --delete-keys")]
@@ -31,13 +32,15 @@ pub(super) struct DeletionOptions {
     keep_keys: bool,
     #[command(flatten)]
     condition: IfRevision,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 pub(super) async fn run(options: DeletionOptions, global: &GlobalOptions) -> anyhow::Result<()> {
     let client = global.connect().await?;
     let name = &options.name;
     let mut chosen = Vec::new();
-    if options.delete_keys || (can_ask() && !options.keep_keys) {
+    if options.delete_keys || (options.confirmation.will_ask() && !options.keep_keys) {
         for key in keys_of(&client, name).await? {
             if options.delete_keys || confirm_key(name, &key)? {
                 chosen.push(key);

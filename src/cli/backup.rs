@@ -120,7 +120,7 @@ pub(super) async fn restore(options: RestoreOptions) -> anyhow::Result<ExitCode>
     // A mistake would take a member out of a healthy cluster.
     ensure!(
         options.yes || !source.is_dir() || can_ask(),
-        "cannot ask for a confirmation without a terminal. Use --yes."
+        "cannot ask for a confirmation in a script or without a terminal. Use --yes."
     );
     let settings = options.config.load()?;
     let data_dir = settings.node.data_dir.clone();

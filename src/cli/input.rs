@@ -7,6 +7,7 @@ use std::path::Path;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use portcullis_model::text;
 use portcullis_model::text::{MAX_KEY_BYTES, MAX_SETTINGS_BYTES, PemKind, shown_path};
+use rustix::process::{getpgrp, getpid};
 use zeroize::Zeroizing;
 
 use super::output::note;
@@ -97,11 +98,17 @@ fn single_line(input: &str) -> anyhow::Result<Zeroizing<String>> {
     Ok(line)
 }
 
-pub(super) fn can_ask() -> bool {
+pub(super) fn has_terminal() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
-/// Asks for a confirmation. Without a terminal the answer is yes.
+/// Whether a person has typed this command. An interactive shell makes such a command the leader of its process group, while the
+/// commands of a script stay in the group of that script.
+pub(super) fn can_ask() -> bool {
+    has_terminal() && getpgrp() == getpid()
+}
+
+/// Asks for a confirmation. In a script the answer is yes.
 pub(super) fn confirm(question: &str) -> anyhow::Result<bool> {
     if !can_ask() {
         return Ok(true);

@@ -20,6 +20,7 @@ printf '\036%s\037' $$
 while read -r _; do
   source "$HOME/.command"
   printf '\036%s\037' $?
+  set +m
 done
 "#;
 /// The shell prints an exit code between these characters.
@@ -86,8 +87,17 @@ impl Terminal {
         Ok(terminal)
     }
 
-    /// Runs a command, and types `answer` at each `[y/N]`.
+    /// Runs a command as if a person had typed it, and types `answer` at each `[y/N]`.
     pub async fn run(&mut self, command: &str, columns: u16, answer: &str) -> Result<TerminalOutput> {
+        // With job control, a command in the background would leave the process group of the shell, and outlast the test.
+        if command.split_whitespace().any(|word| word == "&") {
+            return self.run_in_script(command, columns, answer).await;
+        }
+        self.run_in_script(&format!("set -m\n{command}"), columns, answer).await
+    }
+
+    /// Like [`Self::run`], without job control.
+    pub async fn run_in_script(&mut self, command: &str, columns: u16, answer: &str) -> Result<TerminalOutput> {
         fs::write(
             self.home.join(".command"),
             format!("stty cols {columns} rows 1000\n{command}\n"),

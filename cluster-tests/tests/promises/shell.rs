@@ -64,11 +64,21 @@ impl Shell {
         .await
     }
 
-    /// Runs a command on a terminal of 80 columns, with `typed` as its input. Returns whether it succeeds, and its words on one line.
+    /// Types a command on a terminal of 80 columns, with `typed` as its input. Returns whether it succeeds, and its words on one line.
     pub(super) async fn on_terminal(&self, line: &str, typed: &str) -> Result<(bool, String)> {
+        self.run_on_terminal(&format!("set -m && \"$PROGRAM\" {line}"), typed)
+            .await
+    }
+
+    /// Like [`Self::on_terminal`], in a shell without job control.
+    pub(super) async fn in_script_on_terminal(&self, line: &str) -> Result<(bool, String)> {
+        self.run_on_terminal(&format!("\"$PROGRAM\" {line}; exit"), "").await
+    }
+
+    async fn run_on_terminal(&self, commands: &str, typed: &str) -> Result<(bool, String)> {
         let mut terminal = isolated_command("script");
         terminal
-            .args(["-qec", &format!("stty cols 80 && \"$PROGRAM\" {line}"), "/dev/null"])
+            .args(["-qec", &format!("stty cols 80 && {commands}"), "/dev/null"])
             .env("SHELL", "/bin/sh")
             .env("PROGRAM", node_binary!())
             .env("PORTCULLIS_ENDPOINT", &self.endpoint)

@@ -43,7 +43,7 @@ impl Shell<'_> {
 
     /// Runs a command on a pseudo-terminal, and checks that only single words are wider than it.
     async fn terminal(&self, line: &str, typed: &str, code: i32) -> Result<String> {
-        let shell = format!("stty cols 80 rows 24 && \"$PROGRAM\" {line}");
+        let shell = format!("stty cols 80 rows 24 && set -m && \"$PROGRAM\" {line}");
         let mut script = self.command("script");
         script.env("PROGRAM", node_binary!()).env("SHELL", "/bin/sh");
         let output = output_of(script.args(["-qec", &shell, "/dev/null"]), typed).await?;

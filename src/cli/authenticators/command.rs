@@ -26,7 +26,7 @@ use super::update::UpdateOptions;
 use crate::cli::confirmation::{AcceptedWarnings, Confirmation};
 use crate::cli::hints::near_miss;
 use crate::cli::history::{HistoryCommand, HistoryObject, HistoryTarget};
-use crate::cli::input::can_ask;
+use crate::cli::input::has_terminal;
 use crate::cli::names::{resolve_authenticator, resolve_with_versions};
 use crate::cli::options::{GlobalOptions, MAX_PAGE_SIZE};
 use crate::cli::output::{count, exit_code, note};
@@ -155,7 +155,7 @@ impl AuthenticatorCommand {
                 return resolve_with_versions(global, chain, id).await;
             }
             // A script can delete an id that does not exist. That must not delete another authenticator.
-            Self::Delete(RiskyTarget { confirmation, .. }) if !confirmation.yes && !can_ask() => return Ok(()),
+            Self::Delete(RiskyTarget { confirmation, .. }) if !confirmation.yes && !has_terminal() => return Ok(()),
             Self::Get(one)
             | Self::Status(one)
             | Self::ResetMetrics(one)

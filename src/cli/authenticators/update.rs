@@ -53,7 +53,7 @@ pub(in crate::cli) struct UpdateOptions {
     /// Keep all settings that the file does not name
     #[arg(long)]
     merge: bool,
-    /// Test the new settings first [default: only on a terminal]
+    /// Test the new settings first [default: unless in a script]
     #[arg(long, conflicts_with = "no_test")]
     test: bool,
     /// Change it without a test, for example before its new server runs

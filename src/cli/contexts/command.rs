@@ -12,7 +12,7 @@ use serde_json::json;
 use super::file::{ClusterContext, Contexts, config_folder};
 use super::target::{DEFAULT_ENDPOINT, DEV, overriding_variables, unknown_context};
 use crate::cli::dev::running_devs;
-use crate::cli::input::{can_ask, read_secret};
+use crate::cli::input::{has_terminal, read_secret};
 use crate::cli::options::GlobalOptions;
 use crate::cli::output::{Column, join, list, note};
 
@@ -153,7 +153,7 @@ fn new_context(global: &GlobalOptions, api_key_stdin: bool) -> anyhow::Result<Cl
         read_secret()?.to_string()
     } else if let Some(key) = context.api_key.take() {
         key
-    } else if can_ask() {
+    } else if has_terminal() {
         rpassword::prompt_password("API key (empty for none): ").context("cannot read the key from the terminal")?
     } else {
         String::new()

@@ -17,6 +17,7 @@ use super::offers::{Changed, Offers, TwinOptions};
 use super::rotate::RotateOptions;
 use super::shown::user_details;
 use super::{bulk, delete, edit, export, import, list, lock, rotate};
+use crate::cli::confirmation::Confirmation;
 use crate::cli::hints::with_hint;
 use crate::cli::names::resolve_authenticator;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision, NamespaceOption};
@@ -85,6 +86,8 @@ pub(in crate::cli) struct SwitchOptions {
     user: UserName,
     #[command(flatten)]
     twins: TwinOptions,
+    #[command(flatten)]
+    confirmation: Confirmation,
     #[command(flatten)]
     condition: IfRevision,
 }
@@ -178,7 +181,7 @@ async fn run_resolved(command: UserCommand, global: &GlobalOptions) -> anyhow::R
 
 async fn set_disabled(options: SwitchOptions, disabled: bool, global: &GlobalOptions) -> anyhow::Result<User> {
     let client = global.connect().await?;
-    let offers = Offers::new(&client, &options.user.database, global);
+    let offers = Offers::new(&client, &options.user.database, global).unless(options.confirmation.yes);
     let names = std::slice::from_ref(&options.user.name);
     let twins = offers.twins(options.twins, names, Changed::AnyField).await?;
     let request = UpdateUserRequest {

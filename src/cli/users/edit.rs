@@ -18,6 +18,7 @@ use super::generated::LengthOption;
 use super::list_edits::ListEdits;
 use super::offers::{Changed, Offers, TwinOptions};
 use super::shown::user_details;
+use crate::cli::confirmation::Confirmation;
 use crate::cli::input;
 use crate::cli::names::resolve_authenticator;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision, NewPasswordOptions, require_new_node};
@@ -91,6 +92,8 @@ pub(in crate::cli) struct NewUserOptions {
     rules: Vec<AclRule>,
     #[command(flatten)]
     pub(super) database: DatabaseOptions,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 #[derive(Args, Debug)]
@@ -148,6 +151,8 @@ pub(in crate::cli) struct UserChanges {
     #[command(flatten)]
     pub(super) database: DatabaseOptions,
     #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
     twins: TwinOptions,
     #[command(flatten)]
     condition: IfRevision,
@@ -164,6 +169,7 @@ pub(super) async fn create(mut options: NewUserOptions, global: &GlobalOptions) 
         require_new_node(&client, "groups and generated passwords").await?;
     }
     Offers::new(&client, &options.database, global)
+        .unless(options.confirmation.yes)
         .order(&mut options.groups)
         .await?;
     options.length.check_node(&client).await?;
@@ -215,7 +221,7 @@ pub(super) async fn update(mut options: UserChanges, global: &GlobalOptions) -> 
     );
     let password = options.password.read()?;
     let client = global.connect().await?;
-    let offers = Offers::new(&client, &options.database, global);
+    let offers = Offers::new(&client, &options.database, global).unless(options.confirmation.yes);
     let names = std::slice::from_ref(&options.name);
     let is_of_credential = |path: &String| matches!(path.as_str(), "password" | "old_password_until");
     let changed = if paths.iter().all(is_of_credential) {

@@ -1,4 +1,4 @@
-//! What a terminal is offered before users change: to include their twins, and to put a denying group first.
+//! What a person is offered before users change: to include their twins, and to put a denying group first.
 //!
 //! A script is not asked. It says so with an option, or gets the warning of the response.
 
@@ -18,7 +18,7 @@ use crate::cli::output::{OutputFormat, note};
 
 #[derive(Args, Clone, Copy, Debug)]
 pub(super) struct TwinOptions {
-    /// Include the users of the same name in the chain's other databases, such as SCRAM [default: a terminal is asked]
+    /// Include the users of the same name in the chain's other databases, such as SCRAM [default: ask, unless in a script]
     #[arg(long)]
     twins: bool,
     /// Leave those users as they are

@@ -15,6 +15,7 @@ use super::edit::{SCRAM_DATABASE, fingerprint, new_password};
 use super::generated::LengthOption;
 use super::offers::{Changed, Offers, TwinOptions};
 use super::shown::user_details;
+use crate::cli::confirmation::Confirmation;
 use crate::cli::names::resolve_authenticator;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision, one_of};
 use crate::cli::receipt::{StoredChange, Wait};
@@ -58,6 +59,8 @@ pub(in crate::cli) struct RotateOptions {
     #[command(flatten)]
     twins: TwinOptions,
     #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
     condition: IfRevision,
     #[command(flatten)]
     wait: Wait,
@@ -86,7 +89,8 @@ pub(super) async fn run(mut options: RotateOptions, global: &GlobalOptions) -> a
 
     let client = global.connect().await?;
     options.length.check_node(&client).await?;
-    let offers = Offers::new(&client, &options.database, global).unless(!options.also_in.is_empty());
+    let offers =
+        Offers::new(&client, &options.database, global).unless(options.confirmation.yes || !options.also_in.is_empty());
     let names = std::slice::from_ref(&options.name);
     let twins = offers.twins(options.twins, names, Changed::OnlyCredential).await?;
     let request = RotateUserRequest {

@@ -87,7 +87,7 @@ async fn an_import_that_lifts_restrictions_asks_on_a_terminal_and_warns_a_script
         terminal
             .args([
                 "-qec",
-                "stty cols 80 && \"$PROGRAM\" user import users.csv",
+                "stty cols 80 && set -m && \"$PROGRAM\" user import users.csv",
                 "/dev/null",
             ])
             .current_dir(folder.path())
