@@ -54,6 +54,10 @@ impl<'a> StoredChange<'a> {
 }
 
 impl Wait {
+    pub(super) const fn is_wanted(self) -> bool {
+        self.wait
+    }
+
     /// Shows the response of a change with its warnings, and its receipt if the operator wants one.
     pub(super) async fn show<M: Serialize>(
         self,

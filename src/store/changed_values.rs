@@ -23,6 +23,12 @@ pub struct ChangedValue {
 }
 
 impl ChangedValue {
+    pub(super) fn ends_overlap(&self) -> bool {
+        self.field.ends_with("overlap") && self.after == "0s"
+    }
+}
+
+impl ChangedValue {
     /// This field ends the values of a change that has too many.
     pub const OMITTED: &str = "omitted";
     /// The values of this field are milliseconds since 1970.

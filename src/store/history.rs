@@ -14,6 +14,9 @@ use super::operators::Role;
 use super::reply::shortened;
 use super::sign_in::SignInRecord;
 
+/// The detail of a change of many users begins with these words if it has ended their overlaps.
+pub(super) const OVERLAP_ENDED: &str = "overlap ended";
+
 /// One change. It contains no secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeRecord {
@@ -32,6 +35,12 @@ pub struct ChangeRecord {
     /// The old and new values of users and rule sets.
     #[serde(default, skip_serializing_if = "is_unset", with = "Since::<3>")]
     pub values: Vec<ChangedValue>,
+}
+
+impl ChangeRecord {
+    fn ends_overlap(&self) -> bool {
+        self.summary.detail.starts_with(OVERLAP_ENDED) || self.values.iter().any(ChangedValue::ends_overlap)
+    }
 }
 
 /// What a command changes.
@@ -152,6 +161,21 @@ impl Store {
         searched
             .filter(|(_, is_found)| *is_found)
             .filter_map(|(number, _)| self.change(number))
+    }
+
+    /// Whether the change at this revision is still recorded, and has ended the overlap of a rotation.
+    pub fn has_ended_overlap(&self, revision: u64) -> bool {
+        let mut numbers = 1..self.change_count() + 1;
+        while !numbers.is_empty() {
+            let middle = numbers.start.midpoint(numbers.end);
+            match self.change(middle) {
+                Some(change) if change.revision == revision => return change.ends_overlap(),
+                Some(change) if change.revision > revision => numbers.end = middle,
+                // The oldest records are gone.
+                _ => numbers.start = middle + 1,
+            }
+        }
+        false
     }
 
     /// Every format stores a text as its UTF-8 bytes. Returns `None` if the change is no longer kept.

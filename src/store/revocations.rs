@@ -116,6 +116,22 @@ impl Store {
         self.view().last_number(key::REVOCATIONS)
     }
 
+    /// The users whose deletions are still recorded, the latest first.
+    pub fn deleted_users(&self) -> impl Iterator<Item = UserKey> + use<> {
+        let view = self.view_for_long();
+        let numbers = (1..=view.last_number(key::REVOCATIONS)).rev();
+        let revocations = numbers.map_while(move |number| read(&view, number));
+        revocations.filter_map(|revocation| match (revocation.cause, revocation.revoked) {
+            (
+                RevocationCause::UserDeleted
+                | RevocationCause::AuthenticatorDeleted
+                | RevocationCause::NamespaceDeleted,
+                Revoked::User(user),
+            ) => Some(user),
+            _ => None,
+        })
+    }
+
     /// The revocations after a revision. A page ends with the revision in which it reaches `limit`.
     pub fn revocations_after(&self, revision: u64, limit: usize) -> RevocationPage {
         let view = self.view_for_long();

@@ -7,10 +7,12 @@ use anyhow::ensure;
 use clap::Args;
 use portcullis_client::Client;
 use portcullis_client::pb::v1::{
-    BatchDeleteUsersRequest, BatchDeleteUsersResponse, Claim, DeleteUserRequest, UserWarning,
+    BatchDeleteUsersRequest, BatchDeleteUsersResponse, Claim, DeleteUserRequest, DeleteUserResponse, UserWarning,
 };
 use portcullis_server::admin::Twins;
+use tonic::Code;
 
+use super::missing::{claims_of_missing, was_any_deleted};
 use super::name_lists::read_names;
 use super::offers::{Changed, Offers, TwinOptions};
 use crate::cli::input::confirm;
@@ -62,26 +64,47 @@ async fn delete_one(name: String, options: DeleteOptions, global: &GlobalOptions
     let offers = Offers::new(&client, &database, global).unless(options.yes);
     let twins = offers.twins(options.twins, &options.names, Changed::AnyField).await?;
     let request = DeleteUserRequest {
-        chain: database.chain,
-        authenticator: database.authenticator,
+        chain: database.chain.clone(),
+        authenticator: database.authenticator.clone(),
         user_id: name.clone(),
         if_revision: options.condition.if_revision,
         request_id: global.request_id(),
         ..Default::default()
     };
     let response = match twins {
-        Twins::Untouched => client.users().delete(request).await?,
-        Twins::Included => client.users().delete_with_twins(request).await?,
+        Twins::Untouched => client.users().delete(request).await,
+        Twins::Included => client.users().delete_with_twins(request).await,
     };
-    let deleted = response.into_inner();
-
+    // After exit code 3 or 4, a script repeats its command to get a new receipt.
+    if options.wait.is_wanted() && response.as_ref().is_err_and(|error| error.code() == Code::NotFound) {
+        let claims = claims_of_missing(&options.names, &database);
+        if was_any_deleted(&client, &claims).await {
+            let repeated = delete_batches(&client, &options.names, &database, twins, &mut Vec::new(), global).await?;
+            let deleted = DeleteUserResponse {
+                revision: repeated.revision,
+                warnings: repeated.warnings,
+                claim: claims.into_iter().next(),
+            };
+            return show_one(&deleted, format!("`{name}` is deleted already"), options.wait, global).await;
+        }
+    }
+    let deleted = response?.into_inner();
     let text = format!("Deleted `{name}` (revision {})", deleted.revision);
+    show_one(&deleted, text, options.wait, global).await
+}
+
+async fn show_one(
+    deleted: &DeleteUserResponse,
+    text: String,
+    wait: Wait,
+    global: &GlobalOptions,
+) -> anyhow::Result<ExitCode> {
     let change = StoredChange {
         revision: deleted.revision,
         warnings: &deleted.warnings,
         claims: deleted.claim.as_slice(),
     };
-    options.wait.show(global, &deleted, text, change).await
+    wait.show(global, deleted, text, change).await
 }
 
 async fn delete_several(options: DeleteOptions, global: &GlobalOptions) -> anyhow::Result<ExitCode> {

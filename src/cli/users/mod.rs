@@ -11,6 +11,7 @@ mod import;
 mod list;
 mod list_edits;
 mod lock;
+mod missing;
 mod name_lists;
 mod namesakes;
 mod offers;

@@ -224,7 +224,7 @@ impl Admin {
         };
         let bans: Vec<_> = bans.into_iter().map(as_stored).collect();
         let mut warnings = Consequence::sentences(&consequences);
-        warnings.extend(self.warn_of_unknown_names(call, &namespace, &subjects));
+        warnings.extend(self.warn_of_unknown_names(&call.scope, &bans));
         warnings.extend(UserWarning::sentences(&self.missed_users(&bans)));
         let is_doubtful = consequences
             .iter()

@@ -72,7 +72,7 @@ impl UserEdit {
             Self::SetExpiry(None) => "expiry removed".to_owned(),
             Self::SetDisabled(true) => "disabled".to_owned(),
             Self::SetDisabled(false) => "enabled".to_owned(),
-            Self::EndOverlap => "overlap ended".to_owned(),
+            Self::EndOverlap => crate::history::OVERLAP_ENDED.to_owned(),
         }
     }
 }

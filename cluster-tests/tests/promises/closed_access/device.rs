@@ -46,7 +46,7 @@ impl Kind {
 }
 
 impl Credential {
-    fn database(self) -> &'static str {
+    pub(super) fn database(self) -> &'static str {
         match self {
             Self::Password => BUILT_IN,
             Self::Scram => SCRAM,

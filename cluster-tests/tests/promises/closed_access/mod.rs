@@ -1,9 +1,12 @@
 //! Crosses each way to close access with each interface and each kind of user. Then it tries the old credentials and the old topic.
 //! The response must have named whatever still works, and must have no warning if nothing does.
+//! That also holds if the device is blocked during the change, and the block is lifted before the attempt.
 
+mod blocks;
 mod consequences;
 mod device;
 mod interfaces;
+mod questions;
 mod receipts;
 mod script;
 mod services;
@@ -20,6 +23,7 @@ use portcullis::wire::pb::v1::Role;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use self::blocks::Block;
 use self::device::{Credential, Device, Kind};
 use self::interfaces::Interface;
 use crate::shell::Shell;
@@ -127,7 +131,13 @@ impl Fleet {
     }
 
     /// Returns what is wrong with one cell.
-    async fn check(&self, device: &Device, interface: Interface, change: Change) -> Result<Vec<String>> {
+    async fn check(
+        &self,
+        device: &Device,
+        interface: Interface,
+        change: Change,
+        block: Option<Block>,
+    ) -> Result<Vec<String>> {
         let mut credentials = device.kind.credentials().to_vec();
         credentials.retain(|credential| !change.is_of_password() || *credential != Credential::Certificate);
         let mut tickets = Vec::new();
@@ -146,7 +156,13 @@ impl Fleet {
             device.rotate(self).await?;
         }
 
+        if let Some(block) = block {
+            block.set(self, device, true).await?;
+        }
         let response = interface.send(self, device, change).await?;
+        if let Some(block) = block {
+            block.set(self, device, false).await?;
+        }
         let mut causes = Vec::new();
         for (credential, ticket) in credentials.into_iter().zip(tickets) {
             let keeps_topic = device.may_publish(self, credential, &ticket).await?;
@@ -177,11 +193,16 @@ impl Fleet {
         let warnings = response.warnings.to_lowercase();
         let unnamed = causes.iter().filter(|cause| !warnings.contains(**cause));
         let mut faults: Vec<_> = unnamed.map(|cause| format!("silent about `{cause}`")).collect();
-        if causes.is_empty() && !warnings.is_empty() {
+        // A file that replaces a blocked user warns that it lifts the block.
+        let lifts_block =
+            block.is_some() && matches!(interface, Interface::Import | Interface::Apply | Interface::EmqxApi);
+        if causes.is_empty() && !warnings.is_empty() && !lifts_block {
             faults.push(format!("needless warning: {warnings}"));
         }
         // The receipt for the end of an overlap is only about new logins.
         let is_closed = causes.iter().all(|cause| *cause == CONNECTION);
+        // Nothing but its disabling can stop a certificate that needs no user.
+        let is_closed = is_closed || warnings.contains("must stay disabled");
         if response.receipt_holds.is_some_and(|holds| holds != is_closed) {
             faults.push("wrong receipt".to_owned());
         }
@@ -192,6 +213,10 @@ impl Fleet {
 const CONNECTION: &str = "connect";
 
 async fn check_cells(kinds: &[Kind], includes_twins: bool) -> Result<()> {
+    check_cells_after(None, kinds, includes_twins).await
+}
+
+async fn check_cells_after(block: Option<Block>, kinds: &[Kind], includes_twins: bool) -> Result<()> {
     let fleet = Fleet::start().await?;
     let mut cells = 0;
     let mut failed = Vec::new();
@@ -201,10 +226,13 @@ async fn check_cells(kinds: &[Kind], includes_twins: bool) -> Result<()> {
                 if !interface.has(change) || (kind == Kind::Certificate && change.is_of_password()) {
                     continue;
                 }
+                if block.is_some_and(|block| !block.can_precede(change, kind, interface)) {
+                    continue;
+                }
                 cells += 1;
                 let mut device = Device::create(&fleet, kind, format!("device-{cells}")).await?;
                 device.includes_twins = includes_twins;
-                let checked = fleet.check(&device, interface, change).await;
+                let checked = fleet.check(&device, interface, change, block).await;
                 let faults = checked.unwrap_or_else(|error| vec![format!("{error:#}")]);
                 if !faults.is_empty() {
                     failed.push(format!("{kind:?}, {interface:?}, {change:?}: {}", faults.join("; ")));
@@ -215,7 +243,7 @@ async fn check_cells(kinds: &[Kind], includes_twins: bool) -> Result<()> {
     }
     assert!(
         failed.is_empty(),
-        "{} of {cells} cells fail:\n{}",
+        "after {block:?}, {} of {cells} cells fail:\n{}",
         failed.len(),
         failed.join("\n")
     );
@@ -254,4 +282,39 @@ async fn each_interface_can_shut_the_twins_out_too() -> Result<()> {
         true,
     )
     .await
+}
+
+const BLOCKED_KINDS: [Kind; 4] = [
+    Kind::Plain,
+    Kind::WithScramTwin,
+    Kind::WithCertificateTwin,
+    Kind::OfTenantWithScramTwin,
+];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lifted_ban_opens_nothing_in_silence() -> Result<()> {
+    check_cells_after(Some(Block::Ban), &BLOCKED_KINDS, false).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lifted_disabling_opens_nothing_in_silence() -> Result<()> {
+    check_cells_after(Some(Block::Disabling), &BLOCKED_KINDS, false).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lifted_expiry_opens_nothing_in_silence() -> Result<()> {
+    check_cells_after(Some(Block::Expiry), &BLOCKED_KINDS, false).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_enabled_authenticator_opens_nothing_in_silence() -> Result<()> {
+    check_cells_after(Some(Block::ScramIsOff), &BLOCKED_KINDS, false).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn blocked_twins_that_are_changed_too_stay_closed() -> Result<()> {
+    for block in Block::ALL {
+        check_cells_after(Some(block), &[Kind::WithScramTwin], true).await?;
+    }
+    Ok(())
 }

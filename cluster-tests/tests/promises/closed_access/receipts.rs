@@ -38,7 +38,7 @@ user bulk rotate --namespace acme --all --overlap 0s --passwords DIR/acme.csv --
 user bulk rotate --resume --overlap 0s --passwords DIR/acme.csv --yes => 1 namespace `acme`
 user bulk rotate --resume --namespace acme --overlap 0s --passwords DIR/acme.csv --yes
 user update m --add-group quarantine --first --wait
-rules set --username m 'allow all acme/1'
+rules set --username m 'allow all acme/1' => 0 a member such as `m`
 doctor --wide => 0 only denies, but not for all
 user update m --add-group quarantine --first --wait => 4 rules of its user name
 user bulk disable --group meters --yes --wait --names - <<< m|M2||pair,| => 4 in line 2, 4
@@ -121,4 +121,70 @@ async fn a_key_learns_only_about_its_scope(fleet: &Fleet) -> Result<()> {
         );
     }
     Ok(())
+}
+
+const EXIT_CODES: &str = r#"
+authenticator delete certificate --yes
+user import - <<< user,pwd|a1,one|a2,two|a3,six|b1,ten|b2,new
+user delete a1 --wait
+user delete a1 --wait => 0 is deleted already
+user delete a1 => 1 a1
+user delete a9 --wait => 1 a9
+user bulk delete --yes --wait --names - <<< a1|a2|a3 => 0 2 deleted
+user bulk delete --yes --wait --names - <<< a1|a2|a3 => 0 1 of 1 node refuses 3 users
+user bulk delete --dry-run --names - <<< a1|a2|a3 => 0 No user matches
+user bulk delete --yes --wait --names - <<< a1|B1 => 4 no such user
+user bulk delete --yes --wait --names - <<< B1|B2 => 1 no name of the list
+user bulk delete --yes --wait --prefix a => 0 1 of 1 node
+user bulk delete --yes --wait --namespace acme --names - <<< a1 => 1 no name of the list
+user bulk disable --yes --wait --names - <<< a1|b2 => 0 1 changed
+user delete a1 a2 --wait
+user delete --stdin --wait <<< b1,meters|b2,meters => 4 no such user
+ban add --username b1 --wait
+ban add --username a1 --wait
+ban add --username bb1 --wait => 4 check its spelling
+ban add --username b1 --namespace acne --wait => 4 check its spelling
+ban add --client-id 'b1 ' --wait => 4 check its spelling
+ban add --client-id unknown --wait
+user create t --namespace solo --generate
+user update t --namespace solo --add-group quarantine --wait => 4 denies nothing
+user bulk add-group quarantine --namespace solo --all --yes --wait => 4 denies nothing
+user bulk disable --yes --wait --names - <<< solo:t => 1 no name of the list
+user create q --group meters --generate
+user update q --add-group quarantin --wait => 4 Did you mean
+user update q --add-group isolation --first --wait => 4 denies nothing
+user update q --add-group label --wait => 0 has no rules
+user update q --group quarantine --group meters --wait => 0 refuses the topics
+rules set --username other 'allow all acme/1'
+rules set --username q 'deny all acme/1'
+rules set --username q --no-rules
+rules set --group meters 'allow all #'
+rules set --client-id any 'allow all acme/1' => 0 a member such as `q`
+rules set --client-id any --no-rules
+apply --yes -f DIR/names.yaml => 0 a member such as `q`
+rules set --username q --no-rules
+authenticator create --no-test -f - <<< {"mechanism": "rules", "backend": "stored"} => 0 stored
+authenticator create --no-test -f - <<< {"mechanism": "rules", "backend": "list", "blocks": [{"rules": "allow all acme/1"}]} => 0 list
+authenticator move rules:list top => 0 a member such as `q`
+authenticator move rules:list bottom
+user bulk add-group meters --first --prefix q --yes => 0 `meters` comes first
+user update q --group early --group quarantine => 0 has no rules
+rules set --group early 'allow all acme/1' => 0 a member such as `q`
+user create twin --scram --password-stdin <<< first
+user rotate twin --twins --overlap 1h --password-stdin <<< second
+user rotate twin --overlap 1h --keep current --password-stdin <<< third => 0 unless you have rotated it too
+user rotate twin --authenticator scram --overlap 1h --keep current --password-stdin <<< third
+user update twin --end-overlap --wait => 4 scram:built_in_database
+user update twin --authenticator scram --end-overlap --wait => 0 refuses new logins
+user rotate twin --twins --overlap 1h --generate
+user bulk end-overlap --prefix twin --yes --wait => 4 scram:built_in_database
+user bulk end-overlap --prefix twin --authenticator scram --yes --wait => 0 refuses new logins"#;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wait_exits_with_0_only_if_all_that_was_named_is_closed() -> Result<()> {
+    let fleet = Fleet::start().await?;
+    let rules = fleet.write("names.ndjson", &json!({"username": "q", "rules": ["allow all acme/1"]}))?;
+    fleet.write("names.yaml", &json!({"chain": "global", "name_rules": rules}))?;
+    fleet.play(EXIT_CODES).await?;
+    fleet.cluster.passed()
 }

@@ -35,7 +35,7 @@ user create ｍ --generate
 user delete ｍ --twins
 user update m --authenticator scram --expires-at 2020-01-01 => 0 can still log in
 user update m --twins --expires-at 2090-01-01 => 1 an earlier expiry
-user import - --twins --on-conflict merge <<< user,hash|m,3bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b => 0 cannot use
+user import - --twins --on-conflict merge <<< user,hash|m,3bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b => 0 blocked now
 user update m --twins --never-expires
 user create lone --authenticator scram --generate
 user import - --twins <<< user,pwd|lone,fifth => 0 Changed 1 twin

@@ -12,6 +12,7 @@ use portcullis_model::rule_limits::check_rules;
 use super::entries::{HAS_WRONG_KEYS, ListFormat, NEEDS_ONE_NAME, check_text, checked_subject};
 use super::upload::{EntryBatch, EntryPage, ListService, NameScope, PAGE_SIZE, UploadMode};
 use crate::cli::configuration::rules::written_rules;
+use crate::cli::output::warn;
 
 pub(in crate::cli::configuration) struct NameRulesFile {
     pub(in crate::cli::configuration) path: PathBuf,
@@ -95,7 +96,7 @@ impl ListService for NameRulesFile {
             if_revision: 0,
             request_id: uuid::Uuid::new_v4().to_string(),
         };
-        client.rule_sets().set(request).await?;
+        warn(&client.rule_sets().set(request).await?.get_ref().warnings);
         Ok(())
     }
 }

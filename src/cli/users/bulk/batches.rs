@@ -1,5 +1,6 @@
 //! Sends the batches of a change, shows their progress, and stops between two of them.
 
+use std::collections::HashSet;
 use std::io;
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
@@ -9,19 +10,40 @@ use anyhow::anyhow;
 use futures_util::FutureExt as _;
 use indicatif::{ProgressBar, ProgressStyle};
 use portcullis_client::pb::v1::{BatchUsersResponse, Claim};
-use portcullis_server::admin::BATCH_USERS;
 use portcullis_server::words;
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 use tonic::{Code, Status};
 
-use crate::cli::options::GlobalOptions;
+use crate::cli::options::{DatabaseOptions, GlobalOptions};
 use crate::cli::output::{note, warn};
 use crate::cli::receipt::{StoredChange, Wait};
+use crate::cli::users::missing::claims_of_missing;
 use crate::cli::users::name_lists::ListedName;
 
 /// A batch can wait for a slow member, or for the keys of SCRAM users.
 pub(super) const BATCH_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The lines of `--names` that have found no user.
+#[derive(Default)]
+pub(super) struct UnknownNames {
+    lines: Vec<usize>,
+    pub(super) claims: Vec<Claim>,
+}
+
+impl UnknownNames {
+    pub(super) fn new(listed: &[ListedName], database: &DatabaseOptions) -> Self {
+        let mut seen = HashSet::new();
+        let names = listed
+            .iter()
+            .map(|listed| &listed.name)
+            .filter(|name| seen.insert(*name));
+        Self {
+            lines: listed.iter().map(|listed| listed.line).collect(),
+            claims: claims_of_missing(&Vec::from_iter(names.cloned()), database),
+        }
+    }
+}
 
 pub(super) struct Batches<'a> {
     pub(super) size: usize,
@@ -29,8 +51,7 @@ pub(super) struct Batches<'a> {
     pub(super) verb: &'a str,
     /// How the operator continues after an interruption.
     pub(super) advice: &'a str,
-    /// The lines of `--names` that have found no user.
-    pub(super) unknown: &'a [ListedName],
+    pub(super) unknown: &'a UnknownNames,
     /// The operator has read these with the plan, so the result does not repeat them.
     pub(super) planned_warnings: &'a [String],
 }
@@ -98,19 +119,12 @@ impl Batches<'_> {
         }
         bar.finish_and_clear();
         // The operator has meant the whole list, so its receipt must not hold without these names.
-        if let Some(claim) = claims.first()
-            && !self.unknown.is_empty()
-        {
-            let names = self.unknown.iter().take(BATCH_USERS).map(|listed| listed.name.clone());
-            claims.push(Claim {
-                user_ids: names.collect(),
-                deleted: false,
-                ..claim.clone()
-            });
+        if !claims.is_empty() {
+            claims.extend(self.unknown.claims.iter().cloned());
         }
         Ok(SentBatches {
             counts,
-            unknown_lines: self.unknown.iter().map(|listed| listed.line).collect(),
+            unknown_lines: self.unknown.lines.clone(),
             claims,
         })
     }

@@ -14,16 +14,16 @@ use portcullis_server::admin::{BATCH_USERS, Twins};
 use portcullis_server::words::bulk::BulkWords;
 use serde::Serialize;
 
-use super::batches::{BATCH_TIMEOUT, Batches, too_old};
+use super::batches::{BATCH_TIMEOUT, Batches, UnknownNames, too_old};
 use super::rotation;
 use super::rotation::RotationOptions;
 use crate::cli::confirmation::preview;
 use crate::cli::input::{can_ask, confirm};
 use crate::cli::options::{DatabaseOptions, GlobalOptions};
 use crate::cli::output::{note, warn};
-use crate::cli::receipt::Wait;
+use crate::cli::receipt::{StoredChange, Wait};
 use crate::cli::users::edit::{attribute, time};
-use crate::cli::users::name_lists::ListedName;
+use crate::cli::users::missing::was_any_deleted;
 use crate::cli::users::offers::{Changed, Offers, TwinOptions};
 use crate::cli::users::selection::UserFilter;
 use crate::cli::users::send_deletion;
@@ -33,7 +33,7 @@ const REPEAT: &str = "Run the same command again to do the rest.";
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-Each command shows the number of users first. A terminal is asked then, and a script needs --yes. Ctrl-C stops a command, and it \
+Each command shows the number of users first. It asks then, and a script needs --yes. Ctrl-C stops a command, and it \
 can be repeated.
 
 Examples:
@@ -145,8 +145,7 @@ pub(super) struct ChosenUsers {
     /// How many are in the overlap of a rotation.
     pub(super) in_overlap: u64,
     pub(super) on_old_password: u64,
-    /// The lines of `--names` that have found no user.
-    pub(super) unknown: Vec<ListedName>,
+    pub(super) unknown: UnknownNames,
 }
 
 #[derive(Serialize)]
@@ -168,11 +167,11 @@ impl CommonOptions {
             chosen.names.push(user.user_id);
         });
         let misses = visit.await?;
+        chosen.unknown = UnknownNames::new(&misses.unknown, &self.database);
         ensure!(
-            !misses.is_whole_list,
+            !misses.is_whole_list || was_any_deleted(client, &chosen.unknown.claims).await,
             "nothing was changed, because no name of the list has found a user"
         );
-        chosen.unknown = misses.unknown;
         Ok(chosen)
     }
 
@@ -195,15 +194,39 @@ impl CommonOptions {
         self.dry_run || !self.yes
     }
 
+    /// Ends a command that has chosen no user. An earlier run can have made its change, so it still gets a receipt.
+    pub(super) async fn show_no_match(
+        &self,
+        client: &Client,
+        unknown: &UnknownNames,
+        global: &GlobalOptions,
+    ) -> anyhow::Result<ExitCode> {
+        let text = "No user matches; nothing was changed";
+        let result = DryRun { users: 0 };
+        if self.dry_run || !self.wait.is_wanted() {
+            global.show(&result, |_| text.to_owned())?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        // A batch without users writes nothing, and returns the present revision.
+        let empty = BatchUpdateUsersRequest {
+            chain: self.database.chain.clone(),
+            authenticator: self.database.authenticator.clone(),
+            edit: Some(Edit::Disabled(true)),
+            ..BatchUpdateUsersRequest::default()
+        };
+        let change = StoredChange {
+            revision: client.users().batch_update(empty).await?.get_ref().revision,
+            warnings: &[],
+            claims: &unknown.claims,
+        };
+        self.wait.show(global, &result, text.to_owned(), change).await
+    }
+
     /// Shows the change and its users. Returns whether to go on, and fails if the operator says no.
     pub(super) fn confirm(&self, words: &BulkWords, names: &[String], global: &GlobalOptions) -> anyhow::Result<bool> {
         let result = DryRun {
             users: names.len() as u64,
         };
-        if names.is_empty() {
-            global.show(&result, |_| "No user matches; nothing was changed".to_owned())?;
-            return Ok(false);
-        }
         let mut shown: Vec<_> = names.iter().take(SHOWN_NAMES).map(String::as_str).collect();
         if names.len() > SHOWN_NAMES {
             shown.push("…");
@@ -292,6 +315,9 @@ async fn edit(
         planned_warnings = checked.warnings;
     }
     warn(&planned_warnings);
+    if chosen.names.is_empty() {
+        return common.show_no_match(client, &chosen.unknown, global).await;
+    }
     if !common.confirm(&words, &chosen.names, global)? {
         return Ok(ExitCode::SUCCESS);
     }
@@ -332,6 +358,9 @@ async fn delete(client: &Client, common: &CommonOptions, global: &GlobalOptions)
         planned_warnings = preview(client, change).await?;
     }
     warn(&planned_warnings);
+    if names.is_empty() {
+        return common.show_no_match(client, &chosen.unknown, global).await;
+    }
     if !common.confirm(&BulkWords::of_deletion(names.len() as u64), &names, global)? {
         return Ok(ExitCode::SUCCESS);
     }

@@ -17,11 +17,11 @@ use portcullis_server::admin::{BATCH_USERS, PasswordColumns, Twins, read_passwor
 use portcullis_server::words;
 use portcullis_server::words::bulk::BulkWords;
 
-use super::batches::{Batches, too_old};
-use super::command::CommonOptions;
+use super::batches::{Batches, UnknownNames, too_old};
+use super::command::{ChosenUsers, CommonOptions};
 use crate::cli::options::{GlobalOptions, described, one_of};
 use crate::cli::users::generated::LengthOption;
-use crate::cli::users::name_lists::{ListedName, MAX_LIST_BYTES};
+use crate::cli::users::name_lists::MAX_LIST_BYTES;
 use crate::cli::users::offers::Changed;
 use crate::cli::users::password_file::PasswordFile;
 
@@ -81,11 +81,23 @@ pub(super) async fn run(client: &Client, options: RotationOptions, global: &Glob
     };
     send(Twins::Untouched, &[], String::new()).await.map_err(too_old)?;
     options.length.check_node(client).await?;
-    let mut unknown = Vec::new();
+    let mut unknown = UnknownNames::default();
     let confirmed = if options.resume {
-        options.saved_passwords(client, global).await?
+        let saved = read(&options.passwords)?;
+        if saved.is_empty() {
+            return common.show_no_match(client, &unknown, global).await;
+        }
+        options.saved_passwords(client, saved, global).await?
     } else {
-        options.new_passwords(client, &mut unknown, global).await?
+        // A file that cannot be written is reported before the question.
+        drop(options.create_file()?);
+        let chosen = common.choose(client).await?;
+        if chosen.names.is_empty() {
+            return common.show_no_match(client, &chosen.unknown, global).await;
+        }
+        let confirmed = options.new_passwords(client, &chosen, global).await?;
+        unknown = chosen.unknown;
+        confirmed
     };
     let Some(ConfirmedRotation { users, twins }) = confirmed else {
         return Ok(ExitCode::SUCCESS);
@@ -138,20 +150,20 @@ impl RotationOptions {
         Ok(self.common.confirm(&words, names, global)?.then_some(twins))
     }
 
+    fn create_file(&self) -> anyhow::Result<PasswordFile> {
+        let advice = "Name a new file, or add --resume to set the passwords that it has.";
+        let columns = PasswordColumns::of_rotation_in(&self.common.database.namespace.name);
+        PasswordFile::create(&self.passwords, columns, advice)
+    }
+
     /// Returns the passwords once they are saved; `None` if there is nothing to do.
     async fn new_passwords(
         &self,
         client: &Client,
-        unknown: &mut Vec<ListedName>,
+        chosen: &ChosenUsers,
         global: &GlobalOptions,
     ) -> anyhow::Result<Option<ConfirmedRotation>> {
-        let advice = "Name a new file, or add --resume to set the passwords that it has.";
         let namespace = &self.common.database.namespace.name;
-        let columns = PasswordColumns::of_rotation_in(namespace);
-        // A file that cannot be written is reported before the question.
-        drop(PasswordFile::create(&self.passwords, columns, advice)?);
-        let chosen = self.common.choose(client).await?;
-        *unknown = chosen.unknown;
         ensure!(
             chosen.in_overlap == 0 || self.keep.is_some() || self.overlap.is_zero(),
             "nothing was changed: the last overlap is still running for {}, and a user has at most two passwords. \
@@ -164,14 +176,14 @@ impl RotationOptions {
         };
 
         let mut users = Vec::with_capacity(chosen.names.len());
-        for user_id in chosen.names {
+        for user_id in &chosen.names {
             users.push(UserPassword {
-                user_id,
+                user_id: user_id.clone(),
                 password: generate_password(self.length.length())?.to_string(),
                 namespace: namespace.clone(),
             });
         }
-        let mut file = PasswordFile::create(&self.passwords, columns, advice)?;
+        let mut file = self.create_file()?;
         file.add(&users).context("nothing was changed")?;
         Ok(Some(ConfirmedRotation { users, twins }))
     }
@@ -180,9 +192,9 @@ impl RotationOptions {
     async fn saved_passwords(
         &self,
         client: &Client,
+        users: Vec<UserPassword>,
         global: &GlobalOptions,
     ) -> anyhow::Result<Option<ConfirmedRotation>> {
-        let users = read(&self.passwords)?;
         let namespace = &self.common.database.namespace.name;
         // The files of release 0.4.0 name no namespace.
         if let Some(other) = users

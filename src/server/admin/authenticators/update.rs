@@ -157,7 +157,8 @@ impl Admin {
         let Some(records) = outcome.reply else {
             return Err(already_applied(options, outcome.revision));
         };
-        let consequences = self.consequences_at_sites(&before, &records);
+        let mut consequences = self.consequences_at_sites(&before, &records);
+        consequences.extend(self.undone_quarantines(&[], &before, &records));
         let views = records
             .into_iter()
             .map(|record| self.authenticator_view(record, Role::Editor));

@@ -202,6 +202,8 @@ impl Admin {
         for consequence in self.consequences_of(&commands) {
             match consequence {
                 Consequence::OpensChain(chain) => open_chains.push(chain),
+                // A loss can stop a script, and no released one expects that here.
+                undone @ Consequence::UndoesQuarantine { .. } => plan.warnings.push(undone.to_string()),
                 shown if shown.shows_in_state() => {}
                 loss => losses.push(loss.to_string()),
             }

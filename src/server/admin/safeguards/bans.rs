@@ -3,13 +3,15 @@
 use portcullis_backends::user_source;
 use portcullis_client::pb::v1::UserWarning;
 use portcullis_model::auth::{
-    AuthenticatorFeed as _, Ban, BanDoubt, ClientSelector, DeniedLogin, NameKind, UserKey, UserOwner,
+    AuthenticatorFeed as _, Ban, BanDoubt, ClientSelector, DeniedLogin, GLOBAL_CHAIN, KeyScope, NameKind,
+    NoAuthenticator, Timestamp, UserKey, UserOwner, UserSource,
 };
 
 use super::Consequence;
 use crate::admin::bans::check_count;
+use crate::admin::users::status::StatusReader;
 use crate::admin::users::twins::{TwinFinder, Twins};
-use crate::admin::{Admin, AdminError, Call, ClusterTopicDenial, UserStatus, op};
+use crate::admin::{Admin, AdminError, Call, ClusterTopicDenial, EffectiveChain, effective_chain, op};
 
 /// A name is looked up in every namespace, so a request has only its first ones checked.
 const MAX_CHECKED_NAMES: usize = 20;
@@ -52,7 +54,7 @@ impl Admin {
         Ok(found)
     }
 
-    /// Warns of the built-in users that these stored bans seem to name, and that can still log in.
+    /// Warns of the built-in users that these stored bans seem to name, and that they do not cover.
     pub(in crate::admin) fn missed_users(&self, bans: &[Ban]) -> Vec<UserWarning> {
         let mut databases = Vec::new();
         for record in self.store.authenticators() {
@@ -83,36 +85,83 @@ impl Admin {
         let owner = database.in_namespace(&ban.namespace);
         let key = self.claimed_user(&owner, name).unwrap_or_else(|| owner.user(name));
         self.user_record(&key)?;
-        let can_log_in = |key: &UserKey| {
-            let user = self.local_user(&key.owner(), &key.user_id);
-            user.is_ok_and(|user| matches!(user.status, UserStatus::Active | UserStatus::Locked))
+        let escapes = |key: &UserKey| {
+            let mut reader = StatusReader::new(self, &key.owner());
+            // Another ban counts only if it lasts as long as this one.
+            reader.now = Timestamp(ban.end().0.saturating_sub(1));
+            self.user_record(key)
+                .is_some_and(|user| reader.user(key.clone(), &user).ban.is_none())
         };
-        if ban.spares_tenants && can_log_in(&key) {
+        if ban.spares_tenants && escapes(&key) {
             return Some("the ban leaves out tenants, so the tenant's user of this name can still log in.");
         }
         let mut twins = finder.others.iter().filter_map(|other| finder.twin_in(other, &key));
-        twins.any(|twin| can_log_in(&twin.key)).then_some(
-            "another authenticator has this user in another namespace or spelling, so it can still log in there. Disable it.",
+        twins.any(|twin| escapes(&twin.key)).then_some(
+            "another authenticator has this user in another namespace or spelling, so the ban misses it. Ban that name too.",
         )
     }
 
-    /// A backend or a token can know any name, so this warning needs no confirmation.
-    pub(in crate::admin) fn warn_of_unknown_names(
-        &self,
-        call: &Call<op::ChangeBans>,
-        namespace: &str,
-        subjects: &[ClientSelector],
-    ) -> Vec<String> {
+    /// Warns of the stored bans whose name no client can have, as far as the nodes know.
+    pub(super) fn bans_without_client(&self, scope: &KeyScope, bans: &[Ban]) -> Vec<UserWarning> {
+        let needs_users = self.needs_user_for_each_login();
+        let mut doubted = Vec::new();
+        for ban in bans {
+            let (kind, name, is_user_needed) = match &ban.subject {
+                ClientSelector::Username(name) => (NameKind::Username, name, needs_users),
+                ClientSelector::ClientId(id) => (NameKind::ClientId, id, false),
+                ClientSelector::Network(_) => continue,
+            };
+            if (is_user_needed || ban.subject.doubt().is_some()) && !self.knows(scope, kind, name, &ban.namespace) {
+                doubted.push((ban, name));
+            }
+        }
+        let mut deletions = self.store.deleted_users();
+        while !doubted.is_empty()
+            && let Some(deleted) = deletions.next()
+        {
+            let is_within = |ban: &Ban| ban.namespace.is_empty() || ban.namespace == deleted.owner().namespace();
+            doubted.retain(|(ban, name)| **name != deleted.user_id || !is_within(ban));
+        }
+
         let mut warnings = Vec::new();
-        for subject in subjects.iter().take(MAX_CHECKED_NAMES) {
-            if let ClientSelector::Username(name) = subject
-                && subject.doubt().is_none()
-                && !self.knows_name(call, NameKind::Username, name, namespace)
+        for (ban, _) in doubted {
+            let warning = UserWarning {
+                text: "no user has this name, so check its spelling and its namespace.".to_owned(),
+                users: 1,
+                examples: vec![ban.subject.visible()],
+            };
+            warning.add_to(&mut warnings);
+        }
+        warnings
+    }
+
+    /// Whether each client that can log in has a built-in user with its user name.
+    fn needs_user_for_each_login(&self) -> bool {
+        let mut records = self.store.authenticators();
+        records.retain(|record| !record.is_rule_source());
+        let when_empty = self.store.settings().no_authenticator;
+        let needs_user = |source: UserSource| !source.is_optional && source.id_type == NameKind::Username;
+        effective_chain(&records, GLOBAL_CHAIN, when_empty) != EffectiveChain::Empty(NoAuthenticator::Allow)
+            && records.iter().all(|record| user_source(record).is_some_and(needs_user))
+    }
+
+    /// A backend or a token can know any name, so this warning needs no confirmation.
+    pub(in crate::admin) fn warn_of_unknown_names(&self, scope: &KeyScope, bans: &[Ban]) -> Vec<String> {
+        // A doubtful name has its warning already.
+        let mut checked = Vec::from_iter(bans.iter().take(MAX_CHECKED_NAMES).cloned());
+        checked.retain(|ban| ban.subject.doubt().is_none());
+        if self.needs_user_for_each_login() {
+            return UserWarning::sentences(&self.bans_without_client(scope, &checked));
+        }
+        let mut warnings = Vec::new();
+        for ban in checked {
+            if let ClientSelector::Username(name) = &ban.subject
+                && !self.knows(scope, NameKind::Username, name, &ban.namespace)
             {
                 let warning = UserWarning {
                     text: "no built-in user has this name. Unless it logs in elsewhere, check its spelling.".to_owned(),
                     users: 1,
-                    examples: vec![subject.visible()],
+                    examples: vec![ban.subject.visible()],
                 };
                 warning.add_to(&mut warnings);
             }
@@ -122,7 +171,11 @@ impl Admin {
 
     /// Whether a built-in user or a recently denied client has this name. Without a namespace, all count that the caller may see.
     pub fn knows_name(&self, call: &Call<op::ChangeBans>, kind: NameKind, name: &str, namespace: &str) -> bool {
-        let tenant = call.scope.namespace.as_deref();
+        self.knows(&call.scope, kind, name, namespace)
+    }
+
+    fn knows(&self, scope: &KeyScope, kind: NameKind, name: &str, namespace: &str) -> bool {
+        let tenant = scope.namespace.as_deref();
         let namespace = tenant.unwrap_or(namespace);
         let is_named = |own_namespace: &str, username: &str, client_id: &str| {
             let own_name = if kind == NameKind::Username {

@@ -11,6 +11,7 @@ use portcullis_model::auth::{
 use portcullis_model::text::first_chars;
 
 use super::gap::{Gap, TwinGap};
+use super::quarantines::PlannedRules;
 use crate::admin::users::status::{StatusReader, UserStatus};
 use crate::admin::users::twins::{Twin, TwinFinder, Twins};
 use crate::admin::{Admin, EffectiveChain, Target as _, effective_chain};
@@ -24,16 +25,19 @@ pub(in crate::admin) struct UserCheck<'a> {
     pub(super) now: Timestamp,
     pub(super) source: UserSource,
     pub(super) is_chain_open: bool,
-    reader: StatusReader<'a>,
     finder: TwinFinder<'a>,
-    /// There is one for each database of the finder.
-    twin_readers: Vec<StatusReader<'a>>,
     /// The twins of the next user, as its write will leave them.
     planned_twins: Vec<(UserKey, Arc<UserRecord>)>,
+    /// The twins that are deleted with the next user.
+    pub(super) deleted_twins: Vec<UserKey>,
+    /// The checks see these rules instead of the stored ones.
+    pub(super) planned_rules: Option<&'a PlannedRules>,
     /// The rules of groups, by namespace and name.
     pub(super) known_groups: HashMap<[String; 2], Arc<[AclRule]>>,
     /// The rules of client IDs, by namespace.
     pub(super) client_id_rules: HashMap<String, Vec<AclRule>>,
+    /// Whether a group without rules has about the name of one that only denies.
+    pub(super) like_denying_groups: HashMap<[String; 2], bool>,
     pub(super) groups_without_rules: HashSet<String>,
     found: Vec<UserWarning>,
 }
@@ -41,9 +45,7 @@ pub(in crate::admin) struct UserCheck<'a> {
 impl<'a> UserCheck<'a> {
     pub(in crate::admin) fn new(admin: &'a Admin, owner: &UserOwner, scope: &'a KeyScope) -> Self {
         let records = admin.store.authenticators();
-        let mut finder = TwinFinder::new(admin, owner, Twins::Included);
-        finder.others.retain(|other| other.is_enabled);
-        let twin_readers = finder.others.iter().map(|other| StatusReader::new(admin, &other.owner));
+        let finder = TwinFinder::new(admin, owner, Twins::Included);
         let chain = effective_chain(&records, owner.chain(), admin.store.settings().no_authenticator);
         Self {
             admin,
@@ -51,12 +53,13 @@ impl<'a> UserCheck<'a> {
             now: admin.clock.now(),
             source: finder.own_source,
             is_chain_open: chain == EffectiveChain::Empty(NoAuthenticator::Allow),
-            reader: StatusReader::new(admin, owner),
-            twin_readers: twin_readers.collect(),
             finder,
             planned_twins: Vec::new(),
+            deleted_twins: Vec::new(),
+            planned_rules: None,
             known_groups: HashMap::new(),
             client_id_rules: HashMap::new(),
+            like_denying_groups: HashMap::new(),
             groups_without_rules: HashSet::new(),
             found: Vec::new(),
         }
@@ -98,11 +101,17 @@ impl<'a> UserCheck<'a> {
     pub(super) fn add_twin(&mut self, twin: &Twin, gap: TwinGap) {
         let owner = twin.key.owner();
         let database = owner.is_within(self.scope).then(|| owner.authenticator_id().to_owned());
+        let gap = match gap {
+            TwinGap::LogsIn | TwinGap::KeepsPassword if self.is_blocked(twin) => TwinGap::Returns,
+            gap => gap,
+        };
         self.add(&twin.key, &Gap::Twin { database, gap });
     }
 
-    pub(super) fn can_log_in(&self, key: &UserKey, record: &UserRecord) -> bool {
-        can_log_in(&self.reader, key, record)
+    /// This only chooses the words of a warning.
+    fn is_blocked(&self, twin: &Twin) -> bool {
+        let user = StatusReader::new(self.admin, &twin.key.owner()).user(twin.key.clone(), &twin.record);
+        !matches!(user.status, UserStatus::Active | UserStatus::Locked)
     }
 
     /// Until the next call, the checks see these records instead of the stored twins.
@@ -110,30 +119,21 @@ impl<'a> UserCheck<'a> {
         self.planned_twins = planned;
     }
 
-    /// The twins that can log in now.
+    /// All twins, also those that cannot log in now.
     pub(super) fn twins(&self, user: &UserKey) -> Vec<Twin> {
         let mut twins = Vec::new();
-        for (other, reader) in self.finder.others.iter().zip(&self.twin_readers) {
+        for other in &self.finder.others {
             let Some(mut twin) = self.finder.twin_in(other, user) else {
                 continue;
             };
             if let Some((_, planned)) = self.planned_twins.iter().find(|(key, _)| *key == twin.key) {
                 twin.record = planned.clone();
             }
-            if can_log_in(reader, &twin.key, &twin.record) {
+            if !self.deleted_twins.contains(&twin.key) {
                 twins.push(twin);
             }
         }
         twins
-    }
-}
-
-/// A lock ends by itself. So does a ban with an end.
-fn can_log_in(reader: &StatusReader<'_>, key: &UserKey, record: &UserRecord) -> bool {
-    let user = reader.user(key.clone(), record);
-    match user.ban {
-        Some(ban) => ban.until.is_some() && record.blocked(reader.now).is_none(),
-        None => matches!(user.status, UserStatus::Active | UserStatus::Locked),
     }
 }
 

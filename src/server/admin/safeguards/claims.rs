@@ -70,6 +70,7 @@ impl Admin {
             }
         }
         exceptions.extend(self.missed_users(&active_bans));
+        exceptions.extend(self.bans_without_client(&call.scope, &active_bans));
         Ok(exceptions)
     }
 }
@@ -78,6 +79,7 @@ impl UserCheck<'_> {
     /// Checks all users that the claim names, as this node has them.
     pub(in crate::admin) fn verify_stored(&mut self, owner: &UserOwner, claim: &Claim) {
         let prefixes = self.admin.prefix_reader(owner);
+        let mut missing = Vec::new();
         for name in &claim.user_ids {
             let mut key = owner.user(name);
             if self.admin.user_record(&key).is_none()
@@ -85,8 +87,18 @@ impl UserCheck<'_> {
             {
                 key = of_tenant;
             }
-            self.verify(claim, &key, self.admin.user_record(&key).as_deref());
+            let user = self.admin.user_record(&key);
+            // The caller has found no user, so it has looked in another namespace.
+            if user.is_some() && claim.needs_recorded_deletion && !claim.deleted {
+                self.add_unknown_names(1);
+                continue;
+            }
+            self.verify(claim, &key, user.as_deref());
+            if user.is_none() && claim.needs_recorded_deletion {
+                missing.push(key);
+            }
         }
+        self.add_unknown_names(self.admin.count_never_deleted(&missing));
     }
 
     /// Checks one user and its twins.
@@ -96,7 +108,7 @@ impl UserCheck<'_> {
         }
         match user {
             Some(user) => self.verify_user(claim, key, user),
-            None if !claim.deleted => self.add_unknown_names(1),
+            None if !is_deletion(claim) => self.add_unknown_names(1),
             None if self.source.is_optional => self.add(key, &Gap::CertificateNeedsNoUser),
             None if self.falls_back(key) => self.add(key, &Gap::Fallback),
             None => {}
@@ -135,20 +147,13 @@ impl UserCheck<'_> {
                 sent,
             );
             let other = UserOwner::new(&owner.authenticator(), "").user(found.user_id);
-            found.namespace.is_empty()
-                && self
-                    .admin
-                    .user_record(&other)
-                    .is_some_and(|user| self.can_log_in(&other, &user))
+            found.namespace.is_empty() && self.admin.user_record(&other).is_some()
         })
     }
 
     fn verify_user(&mut self, claim: &Claim, key: &UserKey, user: &UserRecord) {
-        if outlasts(user, claim) && self.can_log_in(key, user) {
+        if outlasts(user, claim) {
             self.add(key, &Gap::StillLogsIn);
-        }
-        if user.blocked(self.now).is_some() {
-            return;
         }
         if claim.has_same_password {
             self.add(key, &Gap::SamePassword);
@@ -165,8 +170,8 @@ impl UserCheck<'_> {
 
     fn gap_of_twin(&mut self, claim: &Claim, key: &UserKey, user: Option<&UserRecord>, twin: &Twin) -> Option<TwinGap> {
         let record = &twin.record;
-        if claim.deleted && twin.source.is_optional {
-            return Some(TwinGap::NeedsNoUser);
+        if is_deletion(claim) && twin.source.is_optional {
+            return (!record.disabled).then_some(TwinGap::NeedsNoUser);
         }
         if outlasts(record, claim) {
             return Some(TwinGap::LogsIn);
@@ -181,6 +186,13 @@ impl UserCheck<'_> {
             if is_in_overlap || was_not_rotated || lacks_new_password {
                 return Some(TwinGap::KeepsPassword);
             }
+            // The record of a twin that was disabled since looks like that of one whose overlap was ended.
+            let is_uncertain = record.old_password.hash.is_none()
+                && record.logins_valid_from().revision < rotated_at
+                && user.is_some_and(|user| user.revision != record.revision);
+            if is_uncertain && !self.admin.store.has_ended_overlap(record.revision) {
+                return Some(TwinGap::MayKeepPassword);
+            }
         }
         let mut groups = claim.denying_groups.iter();
         let group = groups.find(|group| self.override_of(group, &twin.key, record, twin.source).is_some())?;
@@ -188,8 +200,12 @@ impl UserCheck<'_> {
     }
 }
 
-/// Whether a user that can log in now can do so for longer than the claim says.
+const fn is_deletion(claim: &Claim) -> bool {
+    claim.deleted || claim.needs_recorded_deletion
+}
+
+/// Whether a stored user lacks the very block that the claim names.
 fn outlasts(user: &UserRecord, claim: &Claim) -> bool {
     let ends_later = |claimed| user.expires_at.is_none_or(|end| end > millis(claimed));
-    claim.refused || claim.refused_from.is_some_and(ends_later)
+    is_deletion(claim) || (claim.refused && !user.disabled) || claim.refused_from.is_some_and(ends_later)
 }

@@ -103,6 +103,7 @@ impl Admin {
             }
         }
         found.extend(before.changes_to(&after));
+        found.extend(self.undone_quarantines(commands, &before.records, &after.records));
         found.extend(self.consequences_at_sites(&before.records, &after.records));
         found
     }

@@ -43,6 +43,11 @@ pub enum Consequence {
         group: RuleSetKey,
         members: u64,
     },
+    /// The denials of the group will no longer hold for this member, and perhaps for others.
+    UndoesQuarantine {
+        group: RuleSetKey,
+        member: String,
+    },
     BrokerLosesKey {
         last_use: Option<Timestamp>,
     },
@@ -156,6 +161,11 @@ impl fmt::Display for Consequence {
                     count_of(*members, "member")
                 )
             }
+            Self::UndoesQuarantine { group, member } => write!(
+                f,
+                "These rules come before the group {}, so a member such as `{member}` can use topics that it denies.",
+                named(&group.name, &group.chain)
+            ),
             Self::BrokerLosesKey { last_use } => {
                 f.write_str("A broker that uses this key can no longer check any login or topic of its clients. ")?;
                 let day = last_use.and_then(|at| jiff::Timestamp::from_millisecond(at.0.try_into().ok()?).ok());

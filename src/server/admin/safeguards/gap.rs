@@ -38,8 +38,11 @@ pub(super) enum Gap {
 pub(super) enum TwinGap {
     LogsIn,
     NeedsNoUser,
-    CannotUsePassword,
+    /// Only its disabling stops a certificate that needs no user.
+    OnlyDisabled,
     KeepsPassword,
+    /// Like `LogsIn` and `KeepsPassword`, for a twin that is blocked now.
+    Returns,
     /// The twin has changed since the rotation began, and its record does not say in which field.
     MayKeepPassword,
     KeepsRights,
@@ -109,8 +112,11 @@ impl fmt::Display for TwinGap {
             Self::NeedsNoUser => {
                 return f.write_str("can still log in. Disable it: its certificate also works without a user.");
             }
-            Self::CannotUsePassword => {
-                return f.write_str("keeps its password, because it cannot use the one in the file.");
+            Self::OnlyDisabled => {
+                return f.write_str("must stay disabled, because its certificate also works without a user.");
+            }
+            Self::Returns => {
+                f.write_str("is unchanged. It is blocked now, but can log in as before when that ends.")?
             }
             Self::KeepsRights => f.write_str("keeps its rights.")?,
             Self::Denial(group) => {

@@ -78,13 +78,49 @@ impl UserCheck<'_> {
         if self.known_groups.len() >= MAX_CACHED_GROUPS {
             self.known_groups.clear();
         }
-        let store = &self.admin.store;
-        let read = || {
-            let set = store.rule_set(owner.chain(), owner.namespace(), RuleSetKind::Group, group);
-            set.unwrap_or_default().acl.into()
-        };
         let name = [owner.namespace().to_owned(), group.to_owned()];
-        self.known_groups.entry(name).or_insert_with(read).clone()
+        if let Some(known) = self.known_groups.get(&name) {
+            return known.clone();
+        }
+        let rules = self.rules_of(owner.chain(), owner.namespace(), RuleSetKind::Group, group);
+        self.known_groups.entry(name).or_insert(rules.into()).clone()
+    }
+
+    fn rules_of(&self, chain: &str, namespace: &str, kind: RuleSetKind, name: &str) -> Vec<AclRule> {
+        let planned = self.planned_rules.and_then(|planned| planned.of(namespace, kind, name));
+        match planned {
+            Some(rules) => rules.to_vec(),
+            None => {
+                self.admin
+                    .store
+                    .rule_set(chain, namespace, kind, name)
+                    .unwrap_or_default()
+                    .acl
+            }
+        }
+    }
+
+    /// Whether the operator expects this group to close topics. A group without rules can be a mere label, so it needs a sign of that.
+    pub(in crate::admin) fn is_meant_to_deny(&mut self, owner: &UserOwner, group: &str, is_put_first: bool) -> bool {
+        if !self.rules_of_group(owner, group).is_empty() {
+            return self.only_denies(owner, group);
+        }
+        let name = [owner.namespace().to_owned(), group.to_owned()];
+        if let Some(known) = self.like_denying_groups.get(&name) {
+            return is_put_first || *known;
+        }
+        let is_like_denying = [owner.namespace(), ""].into_iter().any(|namespace| {
+            let found = self.admin.client_group(owner.chain(), namespace, group);
+            self.only_denies(
+                &UserOwner::new(&owner.authenticator(), namespace),
+                found.similar.as_deref().unwrap_or(group),
+            )
+        });
+        if self.like_denying_groups.len() >= MAX_CACHED_GROUPS {
+            self.like_denying_groups.clear();
+        }
+        self.like_denying_groups.insert(name, is_like_denying);
+        is_put_first || is_like_denying
     }
 
     pub(in crate::admin) fn only_denies(&mut self, owner: &UserOwner, group: &str) -> bool {
@@ -148,7 +184,9 @@ impl UserCheck<'_> {
             return Some(Override::AnyClientId);
         }
         let sources = chains.source_steps(&key.chain, "", "");
-        let has_earlier_source = sources.iter().any(|step| step.link.place == SourcePlace::First);
+        let planned = self.planned_rules.and_then(|planned| planned.has_first_source);
+        let has_earlier_source =
+            planned.unwrap_or_else(|| sources.iter().any(|step| step.link.place == SourcePlace::First));
         has_earlier_source.then_some(Override::RuleSource)
     }
 
@@ -170,7 +208,10 @@ impl UserCheck<'_> {
                 name: String::new(),
             };
             let sets = self.admin.store.rule_sets(&first, READ_CLIENT_IDS).sets;
-            sets.into_iter().flat_map(|(_, set)| set.acl).collect()
+            let planned = self.planned_rules.into_iter();
+            let planned = planned.flat_map(|planned| planned.of_client_ids(owner.namespace()).take(READ_CLIENT_IDS));
+            let stored = sets.into_iter().flat_map(|(_, set)| set.acl);
+            stored.chain(planned.flatten().cloned()).collect()
         };
         self.client_id_rules
             .entry(owner.namespace().to_owned())
@@ -191,11 +232,11 @@ impl UserCheck<'_> {
 
         let mut rules = Vec::new();
         let mut add = |kind: RuleSetKind, name: &str| {
-            let find = |namespace: &str| self.admin.store.rule_set(&key.chain, namespace, kind, name);
-            rules.extend(find(namespace).unwrap_or_default().acl);
+            let find = |namespace: &str| self.rules_of(&key.chain, namespace, kind, name);
+            rules.extend(find(namespace));
             // A name that has its namespace in it can have rules outside of that namespace too.
             if !namespace.is_empty() && name != user_id && name.contains(namespace) {
-                rules.extend(find("").unwrap_or_default().acl);
+                rules.extend(find(""));
             }
         };
         for name in &spellings {

@@ -2,6 +2,7 @@
 //!
 //! A change that closes access has a *claim*, such as "these users are refused". The write checks its claim, and returns each
 //! exception as a warning. A receipt checks the same claim again, with the same code.
+//! A claim is judged as if every other ban, disabling, expiry and overlap had ended, because lifting one of those warns of nothing.
 //!
 //! All other changes have *consequences*, which follow from their commands. A preview returns them for a confirmation.
 
@@ -10,10 +11,12 @@ mod check;
 mod claims;
 mod configuration;
 mod consequence;
+mod deletions;
 mod gap;
 mod groups;
 mod passwords;
 mod previews;
+mod quarantines;
 mod writes;
 
 pub(super) use self::check::UserCheck;

@@ -6,7 +6,7 @@ use portcullis_model::text::is_unfilled;
 
 use super::check::UserCheck;
 use super::gap::TwinGap;
-use crate::admin::{Admin, Twin};
+use crate::admin::Admin;
 
 pub(super) fn is_placeholder(password: &Secret) -> bool {
     str::from_utf8(password.expose()).is_ok_and(is_unfilled)
@@ -49,10 +49,6 @@ impl Admin {
 }
 
 impl UserCheck<'_> {
-    pub(in crate::admin) fn add_unusable_password(&mut self, twin: &Twin) {
-        self.add_twin(twin, TwinGap::CannotUsePassword);
-    }
-
     /// Whether each twin has this password, as it does when an operator changes one user after the other.
     pub(in crate::admin) async fn twins_have(&mut self, key: &UserKey, password: &Secret) -> bool {
         let twins = self.twins(key);
@@ -69,6 +65,21 @@ impl UserCheck<'_> {
         for twin in self.twins(key) {
             if twin.has_like_credential && twin.record.old_password_at(self.now).is_none() {
                 self.add_twin(&twin, TwinGap::KeepsPassword);
+            }
+        }
+    }
+
+    /// The overlap of a twin can be that of an earlier rotation. Its present password then outlasts both overlaps.
+    pub(in crate::admin) async fn check_twins_in_overlap(&mut self, key: &UserKey, password: &Secret) {
+        let own_revision = self.admin.user_record(key).map(|user| user.revision);
+        for twin in self.twins(key) {
+            let record = &twin.record;
+            if twin.has_like_credential
+                && record.old_password_at(self.now).is_some()
+                && Some(record.old_password.since_revision) != own_revision
+                && !self.admin.is_hash_of(&record.password, password).await
+            {
+                self.add_twin(&twin, TwinGap::MayKeepPassword);
             }
         }
     }

@@ -1,10 +1,10 @@
 //! The consequences of changes that are not made yet. Each preview takes the call of its change, and so needs the same rights.
 
-use portcullis_client::pb::v1::{ChainPart, Claim, PreviewResponse, UserWarning, UsersPreview};
-use portcullis_model::auth::UserRecord;
+use portcullis_client::pb::v1::{ChainPart, PreviewResponse, UserWarning, UsersPreview};
 use portcullis_store::command::NewRuleSet;
 use portcullis_store::{Command, SettingsChange, VersionedObject, command};
 
+use super::deletions::claim_of_deletion;
 use super::{Consequence, UserCheck};
 use crate::admin::authenticators::chains::chain_or_global;
 use crate::admin::authenticators::create::check_draft;
@@ -113,11 +113,7 @@ impl Admin {
         user_ids: &[String],
     ) -> Result<Vec<String>, AdminError> {
         check_names(user_ids)?;
-        let claim = Claim {
-            refused: true,
-            deleted: true,
-            ..Claim::default()
-        };
+        let claim = claim_of_deletion();
         let prefixes = self.prefix_reader(&call.target);
         let mut check = UserCheck::new(self, &call.target, &call.scope);
         let finder = TwinFinder::new(self, &call.target, call.twins);
@@ -126,16 +122,7 @@ impl Admin {
                 Some(prefixes) => prefixes.existing(name)?,
                 None => call.target.user(name),
             };
-            let mut planned = Vec::new();
-            for twin in finder.deleted_with(&key) {
-                // To the checks, a deleted twin is like a disabled one.
-                let refused = UserRecord {
-                    disabled: true,
-                    ..UserRecord::clone(&twin.record)
-                };
-                planned.push((twin.key, refused.into()));
-            }
-            check.plan_twins(planned);
+            check.deleted_twins = finder.deleted_with(&key).into_iter().map(|twin| twin.key).collect();
             check.verify(&claim, &key, None);
         }
         Ok(UserWarning::sentences(&check.finish()))

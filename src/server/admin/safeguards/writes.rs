@@ -121,6 +121,9 @@ impl Admin {
         }
         if let Some(password) = password {
             claim.twins_have_password = claim.new_password && check.twins_have(key, password).await;
+            if write.begins_overlap(check.now) {
+                check.check_twins_in_overlap(key, password).await;
+            }
             if is_placeholder(password) {
                 check.add(key, &Gap::PlaceholderPassword);
             }
@@ -163,7 +166,9 @@ impl UserCheck<'_> {
             }
         }
         for group in write.meant_groups() {
-            if self.only_denies(&write.key.owner(), group) {
+            let is_put_first = write.before.is_some_and(|before| !before.groups.contains(group))
+                && matches!(wanted.groups.as_slice(), [first, _, ..] if first == group);
+            if self.is_meant_to_deny(&write.key.owner(), group, is_put_first) {
                 claim.denying_groups.push(group.clone());
             }
         }
@@ -190,18 +195,9 @@ impl UserCheck<'_> {
         if ends_overlap && before.uses_old_password(self.now) {
             self.add(key, &Gap::StaysConnected);
         }
-        let rotated_at = before.old_password.since_revision;
         for twin in self.twins(key) {
-            let record = &twin.record;
-            if self.keeps_lost_right(write, before, record) {
+            if self.keeps_lost_right(write, before, &twin.record) {
                 self.add_twin(&twin, TwinGap::KeepsRights);
-            }
-            let is_uncertain = record.old_password.hash.is_none()
-                && record.revision != wanted.revision
-                && record.revision >= rotated_at
-                && record.logins_valid_from().revision < rotated_at;
-            if ends_overlap && twin.has_like_credential && is_uncertain {
-                self.add_twin(&twin, TwinGap::MayKeepPassword);
             }
         }
     }

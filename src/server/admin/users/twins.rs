@@ -49,7 +49,6 @@ pub(in crate::admin) struct TwinFinder<'a> {
 
 pub(in crate::admin) struct OtherDatabase {
     pub(in crate::admin) owner: UserOwner,
-    pub(in crate::admin) is_enabled: bool,
     source: UserSource,
 }
 
@@ -75,7 +74,6 @@ impl<'a> TwinFinder<'a> {
             }
             finder.others.push(OtherDatabase {
                 owner: UserOwner::new(&record.key, ""),
-                is_enabled: record.enabled,
                 source,
             });
         }

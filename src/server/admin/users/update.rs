@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use portcullis_client::pb::v1::{BatchDeleteUsersResponse, Claim, DeleteUserResponse, UserWarning};
+use portcullis_client::pb::v1::{BatchDeleteUsersResponse, DeleteUserResponse};
 use portcullis_model::auth::{AclRule, KeyScope, OldPassword, Timestamp, UserKey, UserOwner, UserRecord};
 use portcullis_model::fields::Violation;
 use portcullis_model::rule_limits::check_rules;
@@ -16,7 +16,7 @@ use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::handle::{Admin, already_applied};
 use crate::admin::rules::check_rules_inside;
-use crate::admin::safeguards::{UserCheck, UserWrite, claim_for, fields_of};
+use crate::admin::safeguards::{UserWrite, fields_of};
 use crate::admin::users::create::{check_attributes, check_client_id};
 use crate::admin::users::list::User;
 use crate::admin::users::names::stored_user_id_error;
@@ -169,29 +169,6 @@ impl Admin {
             warnings: reviewed.warnings,
             claim: reviewed.claim,
         })
-    }
-
-    /// Adds the claim and the warnings to the response of a deletion, which this node has applied.
-    pub(super) fn review_deletion(
-        &self,
-        scope: &KeyScope,
-        owner: &UserOwner,
-        user_ids: Vec<String>,
-        response: &mut BatchDeleteUsersResponse,
-    ) {
-        let claim = Claim {
-            refused: true,
-            deleted: true,
-            ..Claim::default()
-        };
-        let mut check = UserCheck::new(self, owner, scope);
-        response.claim = claim_for(owner, user_ids, claim);
-        if let Some(claim) = &response.claim {
-            check.verify_stored(owner, claim);
-        }
-        check.add_unknown_names(response.missing);
-        response.user_warnings = check.finish();
-        response.warnings = UserWarning::sentences(&response.user_warnings);
     }
 
     /// Restores a user that the same operator deleted at the revision `deletion`. Refused if the name exists again.

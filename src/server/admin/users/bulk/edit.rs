@@ -7,7 +7,9 @@ use portcullis_backends::user_source;
 use portcullis_client::pb::timestamp;
 use portcullis_client::pb::v1::batch_update_users_request::Edit;
 use portcullis_client::pb::v1::{BadRow, BatchUsersResponse, Claim, UserWarning};
-use portcullis_model::auth::{AuthenticatorFeed as _, Feature, Timestamp, UserDirectory as _, UserOwner, UserRecord};
+use portcullis_model::auth::{
+    AuthenticatorFeed as _, Feature, Timestamp, UserDirectory as _, UserField, UserOwner, UserRecord,
+};
 use portcullis_model::fields::Violation;
 use portcullis_store::command::{EditCounts, EditUsers, UserEdit};
 use portcullis_store::{TypedOutcome, UserChange};
@@ -86,9 +88,12 @@ impl Admin {
                     .rotated_at
                     .insert(user_id.clone(), user.old_password.since_revision);
             }
+            // The request means only the group of its claim, also if it moves the others.
+            let mut named = fields_of(&change);
+            named.remove(UserField::Groups);
             check.compare(UserWrite {
                 key: &key,
-                named: fields_of(&change),
+                named,
                 before: Some(&user),
                 wanted: &edited(&user, change),
             });
@@ -198,7 +203,7 @@ fn claim_of_edit(edit: &UserEdit, owner: &UserOwner, check: &mut UserCheck<'_>) 
         UserEdit::EndOverlap => claim.no_old_password = true,
         UserEdit::AddGroup(group) | UserEdit::AddGroupFirst(group) => {
             check.check_group_has_rules(owner, group);
-            if check.only_denies(owner, group) {
+            if check.is_meant_to_deny(owner, group, matches!(edit, UserEdit::AddGroupFirst(_))) {
                 claim.denying_groups.push(group.clone());
             }
         }

@@ -161,6 +161,7 @@ async fn claim_of_rotation(rotation: BatchRotation, users: &[(UserKey, Secret)],
     for (key, password) in users {
         if !ends_old_passwords {
             check.check_twins_rotate(key);
+            check.check_twins_in_overlap(key, password).await;
         } else if claim.twins_have_password {
             // Each twin costs a slow hash, so the first one with another password ends these checks.
             claim.twins_have_password = check.twins_have(key, password).await;

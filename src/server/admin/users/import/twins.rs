@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use portcullis_hash::prepare_scram_password;
 use portcullis_model::auth::{
-    LastLogin, OldPassword, PasswordRecord, StatedFields, Timestamp, UserField, UserKey, UserOwner, UserRecord,
+    LastLogin, OldPassword, PasswordRecord, StatedFields, UserField, UserKey, UserOwner, UserRecord,
 };
 use portcullis_store::command::ImportUsers;
 use portcullis_store::{Command, NewUser, OnConflict};
@@ -13,7 +13,6 @@ use portcullis_store::{Command, NewUser, OnConflict};
 use super::batches::Batch;
 use super::writing::{HashedUser, ImportTask};
 use crate::admin::error::AdminError;
-use crate::admin::safeguards::UserCheck;
 use crate::admin::users::twins::{Twin, TwinFinder, Twins};
 
 pub(super) struct TwinRow {
@@ -25,14 +24,6 @@ pub(super) struct TwinRow {
 impl TwinRow {
     fn merged(&self) -> NewUser {
         self.stated.merge(&self.record, &self.twin.record)
-    }
-
-    /// The safeguards pass over a twin that cannot log in. But its old password returns when it is enabled.
-    pub(super) fn check_blocked_twin(&self, check: &mut UserCheck<'_>, now: Timestamp) {
-        let (_, planned) = self.planned();
-        if self.twin.has_like_credential && self.stated.lacks(UserField::Password) && planned.blocked(now).is_some() {
-            check.add_unusable_password(&self.twin);
-        }
     }
 
     /// The twin as the row will leave it. The safeguards read the age of its password from the revisions.

@@ -186,11 +186,6 @@ impl ImportTask {
         }
         // The row will get a later revision than any stored user has.
         let wanted = &wanted.into_record(u64::MAX, self.admin.clock.now());
-        if !named.lacks(UserField::Password) {
-            for twin in &user.twins {
-                twin.check_blocked_twin(check, self.admin.clock.now());
-            }
-        }
         check.plan_twins(user.twins.iter().map(TwinRow::planned).collect());
         check.review(UserWrite {
             key: &key,
