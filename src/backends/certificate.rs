@@ -168,6 +168,7 @@ impl Certificates {
             }
         };
         identity.end_at(sent.own.end);
+        identity.credential_start = Some(sent.own.start);
         identity.subject = Some(proven.clone());
         identity.is_named_by_subject = true;
         Ok(Box::new(identity))

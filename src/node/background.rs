@@ -57,6 +57,11 @@ pub(super) fn start(
         login.caches.clone(),
         LoginCaches::keep_tidying,
     ));
+    set.spawn(supervise(
+        "clock-jumps",
+        login.clone(),
+        LoginService::keep_announcing_clock_jumps,
+    ));
     if let Some(callout) = nats {
         set.spawn(supervise("nats", Arc::new(callout), NatsCallout::run));
     }

@@ -92,6 +92,11 @@ impl<'a> Transaction<'a> {
         }
     }
 
+    /// Tells brokers that the rights of each client can have changed, whatever this command has written.
+    pub(super) fn record_change_of_all_rights(&self) {
+        self.view.rights_changes.record_all(self.index);
+    }
+
     /// The keys of the records that this command has written or deleted so far.
     pub(super) fn written_keys(&self) -> impl Iterator<Item = &[u8]> {
         self.replaced.iter().map(|(key, _)| key.as_slice())

@@ -268,6 +268,8 @@ impl ClaimSettings {
             ..ClientIdentity::default()
         };
         self.identity.apply(claims, &mut identity)?;
+        let leeway_ms = self.leeway.as_millis() as u64;
+        identity.credential_start = time(claims, "nbf")?.map(|start| Timestamp(start.0.saturating_sub(leeway_ms)));
         if self.disconnect_after_expire {
             identity.expire_at = expires_at;
         } else {

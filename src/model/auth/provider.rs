@@ -313,6 +313,9 @@ pub struct ClientIdentity {
     /// When the certificate of a built-in user ends, or the time that its login may last. The user's own expiry can be extended.
     #[serde(skip)]
     pub credential_end: Option<Timestamp>,
+    /// The token or the certificate is valid from this time on.
+    #[serde(skip)]
+    pub credential_start: Option<Timestamp>,
     /// Groups that a token or a backend has named in a doubtful form. Only their denials apply.
     #[serde(skip)]
     pub denying_groups: Vec<String>,

@@ -1,7 +1,7 @@
 //! What nodes remember of logins and copy from each other: verified passwords, wrong ones, and who the clients are.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::join;
@@ -37,6 +37,8 @@ pub struct LoginCaches {
     pub passwords: Arc<CredentialCache>,
     /// Identifies this process.
     pub(super) run: Origin,
+    /// The revision at which this process has begun to serve.
+    pub(super) first_revision: OnceLock<u64>,
     is_filled: AtomicBool,
     /// The node has read the others to their end since its start. With a large table, it is ready long before.
     pub(super) has_all_logins: AtomicBool,
@@ -62,6 +64,7 @@ impl LoginCaches {
             passwords,
             // The lower half of a UUID has its highest bit set, so it is no reserved origin.
             run: Origin(uuid::Uuid::new_v4().as_u64_pair().1),
+            first_revision: OnceLock::new(),
             is_filled: AtomicBool::new(false),
             has_all_logins: AtomicBool::new(false),
             displaced_at: Mutex::default(),

@@ -4,6 +4,7 @@ mod authorize;
 mod bans;
 mod caches;
 mod chain;
+mod clock_jumps;
 mod copies;
 mod copy_age;
 mod decider;

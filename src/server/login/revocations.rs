@@ -68,7 +68,8 @@ impl LoginService {
         let mut news = RevocationNews {
             revocations: Vec::new(),
             revision: page.revision,
-            check_everybody: after.is_none() || page.after_gap.is_some(),
+            check_everybody: after.is_none_or(|after| self.can_have_missed_clock_jump(after))
+                || page.after_gap.is_some(),
             has_more: page.revocations.len() >= PAGE,
             freshness,
         };

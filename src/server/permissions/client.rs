@@ -119,6 +119,7 @@ impl AllowedLogin<'_> {
         let mut facts = LoginFacts {
             connection: ConnectionValues::of_login(sent),
             ends_at: self.identity.login_end(),
+            starts_at: self.identity.credential_start,
             denying_groups: self.identity.denying_groups.clone(),
             ..LoginFacts::default()
         };

@@ -1,10 +1,15 @@
 //! Decides whether a client is cut off, and why. Such a client may use no topic, and its broker should disconnect it.
 
+use std::time::Duration;
+
 use portcullis_model::auth::{NoAuthenticator, Reason, UserDirectory as _, UserName, UserRecord};
 
 use super::client::{BackendRights, Client, Source, StoreView};
 use super::facts::KeptLogin;
 use super::names::ban_of;
+
+/// The node of a question can have a slower clock than that of the login.
+const CLOCK_MARGIN: Duration = Duration::from_secs(60);
 
 /// `user` is the result of [`Client::user`].
 pub(super) fn cut_off(client: &Client, user: Option<&UserRecord>, view: StoreView<'_>) -> Option<Reason> {
@@ -18,6 +23,7 @@ pub(super) fn cut_off(client: &Client, user: Option<&UserRecord>, view: StoreVie
     };
     own_reason
         .or_else(|| end_reason(client, view))
+        .or_else(|| was_admitted_early(client, view).then_some(Reason::CredentialExpired))
         .or_else(|| is_in_deleted_namespace(client, view).then_some(Reason::NamespaceDeleted))
 }
 
@@ -29,6 +35,12 @@ fn end_reason(client: &Client, view: StoreView<'_>) -> Option<Reason> {
         Source::User { .. } => Some(Reason::CredentialExpired),
         Source::Backend(_) | Source::NoLogin => Some(Reason::TokenExpired),
     }
+}
+
+/// Whether a fast clock has admitted a token or a certificate that is not valid yet.
+fn was_admitted_early(client: &Client, view: StoreView<'_>) -> bool {
+    let start = client.kept.facts().and_then(|facts| facts.starts_at);
+    start.is_some_and(|start| view.now.plus(CLOCK_MARGIN) < start)
 }
 
 /// Whether a chain without an enabled authenticator has admitted the client, and a new login would no longer be admitted so.

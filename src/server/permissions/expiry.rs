@@ -44,6 +44,7 @@ pub(super) fn spare(client: &mut Client, user: Option<&mut UserRecord>, question
 fn remove_end_of_login(client: &mut Client) {
     if let KeptLogin::Whole(facts) = &mut client.kept {
         facts.ends_at = None;
+        facts.starts_at = None;
     }
     if let Source::Backend(rights) = &mut client.source {
         rights.expires_at = None;

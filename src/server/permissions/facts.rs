@@ -23,6 +23,7 @@ const SESSION_SCOPE: u8 = 9;
 const TAGGED: u8 = 10;
 const DENYING_GROUP: u8 = 11;
 const STORED_USERNAME: u8 = 12;
+const START: u8 = 13;
 
 /// What a node has of the login of a client.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,6 +43,8 @@ pub(super) struct LoginFacts {
     pub(super) client_ids: Vec<String>,
     /// When the client must log in again.
     pub(super) ends_at: Option<Timestamp>,
+    /// When the client's token or certificate has become valid. Only a fast clock admits it before.
+    pub(super) starts_at: Option<Timestamp>,
     /// The mountpoint or virtual host, if the broker keeps a session for the client ID in each.
     pub(super) session_scope: Option<String>,
     /// The broker marks each question of this client, because its login has proved another name than it has sent.
@@ -68,7 +71,10 @@ impl KeptLogin {
             return encode_frame(released).ok();
         };
         let end = facts.ends_at.map(|end| end.0.to_le_bytes());
-        encode_frame(&(released, facts.numbered(end.as_ref()))).ok()
+        let start = facts.starts_at.map(|start| start.0.to_le_bytes());
+        let mut values = facts.numbered(end.as_ref());
+        values.extend(start.as_ref().map(|start| (START, start.as_slice())));
+        encode_frame(&(released, values)).ok()
     }
 
     /// The opposite of [`Self::encode_behind`].
@@ -138,6 +144,7 @@ impl LoginFacts {
                 UNKNOWN_CERTIFICATE => facts.connection.cert_pem = None,
                 CLIENT_ID => facts.client_ids.push(text()?),
                 END => facts.ends_at = Some(Timestamp(u64::from_le_bytes(bytes.try_into().ok()?))),
+                START => facts.starts_at = Some(Timestamp(u64::from_le_bytes(bytes.try_into().ok()?))),
                 SESSION_SCOPE => facts.session_scope = Some(text()?),
                 DENYING_GROUP => facts.denying_groups.push(text()?),
                 STORED_USERNAME => facts.stored_usernames.push(text()?),

@@ -44,7 +44,7 @@ impl Definition for EndLogins {
     }
 }
 
-/// Tells the brokers to check all their clients, after the key of the tickets was replaced.
+/// Tells the brokers to check all their clients and cached rules, for example after the key of the tickets was replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AnnounceEndOfTickets;
 
@@ -61,6 +61,7 @@ impl Definition for AnnounceEndOfTickets {
     fn apply(&self, tx: &mut Transaction<'_>) -> ApplyResult {
         if tx.has(Feature::Tickets) {
             revocations::record(tx, RevocationCause::LoginsEnded, Revoked::Owner(UserOwner::default()))?;
+            tx.record_change_of_all_rights();
         }
         Ok(Reply::Done)
     }

@@ -16,6 +16,7 @@ mod migrate_services;
 mod migrate_two_checks;
 mod more_programs;
 mod mosquitto;
+mod mosquitto_clocks;
 mod mosquitto_ended_sessions;
 mod mosquitto_http_api;
 mod mosquitto_listeners;

@@ -174,7 +174,9 @@ async fn of_client(
 /// The changes after the revision that the plugin has seen. `revision` is the one that it will see next.
 pub(super) fn changes(login: &LoginService, seen: Option<u64>, revision: u64) -> Option<LeaseChanges> {
     let changed = match seen {
-        Some(seen) if seen <= revision => login.store.rights_changed_after(seen),
+        Some(seen) if seen <= revision && !login.can_have_missed_clock_jump(seen) => {
+            login.store.rights_changed_after(seen)
+        }
         _ => ChangedRights::All,
     };
     let buckets = match changed {
