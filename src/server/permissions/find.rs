@@ -9,7 +9,7 @@ use super::client::{Client, LoginTime, Source};
 use super::cut_off::cut_off;
 use super::least::{Basis, Candidate, ClientPermissions};
 use super::memory::LoginMemory;
-use super::question::{Asker, Question};
+use super::question::{Asker, ExpiryCheck, Question};
 use super::remembered::{LoginPlace, RememberedClient};
 use super::ticket::Tickets;
 use super::{forgotten, released, remembered};
@@ -38,12 +38,17 @@ impl LoginMemory {
             }
             return ClientPermissions::new(Basis::NoTicket, candidates, question);
         }
-        let remembered = self.remembered_clients(question);
+        // A login at one broker says nothing about the clients of another.
+        let operator = (question.asker == Asker::Broker).then_some(question.operator);
+        let remembered = self.remembered_clients(question, operator);
         if !remembered.is_empty() {
             return ClientPermissions::new(Basis::RememberedLogin, remembered, question);
         }
         if let Some(granted) = released::granted(self, question) {
             return ClientPermissions::new(Basis::RememberedLogin, vec![granted], question);
+        }
+        if let Some(sender) = self.sender_with_earlier_key(question) {
+            return sender;
         }
         let mut candidates = self.clients_by_names(question);
         let is_user = |candidate: &Candidate| matches!(candidate.client.source, Source::User { .. });
@@ -94,14 +99,28 @@ impl LoginMemory {
         }
     }
 
-    fn remembered_clients(&self, question: Question<'_>) -> Vec<Candidate> {
+    /// A broker can have got a new API key since it has accepted a retained message. The login of another key gives no connection
+    /// a right, because it counts only for what the broker has stored.
+    fn sender_with_earlier_key(&self, question: Question<'_>) -> Option<ClientPermissions> {
+        if question.expiry != ExpiryCheck::Stored {
+            return None;
+        }
+        let remembered = self.remembered_clients(question, None);
+        if remembered.is_empty() {
+            return None;
+        }
+        let mut permissions = ClientPermissions::new(Basis::RememberedLogin, remembered, question);
+        permissions.is_of_other_key = true;
+        Some(permissions)
+    }
+
+    /// Without `operator`, the logins of all API keys count.
+    fn remembered_clients(&self, question: Question<'_>, operator: Option<&str>) -> Vec<Candidate> {
         let view = question.view;
         if self.key(view.store).is_none() {
             return Vec::new();
         }
         let place = LoginPlace::of(question);
-        // A login at one broker says nothing about the clients of another.
-        let operator = (question.asker == Asker::Broker).then_some(question.operator);
         let mut found = remembered::find(&self.table, place, operator, view.now);
         if found.is_empty() && question.is_check {
             let by_proven_name = LoginPlace {

@@ -50,6 +50,8 @@ pub struct ClientPermissions {
     login_end: LoginEnd,
     /// The highest revision at which a ticket or a remembered login says that one of them has logged in; 0 if none does.
     pub(crate) login_revision: u64,
+    /// The logins have come with another API key than the question, so they can be those of namesakes at another broker.
+    pub(super) is_of_other_key: bool,
 }
 
 /// Whether a new login would help a client. Later variants are worse.
@@ -105,6 +107,7 @@ impl ClientPermissions {
     pub(super) fn new(basis: Basis, candidates: Vec<Candidate>, question: Question<'_>) -> Self {
         let mut permissions = Self {
             basis,
+            is_of_other_key: false,
             clients: Vec::with_capacity(candidates.len()),
             rules: Vec::with_capacity(candidates.len()),
             next_expiry: None,
@@ -223,6 +226,7 @@ impl ClientPermissions {
         match self.cut_off() {
             Some(Reason::Banned) => false,
             Some(reason) if is_unknown_login(reason) || self.must_log_in() => true,
+            _ if self.is_of_other_key => true,
             _ => self.basis == Basis::Names && (self.clients.len() > 1 || chain.links.iter().any(gives_rights)),
         }
     }

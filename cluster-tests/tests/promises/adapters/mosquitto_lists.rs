@@ -298,3 +298,42 @@ async fn a_refused_subscription_is_granted_once_a_rule_allows_it() -> Result<()>
     .await?;
     test.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_api_key_of_the_broker_hides_no_retained_message() -> Result<()> {
+    let test = AdapterTest::start().await?;
+    let shell = Shell::new(&test.cluster, 1)?;
+    let options = format!("{}check_retain_source true\npersistence true\n", plugin_lines(&test)?);
+    let mut fleet = Fleet::with(Mosquitto::start(&options).await?).await?;
+    let token = hs256_token(&json!({"acl": {"all": ["valve/#"]}}));
+    for (login, topic) in [
+        (Connect::new(ADA.0, ADA.1), TOPIC),
+        (Connect::new("joe", &token), "valve/state"),
+        (Connect::new(SUPERUSER.0, SUPERUSER.1), "config"),
+    ] {
+        let mut sender = connect(
+            &fleet.broker,
+            Connect {
+                client_id: "sender",
+                ..login
+            },
+        )
+        .await?;
+        retain(&mut sender, [topic.to_owned()]).await?;
+        sender.disconnect().await?;
+    }
+    assert_eq!(fleet.retained().await?.len(), 3);
+
+    let new_key = shell.with_new_key("own --role client").await?;
+    fleet
+        .broker
+        .restart(|options| options.replace(&test.key, new_key.key()))
+        .await?;
+    assert_eq!(fleet.retained().await?.len(), 3);
+    shell.text("user disable ada").await?;
+    wait_for("a hidden message", async || {
+        Ok((fleet.retained().await?.len() == 2).then_some(()))
+    })
+    .await?;
+    test.passed()
+}
