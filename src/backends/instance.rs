@@ -28,7 +28,7 @@ use super::egress::check_secret_hosts;
 use super::expression::Precondition;
 use super::failures::FailedClients;
 use super::public_files::used_files;
-use super::secret_folder::SecretFolder;
+use super::secret_folder::{RefusedFiles, SecretFolder};
 use super::site::{ScopeGuard, Withheld};
 use super::ssl::CertificateEnd;
 use super::tenants::confine;
@@ -222,6 +222,8 @@ pub(super) struct Instance {
     pub(super) secrets: Mutex<SecretFolder>,
     /// Why the authenticator still uses its old secrets, if they have changed.
     outdated: Mutex<Option<String>>,
+    /// The new credentials that the backend has refused while it accepted those of this instance.
+    pub(super) refused: Mutex<Option<RefusedFiles>>,
     since: Timestamp,
     /// How many authenticators are asked if this one fails.
     followers: AtomicU32,
@@ -233,13 +235,13 @@ impl Instance {
         let since = context.clock.now();
         if !record.enabled {
             let error = ProviderError::new(Reason::Disabled, "the authenticator is disabled");
-            return Self::with(Some(Err(error)), SecretFolder::default(), since);
+            return Self::with(Some(Err(error)), context.secrets_dir.clone(), since);
         }
         // This error is not logged: every new node is sealed for a moment, and a node that stays so says why it is not ready.
         if record.settings == AuthenticatorRecord::SEALED {
             return Self::with(Some(Err(sealed())), SecretFolder::default(), since);
         }
-        let instance = Self::with(None, SecretFolder::default(), since);
+        let instance = Self::with(None, context.secrets_dir.clone(), since);
         let opening = Arc::clone(&instance);
         let record = record.clone();
         let mut context = context.clone();
@@ -247,6 +249,9 @@ impl Instance {
             let opened = catch_panic(|| {
                 context.secrets_dir = context.secrets_dir.holding_all(&record.settings);
                 opening.secrets.lock().clone_from(&context.secrets_dir);
+                if !context.secrets_dir.changes(&record.settings).credentials.is_empty() {
+                    opening.set_outdated(&["the new content is not tested yet".to_owned()]);
+                }
                 OpenAuthenticator::open(&record, &context)
             });
             if let Err(error) = &opened {
@@ -269,6 +274,7 @@ impl Instance {
             opened: SetOnce::new_with(opened),
             secrets: Mutex::new(secrets),
             outdated: Mutex::default(),
+            refused: Mutex::default(),
             since,
             followers: AtomicU32::new(0),
         })

@@ -263,7 +263,13 @@ impl Reconciler {
         limit: Duration,
     ) -> Result<Arc<Instance>, ProviderError> {
         let record = record.clone();
-        let context = self.context_with_copied(&Arc::new(self.feed.copied_files(&record.key)));
+        let saved = self
+            .running
+            .lock()
+            .iter()
+            .find(|entry| entry.record.key == record.key)
+            .cloned();
+        let context = self.context_after(saved.as_ref(), &record, &Arc::new(self.feed.copied_files(&record.key)));
         let opened = spawn_blocking(move || OpenAuthenticator::open(&record, &context)).await;
         let opened = opened.map_err(|error| unavailable(error.to_string()))??;
         let instance = Instance::opened(opened, self.clock().now());
@@ -314,7 +320,7 @@ impl Reconciler {
                 }
             }
             _ => RunningAuthenticator {
-                instance: Instance::open(&record, &self.context_with_copied(&copied_files)),
+                instance: Instance::open(&record, &self.context_after(before, &record, &copied_files)),
                 copied_files,
                 record,
                 metrics: before.map_or_else(|| self.new_metrics(), |before| Arc::clone(&before.metrics)),

@@ -38,6 +38,12 @@ pub(super) struct ChangedFiles {
     pub(super) unreadable: Vec<PathBuf>,
 }
 
+#[derive(Clone)]
+pub(super) struct RefusedFiles {
+    pub(super) contents: FileContents,
+    pub(super) why: String,
+}
+
 pub(super) type FileContents = BTreeMap<PathBuf, Arc<Secret>>;
 
 impl<P: Into<PathBuf>> From<P> for SecretFolder {
@@ -83,13 +89,28 @@ impl SecretFolder {
         bytes.map_err(|error| format!("{UNREADABLE_FILE} `{}`: {error}", path.display()))
     }
 
-    /// Holds the present contents of all files that these settings name.
+    /// Holds all files that these settings name. A credential that is held already keeps its content, because the new one is untested.
     pub(super) fn holding_all(&self, settings: &str) -> Self {
-        let files = self.changes(settings);
+        let mut files = self.changes(settings);
+        files.credentials.retain(|name, _| !self.held.contains_key(name));
         Self {
             is_in_use: !named_secrets(settings).is_empty(),
             ..self.holding(&files.trust).holding(&files.credentials)
         }
+    }
+
+    /// Takes over the credentials of an earlier instance that the new settings still name.
+    pub(super) fn with_credentials_of(&self, earlier: &Self, settings: &str) -> Self {
+        let mut kept = FileContents::new();
+        for SecretField { path, source } in secret_fields("", &serde_json::from_str(settings).unwrap_or_default()) {
+            if let SecretSource::File(name) = source
+                && !grants_trust(&path)
+                && let Some(content) = earlier.held.get(&name)
+            {
+                kept.insert(name, Arc::clone(content));
+            }
+        }
+        self.holding(&kept)
     }
 
     pub(super) fn holding(&self, files: &FileContents) -> Self {

@@ -12,19 +12,22 @@ use portcullis_model::auth::{
     AuthenticatorKey, AuthenticatorRecord, Provider as _, ProviderStatus, PublicFiles, UsedFiles,
 };
 use portcullis_model::tasks::run_blocking;
+use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::{Reconciler, RunningAuthenticator, chains_of, wait_for_probe};
 use crate::backend::Context;
 use crate::instance::Instance;
-use crate::secret_folder::SecretFolder;
+use crate::secret_folder::{FileContents, RefusedFiles, SecretFolder};
 
 const REOPEN_INTERVAL: Duration = Duration::from_secs(10);
 /// A probe ends before the next round, so that a hanging backend delays no CRL.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(8);
 const FAILURE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const REOPENED_AT_ONCE: usize = 16;
+/// The settings that say to which account a credential belongs.
+const ACCOUNT_SETTINGS: [&str; 5] = ["server", "servers", "url", "endpoint", "username"];
 
 impl Reconciler {
     /// Never returns.
@@ -104,15 +107,11 @@ impl Reconciler {
             }
         }
         if !changes.credentials.is_empty() {
-            let files = entry.instance.secrets.lock().holding(&changes.credentials);
-            let trial = Context {
-                is_trial: true,
-                ..self.context_with(files)
-            };
-            let candidate = open(&entry.record, trial).await;
-            match timeout(PROBE_TIMEOUT, check_credentials(&candidate, &entry.instance)).await {
-                Ok(Ok(())) => self.replace(&mut entry, candidate),
-                Ok(Err(why)) => problems.push(format!("a test of the new content has failed ({why})")),
+            match timeout(PROBE_TIMEOUT, self.try_credentials(&entry, changes.credentials)).await {
+                Ok(Ok(candidate)) => self.replace(&mut entry, candidate),
+                Ok(Err(why)) => problems.push(format!(
+                    "a test of the new content has failed ({why}), and is repeated when the old one fails"
+                )),
                 Err(_) => problems.push("the backend has not answered a test of the new content".to_owned()),
             }
         }
@@ -122,6 +121,51 @@ impl Reconciler {
             let error = problems.join("; ");
             tracing::warn!(%chain, authenticator = %id, error, "changed secrets do not work, keeping the old ones");
         }
+    }
+
+    /// Returns an instance with the new credentials if the backend accepts them.
+    ///
+    /// Wrong passwords can lock an account. So refused credentials are tried again only when the old ones fail, and each refusal is
+    /// followed by a login with the old ones, which resets the backend's count.
+    async fn try_credentials(
+        &self,
+        entry: &RunningAuthenticator,
+        contents: FileContents,
+    ) -> Result<Arc<Instance>, String> {
+        let refused = entry.instance.refused.lock().clone();
+        if let Some(refused) = refused.filter(|refused| refused.contents == contents)
+            && !entry.instance.fails_with_old_files()
+            && self.accepts_old_credentials(entry).await
+        {
+            return Err(refused.why);
+        }
+        let candidate = self.open_trial(entry, &contents).await;
+        let Err(why) = check_credentials(&candidate, &entry.instance).await else {
+            return Ok(candidate);
+        };
+        drop(candidate);
+        // Otherwise the backend can be down, and has said nothing about the new credentials.
+        if self.accepts_old_credentials(entry).await {
+            let why = why.clone();
+            *entry.instance.refused.lock() = Some(RefusedFiles { contents, why });
+        }
+        Err(why)
+    }
+
+    /// This needs a new connection, because open ones outlast the change of a password.
+    async fn accepts_old_credentials(&self, entry: &RunningAuthenticator) -> bool {
+        let trial = self.open_trial(entry, &FileContents::new()).await;
+        wait_for_probe(&trial).await;
+        trial.health().status == ProviderStatus::Connected && !trial.refuses_test_request().await
+    }
+
+    async fn open_trial(&self, entry: &RunningAuthenticator, changed: &FileContents) -> Arc<Instance> {
+        let files = entry.instance.secrets.lock().holding(changed);
+        let trial = Context {
+            is_trial: true,
+            ..self.context_with(files)
+        };
+        open(&entry.record, trial).await
     }
 
     /// The CAs, CRLs and public keys with which the enabled authenticators decide now.
@@ -144,8 +188,21 @@ impl Reconciler {
         self.reopened.subscribe()
     }
 
-    pub(super) fn context_with_copied(&self, files: &Arc<PublicFiles>) -> Context {
-        self.context_with(self.context.secrets_dir.with_copied(files))
+    /// The context for new settings. While they name the same account, they keep the credentials that work in `before`.
+    pub(super) fn context_after(
+        &self,
+        before: Option<&RunningAuthenticator>,
+        record: &AuthenticatorRecord,
+        copied_files: &Arc<PublicFiles>,
+    ) -> Context {
+        let mut files = self.context.secrets_dir.with_copied(copied_files);
+        if let Some(before) = before
+            && has_same_account(&before.record, record)
+            && !before.instance.fails_with_old_files()
+        {
+            files = files.with_credentials_of(&before.instance.secrets.lock(), &record.settings);
+        }
+        self.context_with(files)
     }
 
     fn context_with(&self, secrets_dir: SecretFolder) -> Context {
@@ -170,6 +227,14 @@ impl Reconciler {
             tracing::info!(%chain, authenticator = %id, "authenticator reopened");
         }
     }
+}
+
+fn has_same_account(before: &AuthenticatorRecord, after: &AuthenticatorRecord) -> bool {
+    let account_of = |record: &AuthenticatorRecord| {
+        let settings: Value = serde_json::from_str(&record.settings).unwrap_or_default();
+        ACCOUNT_SETTINGS.map(|name| settings.get(name).cloned())
+    };
+    before.backend == after.backend && account_of(before) == account_of(after)
 }
 
 async fn open(record: &AuthenticatorRecord, context: Context) -> Arc<Instance> {

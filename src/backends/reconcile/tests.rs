@@ -1,5 +1,6 @@
 //! Chains follow the stored authenticators.
 
+mod changed_secrets;
 mod logins;
 
 use std::fs;
