@@ -4,7 +4,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use portcullis_model::auth::{ProviderError, Reason};
+use portcullis_model::auth::{FailureScope, ProviderError, Reason};
 use tokio::time::{Instant, timeout};
 
 use super::resilience::{LookupTimeout, RemoteSettings};
@@ -43,6 +43,14 @@ pub(super) enum QueryError {
 impl QueryError {
     pub(super) fn bad_response(why: impl Into<String>) -> Self {
         Self::Failed(ProviderError::new(Reason::BackendBadResponse, why))
+    }
+
+    /// Any client can cause the error with its names, so it says nothing about the server.
+    pub(super) fn caused_by_client(self) -> Self {
+        match self {
+            Self::Failed(error) => Self::Failed(error.about(FailureScope::Login)),
+            lost @ Self::ConnectionLost(_) => lost,
+        }
     }
 }
 

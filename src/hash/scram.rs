@@ -117,11 +117,12 @@ impl Scram {
         Ok(self.record(&password, &random_salt()?))
     }
 
-    /// The StoredKey of a password. A password that SASLprep prohibits takes as long, and has none.
+    /// The StoredKey of a password. PostgreSQL hashes a password as it is if SASLprep prohibits it, so this does too.
     pub(super) fn stored_key(self, password: &[u8], salt: &[u8]) -> Vec<u8> {
         let prepared = prepare_scram_password(password);
-        let record = self.record(prepared.as_ref().map_or("", |password| password), salt);
-        if prepared.is_err() {
+        let record = self.record(prepared.as_ref().map_or(password, |prepared| prepared.as_bytes()), salt);
+        // HMAC pads its key with NUL, so a password would also match with those at its end.
+        if password.contains(&0) {
             return Vec::new();
         }
         record.stored_key
@@ -142,7 +143,7 @@ impl Scram {
         }
     }
 
-    fn record(self, password: &str, salt: &[u8]) -> ScramRecord {
+    fn record(self, password: impl AsRef<[u8]>, salt: &[u8]) -> ScramRecord {
         let ScramKeys { client_key, server_key } = self.keys(password, salt);
         ScramRecord {
             parameters: self,
@@ -153,14 +154,14 @@ impl Scram {
     }
 
     /// The ClientKey and the ServerKey of a password that SASLprep has prepared.
-    pub(super) fn keys(self, password: &str, salt: &[u8]) -> ScramKeys {
+    pub(super) fn keys(self, password: impl AsRef<[u8]>, salt: &[u8]) -> ScramKeys {
         let mac_fun = self.hash.mac_fun();
         let pbkdf2 = Pbkdf2 {
             mac_fun,
             iterations: self.iterations,
             dk_length: mac_fun.len(),
         };
-        let salted_password = Zeroizing::new(pbkdf2.compute(password.as_bytes(), salt));
+        let salted_password = Zeroizing::new(pbkdf2.compute(password.as_ref(), salt));
         ScramKeys {
             client_key: Zeroizing::new(self.hash.hmac(&salted_password, b"Client Key")),
             server_key: Zeroizing::new(self.hash.hmac(&salted_password, b"Server Key")),

@@ -7,7 +7,7 @@ use futures_util::TryStreamExt as _;
 use portcullis::wire::pb::v1::Verdict;
 use serde_json::json;
 
-use super::{Server, TestNode, User};
+use super::{Server, TestNode, TestedAuthenticator, User};
 use crate::wait::wait_for;
 
 /// Concurrent logins.
@@ -208,7 +208,38 @@ pub async fn hostile_names_match_no_other_user(node: &TestNode, server: &impl Se
                 .collect::<Vec<_>>()
         })
     );
+    no_client_makes_it_fail(node, &authenticator, users.first().map_or("", |(name, _)| name)).await?;
     node.delete(authenticator).await
+}
+
+/// Neither the hostile texts nor other bytes make an authenticator fail, as a name or as the password of `user`.
+pub async fn no_client_makes_it_fail(node: &TestNode, authenticator: &TestedAuthenticator, user: &str) -> Result<()> {
+    let mut texts = hostile_texts();
+    texts.extend(["счётчик", "电表", "\u{ffff}", "\u{10ffff}"].map(String::from));
+    texts.extend(["a", "电", "\0"].map(|letter| letter.repeat(16_384 / letter.len())));
+    let mut logins: Vec<(&str, &[u8])> = vec![(user, b"\xff\xfe"), (user, b"a\xc3"), (user, b"")];
+    for text in &texts {
+        logins.extend([(text.as_str(), b"any".as_slice()), (user, text.as_bytes())]);
+    }
+    let mut errors = Vec::new();
+    for (name, password) in logins {
+        let steps = node.login(authenticator, name, Some(password)).await?.steps;
+        if let Some(step) = steps.first().filter(|step| step.verdict() == Verdict::Failed) {
+            errors.push(format!(
+                "{:.40} with {} bytes: {}",
+                name.escape_debug().to_string(),
+                password.len(),
+                step.detail
+            ));
+        }
+    }
+    ensure!(
+        errors.is_empty(),
+        "{} logins fail:\n{}",
+        errors.len(),
+        errors.join("\n")
+    );
+    Ok(())
 }
 
 /// Waits until the server's log no longer changes, and returns its statements.

@@ -13,7 +13,7 @@ use std::path::Path;
 
 use anyhow::Result;
 
-pub use self::injection::{hostile_names_match_no_other_user, hostile_texts};
+pub use self::injection::{hostile_names_match_no_other_user, hostile_texts, no_client_makes_it_fail};
 pub use self::outages::tls_verifies_authority_and_host_name;
 use self::outages::{
     a_frozen_server_delays_logins_by_its_timeout_at_most, an_incomplete_response_is_a_failure,

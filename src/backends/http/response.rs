@@ -1,6 +1,6 @@
 //! Reads the fields of an HTTP server's response.
 
-use portcullis_model::auth::{LoginTrace, ProviderError, Reason};
+use portcullis_model::auth::{FailureScope, LoginTrace, ProviderError, Reason};
 use reqwest::{Response, StatusCode};
 use serde_json::{Map, Value};
 
@@ -12,6 +12,12 @@ use crate::json::JsonError;
 
 /// Maximum length of a response, in bytes.
 pub(super) const MAX_RESPONSE: usize = 64 << 10;
+/// Any client can cause these with a long name or password.
+const TOO_LARGE: [StatusCode; 3] = [
+    StatusCode::PAYLOAD_TOO_LARGE,
+    StatusCode::URI_TOO_LONG,
+    StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
+];
 
 /// Reads a JSON object or a form. `None` for status 204.
 pub(crate) async fn read_fields(
@@ -24,7 +30,15 @@ pub(crate) async fn read_fields(
             return Ok(None);
         }
         StatusCode::OK => {}
-        status => return Err(bad_response(format!("the server returned status {}", status.as_u16()))),
+        status => {
+            let error = bad_response(format!("the server returned status {}", status.as_u16()));
+            let is_of_client = TOO_LARGE.contains(&status);
+            return Err(if is_of_client {
+                error.about(FailureScope::Login)
+            } else {
+                error
+            });
+        }
     }
     let is_form = media_type(response.headers()) == FORM;
     if !is_form && !is_json(response.headers()) {

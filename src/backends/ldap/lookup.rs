@@ -9,7 +9,9 @@ use portcullis_model::auth::{
 };
 use zeroize::Zeroizing;
 
-use super::connection::{INVALID_CREDENTIALS, LdapConnection, LdapServer, SUCCESS, SearchResult, describe, refused};
+use super::connection::{
+    INVALID_CREDENTIALS, INVALID_DN_SYNTAX, LdapConnection, LdapServer, SUCCESS, SearchResult, describe, refused,
+};
 use super::entry::{IS_ENABLED, LdapAttribute, LdapEntry};
 use super::locks;
 use super::locks::{LOCKOUT_DURATION, POLICY};
@@ -97,10 +99,15 @@ impl LdapLookup {
     /// Does not connect yet, but reads the password and certificates: must not be called on async threads.
     pub(super) fn new(settings: LdapSettings, context: &Context) -> Result<Self, ProviderError> {
         let server = server(&settings, context).map_err(|why| unavailable(format!("cannot set up TLS: {why}")))?;
+        let password = if settings.username.is_empty() {
+            Secret::new("")
+        } else {
+            settings.password.resolve(&context.secrets_dir).map_err(unavailable)?
+        };
         let searches = SearchConnector {
             server: server.clone(),
             username: settings.username.clone(),
-            password: settings.password.resolve(&context.secrets_dir).map_err(unavailable)?,
+            password,
             attributes: attributes(&settings),
         };
         Ok(Self {
@@ -228,6 +235,10 @@ impl Lookup for LdapLookup {
             return Ok(LookupResult::impossible(credentials));
         };
         let found = self.search(query).await?;
+        // The attribute in `base_dn` cannot have the client's value. The probe reports a base that no value makes valid.
+        if found.result.rc == INVALID_DN_SYNTAX && self.settings.query.base.placeholders().next().is_some() {
+            return Ok(LookupResult::impossible(credentials));
+        }
         let note = if found.has_references {
             "no matching entry; the server refers to others, which are not asked"
         } else {
@@ -322,7 +333,7 @@ fn attributes(settings: &LdapSettings) -> Vec<String> {
     names
 }
 
-/// Opens connections that stay bound as the user who searches.
+/// Opens connections that stay bound as the user who searches. Without a user, they stay anonymous.
 struct SearchConnector {
     server: LdapServer,
     username: String,
@@ -336,6 +347,9 @@ impl Connector for SearchConnector {
     type Output = SearchResult;
 
     async fn connect(&self) -> Result<LdapConnection, String> {
+        if self.username.is_empty() {
+            return LdapConnection::open(&self.server).await;
+        }
         if self.password.expose().is_empty() {
             return Err("`password` is empty, so the LDAP server would not authenticate the user".to_owned());
         }

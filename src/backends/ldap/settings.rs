@@ -24,7 +24,7 @@ const MAX_ATTRIBUTE_NAME: usize = 256;
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(
-    transform = required(&["server", "username", "password", "base_dn"]),
+    transform = required(&["server", "base_dn"]),
     transform = marked(KEEPS_SECRETS, &[
         "filter", "name_matching", "method", "allow_legacy_hashes", "publish_attribute", "subscribe_attribute",
         "all_attribute", "acl_rule_attribute", "acl_ttl_attribute",
@@ -57,7 +57,7 @@ pub(crate) struct LdapSettings {
     /// Default port: 389, or 636 with TLS.
     pub(super) server: ServerAddress<0>,
     /// # User
-    /// DN of the user that searches the directory.
+    /// DN of the user that searches the directory. Without one, the search is anonymous.
     pub(super) username: String,
     /// # Password
     pub(super) password: SecretSource,
@@ -210,6 +210,11 @@ impl Fields for LdapMethod {
 
 impl Fields for LdapSettings {
     fn check(&mut self, violations: &mut Vec<Violation>) {
+        match (self.username.is_empty(), self.password.is_empty()) {
+            (false, true) => violations.push(Violation::new("password", "is required with `username`")),
+            (true, false) => violations.push(Violation::new("username", "is required with `password`")),
+            _ => {}
+        }
         if self.starttls && self.ssl.enable {
             violations.push(Violation::new("starttls", "and `ssl.enable` exclude each other"));
         }

@@ -33,6 +33,19 @@ const STATEMENT_LOST: [u16; 2] = [
     1243, // The statement is unknown.
     1615, // Its table has changed.
 ];
+/// These errors follow from a value with a character that the character set of a column lacks.
+const NO_SUCH_CHARACTER: [u16; 8] = [
+    1267, // Two collations do not mix.
+    1270, // Three do not.
+    1271, // More do not.
+    1300, // The text is invalid in its character set.
+    1366, // The parameter of a procedure cannot hold the text.
+    1977, // MariaDB cannot convert a character.
+    3854, // MySQL cannot convert a text.
+    3988, // MySQL cannot convert a parameter.
+];
+/// The parameter of a procedure is too short for a value.
+const TOO_LONG: u16 = 1406;
 /// After these errors, a new connection may reach another server through a balancer.
 const CONNECTION_LOST: [u16; 5] = [
     1047, // The server has lost its Galera cluster.
@@ -178,6 +191,9 @@ impl SqlDriver for MySqlDriver {
             Ok(rows) => Ok(Some(rows)),
             Err(Error::Server(error)) if statement.is_some() && STATEMENT_LOST.contains(&error.code) => Ok(None),
             Err(Error::Server(error)) if purpose.expects(&error.state, values) => Ok(Some(SqlRows::default())),
+            // Among rules, a row for another value of the client could deny.
+            Err(error) if is_of_value(&error, values) && purpose == QueryPurpose::Login => Ok(Some(SqlRows::default())),
+            Err(error) if is_of_value(&error, values) => Err(query_error(error, values).caused_by_client()),
             Err(error) => Err(query_error(error, values)),
         }
     }
@@ -268,6 +284,15 @@ fn describe(columns: &[Column]) -> Vec<SqlColumn> {
         unreadable_type: (!is_readable(column.column_type())).then(|| format!("{:?}", column.column_type())),
     };
     columns.iter().map(describe).collect()
+}
+
+/// Whether a value of the client does not fit its column. With ASCII alone, an error about collations is one of the query.
+fn is_of_value(error: &Error, values: &[String]) -> bool {
+    let Error::Server(ServerError { code, .. }) = error else {
+        return false;
+    };
+    let has_other_characters = values.iter().any(|value| !value.is_ascii());
+    (has_other_characters && NO_SUCH_CHARACTER.contains(code)) || (!values.is_empty() && *code == TOO_LONG)
 }
 
 fn query_error(error: Error, values: &[String]) -> QueryError {

@@ -18,6 +18,7 @@ use tokio_postgres::{Client, Config, Error, NoTls, Statement};
 use tokio_postgres_rustls::MakeRustlsConnect;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::blocking::poll_on_blocking_threads;
 use super::settings::PostgreSqlSettings;
 use super::value::is_readable;
 use crate::Context;
@@ -134,17 +135,20 @@ impl PostgreSqlServer {
     async fn open(&self) -> Result<PostgreSqlConnection, String> {
         let stream = self.address.connect().await.map_err(|error| error.to_string())?;
         let local_port = stream.local_addr().map_err(|error| error.to_string())?.port();
-        let (client, task) = match self.tls.clone() {
-            Some(mut tls) => {
-                let Ok(tls) = MakeTlsConnect::<TcpStream>::make_tls_connect(&mut tls.connector, &tls.server_name);
-                let (client, connection) = self.config.connect_raw(stream, tls).await.map_err(failure)?;
-                (client, tokio::spawn(async { drop(connection.await) }))
-            }
-            None => {
-                let (client, connection) = self.config.connect_raw(stream, NoTls).await.map_err(failure)?;
-                (client, tokio::spawn(async { drop(connection.await) }))
-            }
-        };
+        let config = self.config.clone();
+        let tls = self.tls.clone();
+        // The driver hashes the password for SCRAM while it is polled, with as many iterations as the server demands.
+        let (client, task) = poll_on_blocking_threads(async move {
+            let Some(mut tls) = tls else {
+                let (client, connection) = config.connect_raw(stream, NoTls).await?;
+                return Ok((client, tokio::spawn(async { drop(connection.await) })));
+            };
+            let Ok(tls) = MakeTlsConnect::<TcpStream>::make_tls_connect(&mut tls.connector, &tls.server_name);
+            let (client, connection) = config.connect_raw(stream, tls).await?;
+            Ok((client, tokio::spawn(async { drop(connection.await) })))
+        })
+        .await
+        .map_err(failure)?;
         let closer = Closer {
             task: Some(AbortOnDropHandle::new(task)),
             is_running: false,
@@ -253,5 +257,10 @@ fn is_refusal(error: &Error) -> bool {
 }
 
 fn failure(error: Error) -> String {
-    explain_tls_error(deepest_cause(&error))
+    let cause = deepest_cause(&error);
+    // The driver's error has no kind.
+    if cause.contains("iteration count exceeds") {
+        return format!("{cause}: set the role's password again with `scram_iterations` of at most 100000");
+    }
+    explain_tls_error(cause)
 }

@@ -27,7 +27,7 @@ use crate::sql::{
 
 /// Errors caused by client values that do not fit the parameter's type: too long, out of range, invalid date or
 /// characters. No user has such a value. All other errors are caused by the query.
-const NO_SUCH_VALUE: [&str; 7] = ["22001", "22003", "22007", "22008", "22021", "22P02", "22P03"];
+const NO_SUCH_VALUE: [&str; 8] = ["22001", "22003", "22007", "22008", "22021", "22P02", "22P03", "22P05"];
 
 struct PostgreSqlDriver {
     settings: SqlSettings,
@@ -96,6 +96,7 @@ impl SqlDriver for PostgreSqlDriver {
             Ok(rows) => rows,
             Err(error) if purpose.expects(code_of(&error), values) => SqlRows::default(),
             Err(error) if statement.is_some() && is_statement_lost(&error) => return Ok(None),
+            Err(error) if is_of_value(&error, values) => return Err(query_error(&error, values).caused_by_client()),
             Err(error) => return Err(query_error(&error, values)),
         };
         if purpose == QueryPurpose::Probe {
@@ -112,6 +113,11 @@ impl SqlDriver for PostgreSqlDriver {
     }
 }
 
+/// Without parameters, the error is not caused by a client.
+fn is_of_value(error: &Error, values: &[String]) -> bool {
+    !values.is_empty() && NO_SUCH_VALUE.contains(&code_of(error))
+}
+
 impl PostgreSqlDriver {
     async fn read_rows(
         &self,
@@ -120,8 +126,7 @@ impl PostgreSqlDriver {
         values: &[String],
         purpose: QueryPurpose,
     ) -> Result<SqlRows, Error> {
-        // Without parameters, the error is not caused by a client.
-        let fits_no_user = |error: &Error| !values.is_empty() && NO_SUCH_VALUE.contains(&code_of(error));
+        let fits_no_user = |error: &Error| is_of_value(error, values);
         let parameters = values.iter().map(|value| TextParameter(Some(value))).collect();
         let stream = match self.start(connection, statement, parameters).await {
             // An empty text is no number or UUID. The query must still run, so that the server checks privileges.

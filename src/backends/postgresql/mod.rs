@@ -1,5 +1,6 @@
 //! Users and rules in PostgreSQL.
 
+mod blocking;
 mod connection;
 mod driver;
 mod rules;

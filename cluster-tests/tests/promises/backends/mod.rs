@@ -1,6 +1,7 @@
 //! Tests of backends with real servers.
 
 mod ldap;
+mod ldap_clients;
 mod mongodb;
 mod mysql;
 mod pgbouncer;

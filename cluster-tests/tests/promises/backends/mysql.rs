@@ -4,7 +4,7 @@ use anyhow::Result;
 use cluster_tests::conformance::{self, Expected, TestNode};
 use cluster_tests::servers::MariaDb;
 use cluster_tests::{node_binary, wait_for};
-use portcullis::wire::pb::v1::Reason;
+use portcullis::wire::pb::v1::{Reason, Verdict};
 use serde_json::json;
 
 use super::sql::{
@@ -196,5 +196,27 @@ async fn mariadb_statements_have_a_timeout() -> Result<()> {
         Ok((running.await? == 0).then_some(()))
     })
     .await?;
+    node.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_name_that_a_mariadb_table_cannot_hold_is_unknown() -> Result<()> {
+    let server = MariaDb::start().await?;
+    let node = TestNode::start(node_binary!()).await?;
+    for (charset, is_text) in [("latin1", false), ("utf8mb3", true)] {
+        let create =
+            format!("CREATE TABLE mqtt.{charset} (name VARCHAR(9), password_hash VARCHAR(9)) CHARSET {charset}");
+        let insert = format!("INSERT INTO mqtt.{charset} VALUES ('zoë', 'x')");
+        server.execute(&[&create, &insert]).await?;
+        let settings = json!({
+            "query": format!("SELECT password_hash FROM {charset} WHERE name = ${{username}}"),
+            "password_hash_algorithm": {"name": "plain", "salt_position": "disable"},
+            "disable_prepared_statements": is_text,
+        });
+        let authenticator = node.create_for(&server, settings, json!({})).await?;
+        node.wait_for_verdict(&authenticator, ("zoë", "x"), Verdict::Allowed)
+            .await?;
+        conformance::no_client_makes_it_fail(&node, &authenticator, "zoë").await?;
+    }
     node.passed()
 }

@@ -236,3 +236,52 @@ async fn unusable_postgresql_settings_are_refused() -> Result<()> {
     }
     node.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_name_that_a_postgresql_database_cannot_hold_is_unknown() -> Result<()> {
+    let server = PostgreSql::start().await?;
+    server
+        .execute("CREATE DATABASE western ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0")
+        .await?;
+    let node = TestNode::start(node_binary!()).await?;
+    for is_text in [false, true] {
+        let settings = json!({
+            "database": "western",
+            "query": "SELECT 'x' AS password_hash WHERE ${username} = 'zoë'",
+            "password_hash_algorithm": {"name": "plain", "salt_position": "disable"},
+            "disable_prepared_statements": is_text,
+        });
+        let authenticator = node.create_for(&server, settings, json!({})).await?;
+        node.wait_for_verdict(&authenticator, ("zoë", "x"), Verdict::Allowed)
+            .await?;
+        conformance::no_client_makes_it_fail(&node, &authenticator, "zoë").await?;
+    }
+    node.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_hash_of_a_postgresql_role_matches_a_password_that_saslprep_prohibits() -> Result<()> {
+    let server = PostgreSql::start().await?;
+    server
+        .execute(
+            "CREATE ROLE keyed PASSWORD 'secret-\u{1f511}'; CREATE ROLE plain PASSWORD 'secret';
+            CREATE TABLE roles AS SELECT rolname::text, rolpassword FROM pg_authid; GRANT SELECT ON roles TO portcullis",
+        )
+        .await?;
+    let node = TestNode::start(node_binary!()).await?;
+    let settings = json!({"query": "SELECT rolpassword AS password_hash FROM roles WHERE rolname = ${username}"});
+    let authenticator = node.create_for(&server, settings, json!({})).await?;
+    node.wait_for_verdict(&authenticator, ("keyed", "secret-\u{1f511}"), Verdict::Allowed)
+        .await?;
+    for (name, password) in [
+        ("keyed", "secret-\u{1f512}"),
+        ("keyed", "secret-"),
+        ("plain", "secret\0"),
+    ] {
+        assert_eq!(
+            node.step(&authenticator, name, password).await?.verdict(),
+            Verdict::Denied
+        );
+    }
+    node.passed()
+}
