@@ -55,7 +55,7 @@ impl FileKind {
             Self::MosquittoSettings => "a mosquitto.conf",
             Self::AclFile => "an ACL file of Mosquitto",
             Self::RabbitMqSettings => "a rabbitmq.conf",
-            Self::Users(ForeignFormat::PasswordFile) => "a password file",
+            Self::Users(ForeignFormat::PasswordFile | ForeignFormat::DigestFile) => "a password file",
             Self::Users(ForeignFormat::DynamicSecurity) => "a file of Mosquitto's dynamic security",
             Self::Users(ForeignFormat::RabbitMq) => "the definitions of RabbitMQ",
             Self::Users(ForeignFormat::Emqx4) => "an export of EMQX 4",

@@ -76,6 +76,8 @@ pub struct ColumnChoices {
     pub passwords_are_optional: bool,
     /// No column is guessed to have the passwords.
     pub generates_passwords: bool,
+    /// The operator has named the algorithm of the file's hashes.
+    pub has_algorithm: bool,
     pub(super) date_order: Option<DateOrder>,
 }
 

@@ -83,7 +83,14 @@ pub(super) fn guess(
 pub(super) fn can_block(name: &str, position: usize, sample: &Sample) -> bool {
     let column = OpenColumn::new(name, position, sample);
     let has_signs = column.values.any(|text| is_state_or_flag(text) || is_time(text));
-    column.may_block() && (column.values.any(is_blocked) || (column.names_restriction() && has_signs))
+    column.may_block() && (column.values.any(is_blocked) || (names_restriction(name) && has_signs))
+}
+
+/// Whether the name of a column can mean the state of a user.
+pub(super) fn names_restriction(name: &str) -> bool {
+    let name = ColumnWords::of(name);
+    let lists = [words::STATES, words::BLOCKS, words::ADMITS, words::EXPIRIES];
+    lists.iter().any(|list| name.has(list))
 }
 
 struct Guesser<'a> {
@@ -223,11 +230,6 @@ impl<'a> OpenColumn<'a> {
                 .any(|list| self.words.has(list))
     }
 
-    fn names_restriction(&self) -> bool {
-        let lists = [words::STATES, words::BLOCKS, words::ADMITS, words::EXPIRIES];
-        lists.iter().any(|list| self.words.has(list))
-    }
-
     fn may_block(&self) -> bool {
         let name = &self.words;
         if name.has(words::OTHER_THINGS) {
@@ -244,7 +246,7 @@ impl<'a> OpenColumn<'a> {
             && self
                 .values
                 .any(|text| is_flag(text) || is_date(text) || FOREIGN_FLAGS.contains(&text.to_lowercase().as_str()));
-        self.names_restriction()
+        names_restriction(self.name)
             || has_states
             || has_period
             || is_unreadable

@@ -9,9 +9,10 @@ use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer as _};
 use serde_json::Value;
 
-use super::choices::ColumnChoices;
+use super::choices::{ColumnChoices, Meaning};
+use super::columns::{Column, shown, simplified};
 use super::error::UserFileError;
-use super::layout::Layout;
+use super::layout::{CLIENT_ID, Layout};
 use super::lines::{LineReader, check_row_size, read_error};
 use super::marks::is_comment;
 use super::sample::Sample;
@@ -25,6 +26,14 @@ pub(super) enum JsonShape {
     Objects,
     /// An array that is a member of an object. It begins after so many bytes.
     Member(usize),
+}
+
+/// The member of an object that has the users.
+pub(super) struct JsonList {
+    pub(super) name: String,
+    /// The list begins after so many bytes.
+    pub(super) offset: usize,
+    pub(super) is_first_member: bool,
 }
 
 #[derive(Deserialize)]
@@ -70,9 +79,19 @@ fn layout_of(members: &Members<'_>, choices: &ColumnChoices, sample: Option<&Sam
 }
 
 /// Whether a text begins with an object that has a user's name and password. It may end within the object.
-pub(super) fn begins_with_user(start: &str) -> bool {
+pub(super) fn begins_with_user(start: &str, choices: &ColumnChoices) -> bool {
     let (members, _) = members(start.as_bytes());
-    layout_of(&members, &ColumnChoices::default(), None).is_complete()
+    layout_of(&members, choices, None).is_complete()
+}
+
+/// Whether that object has a user's name, and needs no password. Groups and other things have a `name` or a `clientId` too.
+pub(super) fn begins_with_name(start: &str, choices: &ColumnChoices) -> bool {
+    let (members, _) = members(start.as_bytes());
+    let is_name = |simple: String| match choices.of(&simple) {
+        Some(chosen) => *chosen == Meaning::Field(Column::UserId),
+        None => simple != CLIENT_ID && Column::of(&simple) == Some(Column::UserId),
+    };
+    choices.passwords_are_optional && members.iter().any(|(name, _)| is_name(simplified(name.as_str())))
 }
 
 /// Turns objects into rows. Most have the same names as the one before.
@@ -177,7 +196,30 @@ pub(super) fn read_json_lines(file: &mut dyn BufRead, sink: &mut dyn RowSink) ->
 /// Reads a file whose objects can span lines. Blocking.
 pub(super) fn read_json(file: &mut dyn BufRead, shape: JsonShape, sink: &mut dyn RowSink) -> Result<(), UserFileError> {
     sink.set_format("JSON".into());
-    let mut splitter = Splitter::new(shape);
+    read_elements(file, &mut Splitter::new(shape), sink)
+}
+
+/// Reads one list of an object, and names it. Blocking.
+pub(super) fn read_json_list(
+    file: &mut dyn BufRead,
+    list: &JsonList,
+    sink: &mut dyn RowSink,
+) -> Result<(), UserFileError> {
+    let name = shown(&list.name);
+    sink.set_format(format!("the list {name} of a JSON object"));
+    let mut splitter = Splitter::new(JsonShape::Member(list.offset));
+    read_elements(file, &mut splitter, sink)?;
+    if splitter.has_other_members || !list.is_first_member {
+        let why = format!("the users are read from the list {name}; everything else in the file is left out");
+        sink.warnings().note(&why);
+    } else if list.name != "users" {
+        sink.warnings()
+            .note(&format!("the users are read from the list {name}"));
+    }
+    Ok(())
+}
+
+fn read_elements(file: &mut dyn BufRead, splitter: &mut Splitter, sink: &mut dyn RowSink) -> Result<(), UserFileError> {
     let mut objects = ObjectReader::default();
     loop {
         let chunk = file.fill_buf().map_err(read_error)?;
@@ -197,10 +239,6 @@ pub(super) fn read_json(file: &mut dyn BufRead, shape: JsonShape, sink: &mut dyn
     }
     if splitter.in_array || !splitter.element.is_empty() || splitter.comment == Comment::Block {
         return Err(bad_file("is not complete JSON: its end is missing"));
-    }
-    if splitter.has_other_members {
-        let why = "only the first list of users in the JSON object is read; its other members are left out";
-        sink.warnings().note(why);
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use portcullis_model::text::first_chars;
 
 use super::choices::{ColumnChoices, MAX_CHOSEN_COLUMNS, Meaning};
 use super::columns::{Column, may_restrict, shown, simplified};
-use super::guess::{Guess, can_block, guess, may_be_secret};
+use super::guess::{Guess, can_block, guess, may_be_secret, names_restriction};
 use super::sample::Sample;
 use super::sink::ListedColumn;
 
@@ -15,7 +15,7 @@ const MAX_NAMED: usize = 8;
 const MAX_LISTED_CHARS: usize = 80;
 const WAY_OUT: &str = "Choose its meaning, rename it, or begin its name with `#` to leave it out";
 
-const CLIENT_ID: &str = "clientid";
+pub(super) const CLIENT_ID: &str = "clientid";
 /// Columns that name the user if no other does.
 const OTHER_NAMES: [&str; 7] = [
     "name",
@@ -68,13 +68,16 @@ impl Layout {
                 (Some(meaning), _) => meaning,
                 (None, Some(Guess::Undecided)) if choices.guesses => Meaning::Ignored,
                 (None, _) => {
-                    layout.check_unknown(name, has_passwords, may_restrict(simple) || blocks_users());
+                    // Values such as `closed` or `lost` describe many things, so the name of the column must agree.
+                    let restricts = may_restrict(simple) || (names_restriction(name) && blocks_users());
+                    layout.check_unknown(name, has_passwords, restricts);
                     unknown.push(*name);
                     Meaning::Ignored
                 }
             };
             let is_undecided = guess == Some(Guess::Undecided);
-            let is_dropped = is_chosen && !matches!(meaning, Meaning::Field(_)) && blocks_users();
+            let is_left_out = is_chosen || unknown.last() == Some(name);
+            let is_dropped = is_left_out && !matches!(meaning, Meaning::Field(_)) && blocks_users();
             if is_undecided || is_dropped {
                 layout.warn(format!(
                     "{} may say which users are blocked, but it blocks none",
@@ -128,6 +131,14 @@ impl Layout {
             } else if simple.is_empty() || simple.starts_with('#') {
                 Some(Meaning::Ignored)
             } else if let Some(attribute) = named_attribute(name) {
+                // A program that writes its headers in capitals has changed the name of the attribute too.
+                if name.trim().starts_with(char::is_uppercase) && attribute.contains(char::is_uppercase) {
+                    self.warn(format!(
+                        "{} sets the attribute {}. Rules that write its name in lower case do not find it",
+                        shown(name),
+                        shown(attribute)
+                    ));
+                }
                 Some(Meaning::Attribute(attribute.to_owned()))
             } else if has_username && simple == CLIENT_ID {
                 Some(Meaning::Field(Column::ClientId))

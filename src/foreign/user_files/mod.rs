@@ -10,6 +10,7 @@ mod format;
 mod guess;
 mod header;
 mod json;
+mod json_members;
 mod layout;
 mod lines;
 mod marks;

@@ -6,14 +6,14 @@ use portcullis_backends::rules_to_json;
 use portcullis_model::auth::{StatedFields, UserField};
 use portcullis_model::fields::Violation;
 use portcullis_model::text::{Encoding, TextReader};
-use serde::de::IgnoredAny;
 
 use super::choices::ColumnChoices;
 use super::dates::DateReader;
 use super::delimited::{CsvHeader, find_header, find_likely_header, missing_header, read_csv};
 use super::error::UserFileError;
 use super::format::ImportFormat;
-use super::json::{JsonShape, begins_with_user, read_json, read_json_lines};
+use super::json::{JsonList, JsonShape, begins_with_user, read_json, read_json_lines, read_json_list};
+use super::json_members::list_of_users;
 use super::lines::{LimitedFile, read_error};
 use super::marks::is_comment;
 use super::sink::{FileRow, RowSink, bad_file, bad_row};
@@ -29,6 +29,7 @@ const START_BYTES: u64 = 64 << 10;
 enum TextFormat {
     Csv(CsvHeader),
     Json(JsonShape),
+    JsonList(JsonList),
     JsonLines,
     Foreign(ForeignFormat),
 }
@@ -75,6 +76,7 @@ fn read_text(text: &mut impl BufRead, hint: ImportFormat, sink: &mut dyn RowSink
     match format {
         TextFormat::Csv(header) => read_csv(file, header, sink),
         TextFormat::Json(shape) => read_json(file, shape, sink),
+        TextFormat::JsonList(list) => read_json_list(file, &list, sink),
         TextFormat::JsonLines => read_json_lines(file, sink),
         TextFormat::Foreign(format) => {
             sink.set_format(format.name().to_owned());
@@ -137,7 +139,7 @@ impl FileStart {
         if in_array.is_some_and(|rest| rest.starts_with(['"', '}'])) {
             return Some(TextFormat::Json(JsonShape::Array));
         }
-        if content.starts_with('{') && begins_with_user(content) {
+        if content.starts_with('{') && begins_with_user(content, &ColumnChoices::default()) {
             return Some(if self.is_object_on_line()? {
                 TextFormat::JsonLines
             } else {
@@ -181,6 +183,12 @@ impl FileStart {
         {
             return Ok(TextFormat::Csv(*header));
         }
+        if choices.has_algorithm
+            && !content.starts_with(['[', '{', '<'])
+            && let Some(format) = ForeignFormat::with_algorithm(self.whole_lines())
+        {
+            return Ok(TextFormat::Foreign(format));
+        }
         // Excel's line with the separator would look like a setting.
         if !content.starts_with("sep=")
             && let Some(format) = foreign::recognise(&self.text)?
@@ -188,8 +196,12 @@ impl FileStart {
             return Ok(TextFormat::Foreign(format));
         }
         let is_on_line = self.is_object_on_line() == Some(true);
-        if let Some(array) = first_array(content) {
-            Ok(TextFormat::Json(JsonShape::Member(self.text.len() - array.len())))
+        if let Some(list) = list_of_users(content, choices) {
+            Ok(TextFormat::JsonList(JsonList {
+                offset: self.text.len() - list.member.from_value.len(),
+                name: list.member.name,
+                is_first_member: list.is_first_member,
+            }))
         } else if content.starts_with('[') {
             Ok(TextFormat::Json(JsonShape::Array))
         } else if content.starts_with('{') && (is_on_line || hint == ImportFormat::Ndjson) {
@@ -205,49 +217,6 @@ impl FileStart {
         } else {
             Err(bad_file("is not a JSON array of objects, and no table with a header"))
         }
-    }
-}
-
-/// The text from the array on, if it is like `{"count": 2, "users": [{`. The first member need not show that it has users.
-fn first_array(content: &str) -> Option<&str> {
-    let first = JsonMember::read(content.strip_prefix('{')?)?;
-    for member in std::iter::successors(Some(first.clone()), JsonMember::following) {
-        if member.from_value.strip_prefix('[').is_some_and(begins_with_user) {
-            return Some(member.from_value);
-        }
-    }
-    let is_of_objects = first.from_value.strip_prefix('[')?.trim_start().starts_with(['{', ']']);
-    if !is_of_objects || first.name == "acl" {
-        return None;
-    }
-    Some(first.from_value)
-}
-
-/// A member of a JSON object whose end may be cut off.
-#[derive(Clone)]
-struct JsonMember<'a> {
-    name: String,
-    /// The whole text from the value on.
-    from_value: &'a str,
-}
-
-impl<'a> JsonMember<'a> {
-    /// Reads the member that a text begins with.
-    fn read(text: &'a str) -> Option<Self> {
-        let mut names = serde_json::Deserializer::from_str(text).into_iter::<String>();
-        let name = names.next()?.ok()?;
-        let after_colon = text.get(names.byte_offset()..)?.trim_start().strip_prefix(':')?;
-        Some(Self {
-            name,
-            from_value: after_colon.trim_start(),
-        })
-    }
-
-    fn following(&self) -> Option<Self> {
-        let mut values = serde_json::Deserializer::from_str(self.from_value).into_iter::<IgnoredAny>();
-        values.next()?.ok()?;
-        let after_value = self.from_value.get(values.byte_offset()..)?;
-        Self::read(after_value.trim_start().strip_prefix(',')?)
     }
 }
 

@@ -5,6 +5,7 @@ mod dynamic_security;
 mod emqx_4;
 mod entry;
 mod error;
+mod further_fields;
 mod hivemq;
 mod letter_case;
 mod password_file;

@@ -8,15 +8,25 @@ use portcullis_model::text::byte_size;
 
 use super::entry::{EntrySink, ForeignEntry, ForeignUser, note};
 use super::error::ForeignFileError;
+use super::further_fields::FurtherFields;
 
 const MAX_LINE_BYTES: usize = 64 << 10;
 const DES_HASH_BYTES: usize = 13;
+const MIN_DIGEST_BYTES: usize = 22;
 
 /// Whether these lines, without comments, are those of a password file.
 pub(super) fn has_hashes(lines: &[&str]) -> bool {
     let with_hash = || lines.iter().filter(|line| has_hash(line));
     // YAML and HOCON can have a hash in one of their lines, but with a space before it.
     with_hash().any(|line| !line.contains(": ")) || with_hash().count() * 2 > lines.len()
+}
+
+/// Whether one of these lines is `NAME:DIGEST`, without a space after the colon as in YAML.
+pub(super) fn has_digests(lines: &[&str]) -> bool {
+    let has_digest = |line: &str| split(line).is_some_and(|fields| is_digest(fields.hash.trim_start_matches('!')));
+    lines
+        .iter()
+        .any(|line| is_plausible(line) && !line.contains(": ") && has_digest(line))
 }
 
 /// Whether all these lines are `NAME:TEXT`.
@@ -61,10 +71,24 @@ fn split(line: &str) -> Option<PasswordLine<'_>> {
     })
 }
 
-pub(super) fn read<E: From<ForeignFileError>>(file: &mut dyn BufRead, sink: &mut EntrySink<'_, E>) -> Result<(), E> {
+/// What a password file can have in place of a password.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Hashes {
+    /// Each hash names its algorithm.
+    Named,
+    /// The operator has named the algorithm of those that do not.
+    AlsoDigests,
+}
+
+pub(super) fn read<E: From<ForeignFileError>>(
+    file: &mut dyn BufRead,
+    hashes: Hashes,
+    sink: &mut EntrySink<'_, E>,
+) -> Result<(), E> {
     let mut bytes = Vec::new();
     let mut number = 0;
     let mut commented = 0;
+    let mut further = FurtherFields::default();
     while read_line(file, &mut bytes).map_err(ForeignFileError::from)? {
         number += 1;
         let line = String::from_utf8_lossy(&bytes);
@@ -72,36 +96,49 @@ pub(super) fn read<E: From<ForeignFileError>>(file: &mut dyn BufRead, sink: &mut
         if let Some(comment) = line.strip_prefix('#') {
             commented += usize::from(has_hash(comment));
         } else if let Some(PasswordLine { name, hash, more }) = split(line) {
-            sink(ForeignEntry::new(number, name.to_owned(), user(hash, more)))?;
+            let mut user = user(hash, more, hashes);
+            if let Ok(user) = &mut user {
+                further.read(number, more, user);
+            }
+            sink(ForeignEntry::new(number, name.to_owned(), user))?;
         } else if !line.is_empty() {
             let why = "is not a line `NAME:HASH`".to_owned();
             sink(ForeignEntry::new(number, String::new(), Err(why)))?;
         }
     }
+    further.report(sink)?;
     note(sink, commented, "user", |users| {
         format!("left out: {users} in lines that begin with `#`")
     })
 }
 
-fn user(marked_hash: &str, more: &str) -> Result<ForeignUser, String> {
+fn user(marked_hash: &str, more: &str, hashes: Hashes) -> Result<ForeignUser, String> {
     // `passwd -l` locks a user in this way.
     let hash = marked_hash.trim_start_matches('!');
     let shadow_fields: Vec<_> = more.split(':').collect();
     let why = if matches!(shadow_fields.as_slice(), [_, _, _, _, _, expiry, _] if !expiry.is_empty()) {
         "has an expiry date, which is not read: import this user from CSV with `expires_at`"
-    } else if names_algorithm(hash) {
+    } else if names_algorithm(hash) || (hashes == Hashes::AlsoDigests && is_digest(hash)) {
         return Ok(ForeignUser {
             disabled: hash.len() < marked_hash.len(),
             ..ForeignUser::with_hash(hash)
         });
     } else if ["", "*", "x"].contains(&hash) {
         "has no password"
+    } else if is_digest(hash) {
+        "has a plain password or a digest without a scheme: name the algorithm of a digest, or set the password again"
     } else if looks_like_des(hash) {
         "has a plain password or a DES hash (`htpasswd -d`), which is not supported: set the password again"
     } else {
         "has a plain password or a hash without a scheme: set the password again with the program that wrote the file"
     };
     Err(why.to_owned())
+}
+
+/// Whether a text can be a digest of at least 128 bits, in hexadecimal or base64.
+fn is_digest(hash: &str) -> bool {
+    let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=".contains(&byte);
+    hash.len() >= MIN_DIGEST_BYTES && hash.bytes().all(is_digit)
 }
 
 fn looks_like_des(hash: &str) -> bool {

@@ -7,6 +7,7 @@ use portcullis_model::text::{Syntax, lines, other_syntax};
 use super::document::{MAX_DOCUMENT_BYTES, read_document};
 use super::entry::EntrySink;
 use super::error::ForeignFileError;
+use super::password_file::Hashes;
 use super::{dynamic_security, emqx_4, hivemq, password_file, rabbitmq};
 
 const EMQX_5_WAY_OUT: &str = "give the whole archive to `portcullis migrate emqx`";
@@ -56,6 +57,8 @@ const MNESIA_TABLE: &[u8] = b"\x01\x02\x03\x04cXM\x0b";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ForeignFormat {
     PasswordFile,
+    /// A password file whose hashes need the algorithm of the import.
+    DigestFile,
     DynamicSecurity,
     RabbitMq,
     Emqx4,
@@ -78,10 +81,14 @@ pub fn refuse_binary(start: &[u8]) -> Result<(), ForeignFileError> {
     Err(ForeignFileError::new(why))
 }
 
+fn content_of(start: &str) -> Vec<&str> {
+    let is_content = |line: &&str| !line.is_empty() && !line.starts_with('#');
+    lines(start).map(str::trim).filter(is_content).collect()
+}
+
 /// The format of a text by its first 64 KiB. Returns `None` if it is no file of another program.
 pub fn recognise(start: &str) -> Result<Option<ForeignFormat>, ForeignFileError> {
-    let is_content = |line: &&str| !line.is_empty() && !line.starts_with('#');
-    let content: Vec<_> = lines(start).map(str::trim).filter(is_content).collect();
+    let content = content_of(start);
     if start.trim_start().starts_with('<') && start.contains(hivemq::ROOT_TAG) {
         return Ok(Some(ForeignFormat::HiveMq));
     }
@@ -108,6 +115,10 @@ pub fn recognise(start: &str) -> Result<Option<ForeignFormat>, ForeignFileError>
         }
         Some(Syntax::Yaml) => "is YAML: save the users as CSV or JSON",
         Some(Syntax::Xml) => "is XML or HTML: save the users as CSV, xlsx or JSON",
+        None if password_file::has_digests(&content) => {
+            "has lines `NAME:TEXT` without a scheme: if these are digests, name their algorithm, as in `--algorithm sha256 \
+             --salt-position disable`. If they are plain passwords, hash a copy with `mosquitto_passwd -U FILE`"
+        }
         None if password_file::has_only_pairs(&content) => {
             "has lines `NAME:PASSWORD` without a hash that can be checked (DES of `htpasswd -d` cannot): if these \
              are plain passwords, hash a copy with `mosquitto_passwd -U FILE`, or save them as CSV with the header \
@@ -175,9 +186,15 @@ impl ForeignFormat {
         recognise(start).ok().flatten()
     }
 
+    /// The format of a text whose digests the import can read, because it knows their algorithm.
+    pub fn with_algorithm(start: &str) -> Option<Self> {
+        password_file::has_digests(&content_of(start)).then_some(Self::DigestFile)
+    }
+
     pub const fn name(self) -> &'static str {
         match self {
             Self::PasswordFile => "password file of Mosquitto, VerneMQ or htpasswd",
+            Self::DigestFile => "password file with digests",
             Self::DynamicSecurity => "dynamic security file of Mosquitto",
             Self::RabbitMq => "definitions of RabbitMQ",
             Self::Emqx4 => "export of EMQX 4",
@@ -188,7 +205,8 @@ impl ForeignFormat {
     /// Reads the whole file, as UTF-8 without a mark. This function blocks.
     pub fn read<E: From<ForeignFileError>>(self, file: &mut dyn BufRead, sink: &mut EntrySink<'_, E>) -> Result<(), E> {
         let read = match self {
-            Self::PasswordFile => return password_file::read(file, sink),
+            Self::PasswordFile => return password_file::read(file, Hashes::Named, sink),
+            Self::DigestFile => return password_file::read(file, Hashes::AlsoDigests, sink),
             Self::HiveMq => return hivemq::read(file, sink),
             Self::DynamicSecurity => dynamic_security::read,
             Self::RabbitMq => rabbitmq::read,

@@ -72,12 +72,37 @@ impl Document {
     }
 }
 
+const NO_BREAK_SPACES: [char; 2] = ['\u{a0}', '\u{202f}'];
+
 /// An empty document is null.
 pub fn read(text: &str) -> Result<Document, YamlError> {
     let text = with_line_feeds(text);
     let text = without_tabs_after_keys(&text);
+    let document = parse(&text);
+    // The lines of a block of text can have any character.
+    let has_block = text
+        .lines()
+        .any(|line| line.trim_end().trim_end_matches(['-', '+']).ends_with(['|', '>']));
+    match text.lines().position(has_misplaced_no_break_space) {
+        Some(index) if document.is_err() || !has_block => Err(YamlError {
+            line: index + 1,
+            why: "found a no-break space: replace it with a plain one".into(),
+        }),
+        _ => document,
+    }
+}
+
+/// Whether a line has a no-break space in its indentation, after its dash or after its key. YAML takes that for a letter.
+fn has_misplaced_no_break_space(line: &str) -> bool {
+    let content = line.trim_start_matches([' ', '-']);
+    let is_of_key = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
+    let after_key = content.trim_start_matches(is_of_key).strip_prefix(':');
+    content.starts_with(NO_BREAK_SPACES) || after_key.is_some_and(|value| value.starts_with(NO_BREAK_SPACES))
+}
+
+fn parse(text: &str) -> Result<Document, YamlError> {
     let mut reader = Reader {
-        parser: Parser::new_from_str(&text),
+        parser: Parser::new_from_str(text),
         lines: HashMap::new(),
         line: 1,
     };
@@ -88,7 +113,7 @@ pub fn read(text: &str) -> Result<Document, YamlError> {
                 return Ok(Document {
                     value,
                     lines: reader.lines,
-                    comments: comments(&text),
+                    comments: comments(text),
                 });
             }
             Event::StreamStart | Event::DocumentStart | Event::DocumentEnd | Event::Nothing => {}

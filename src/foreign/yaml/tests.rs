@@ -8,7 +8,7 @@ use super::{read, write};
 fn every_text_is_read_as_it_was_written() {
     let pieces = [
         "a", " ", "\n", "#", ":", "- ", "\"", "'", "\\", "*", "&", "!", "{", "[", "|", "%", "\t", "\r", "é", "\u{85}",
-        "\0", "1", "true", "null", "---", "${x}", "?", ",",
+        "\0", "1", "true", "null", "---", "${x}", "?", ",", "\u{a0}",
     ];
     for one in pieces {
         for two in pieces {
@@ -39,6 +39,9 @@ fn what_would_be_misread_or_explode_is_refused_with_its_line() {
     for (text, line, why) in [
         ("a: 1\nb: 2\na: 3", 3, "twice"),
         ("a: 1\nb: {secret: abc,def}", 2, "no value"),
+        ("a:\u{a0}1\nb: 2", 1, "no-break space"),
+        ("a:\n\u{a0}\u{a0}b: 2", 2, "no-break space"),
+        ("a:\n  -\u{a0}b", 2, "no-break space"),
         ("a: &x [1]\nb: *x", 2, "aliases"),
         ("a: !clientid.startsWith('x')\nb: 1", 1, "`!` in quotes"),
         ("a: !clientid.startsWith(\"x\")\nb: 1", 1, "`!` in quotes"),

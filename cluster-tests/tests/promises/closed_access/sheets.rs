@@ -11,7 +11,10 @@ const SCRIPT: &str = r"
 user import - --dry-run <<< user;pwd;Status|a;one;Active|b;two;Inactive => 1 --column Status=enabled
 user import - --dry-run <<< user;pwd;Status|a;one;1|b;two;7 => 1 so they have no guess
 user import - --dry-run <<< sep=,|Serial,Secret|a,one => 1 has no header with known names
-user import - <<< user;pwd;Phase|a;one;new|b;two;stolen => 1 may restrict users
+user import - <<< user;pwd;Phase|p;one;new|q;two;stolen => 0 `Phase` may say which users are blocked
+user import - <<< user;pwd;Valve;Notes|p;one;open;|q;two;closed;lost => 0 `Valve` may say
+user import - <<< user;pwd;Stolen|a;one;no|b;two;yes => 1 may restrict users
+user import - <<< USER_ID,PASSWORD,ATTRIBUTES.SITE|p,one,north => 0 sets the attribute `SITE`
 user import - --dry-run --column Status=ignore <<< user;pwd;Status|b;two;Inactive => 0 blocks none
 user import - --column Status=enabled --column Lost=disabled --column Revoked=disabled <<< user;pwd;Status;Lost;Revoked|a;one;Active;;|b;two;Inactive;;|c;three;Enabled;no;yes
 login --username a --password-stdin <<< one
@@ -83,5 +86,35 @@ async fn the_largest_and_oddest_users_survive_an_export() -> Result<()> {
         let imported = fleet.shell.json(&format!("user import - <<< {file}")).await?;
         assert_eq!(imported["unchanged"], "2", "{format}: {imported}");
     }
+    fleet.cluster.passed()
+}
+
+const OTHER_FILES: &str = r#"
+user import - <<< d1:BCRYPT:1000:1000::/srv/1::|d2:BCRYPT:1000:1000::/srv/2::nologin=y => 0 1 user with `nologin` or `fail` (line 2)
+user list --prefix d2 -o json => 0 "disabled": true
+user import - <<< d3:BCRYPT::::::allow_nets=10.0.0.0/8 => 0 `allow_nets` no longer applies
+user import - <<< d4:BCRYPT:1000:1000::/srv/4:/bin/false => 0 the fields after the hash of 1 user (line 1)
+user import - <<< d5:BCRYPT:::
+user import - <<< m1:SHA256 => 1 --algorithm sha256
+user import - --algorithm sha256 --salt-position disable <<< m1:SHA256|m2:BCRYPT|m3:plain => 1 bcrypt 1, sha256 1
+login --username m1 --password-stdin <<< secret
+user import - --generate-passwords DIR/1.csv <<< {"realm": "plant", "users": [{"username": "j1", "enabled": true}]} => 0 the list `users`
+user import - --generate-passwords DIR/2.csv <<< {"groups": [{"name": "readers"}],|"users": [{"name": "j2"}]} => 0 the list `users`
+user import - --column serial=user_id --column code=password <<< {"kind": "x", "meters": [{"serial": "j3", "code": "pw"}]} => 0 the list `meters`
+user import - --generate-passwords DIR/4.csv <<< {"clients": [{"clientId": "c"}], "devices": [{"user": "j4"}]} => 0 the list `devices`
+user import - --generate-passwords DIR/5.csv --column name=user_id <<< {"name": "j5", "parts": [{"name": "part"}]} => 0 left out: `parts`
+user import - <<< {"users": [{"user": "j6", "password": "pw"}]}"#;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_import_names_what_it_reads_and_leaves_out_of_password_files_and_json() -> Result<()> {
+    let fleet = Fleet::start().await?;
+    let script = OTHER_FILES
+        .replace("BCRYPT", "$2b$12$wtY3h20mUjjmeaClpqZVveDWGlHzCGsvuThMlneGHA7wVeFYyns2u")
+        .replace(
+            "SHA256",
+            "2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b",
+        );
+    fleet.play(&script).await?;
+    assert_eq!(fleet.shell.users("").await?, "d1 d2 d3 d4 d5 j1 j2 j3 j4 j5 j6 m1 m2");
     fleet.cluster.passed()
 }

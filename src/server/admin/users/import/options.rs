@@ -142,6 +142,7 @@ impl ImportOptions {
         choices.guesses = self.guesses_columns && self.dry_run;
         choices.passwords_are_optional = has_certificates || self.merges || self.generates_passwords;
         choices.generates_passwords = self.generates_passwords;
+        choices.has_algorithm = !self.algorithm.is_empty() && self.password_type != Some(PasswordType::Plain);
         Ok(choices)
     }
 
