@@ -64,8 +64,8 @@ Example:
         /// How long the old secret still works
         #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = parse_duration)]
         overlap: Duration,
-        /// How long the new secret works, or until which date, unless the key never expires [default: 365d]
-        #[arg(long, value_name = "DURATION", value_parser = expiry)]
+        /// How long the new secret works, or until which date; or `never` [default: 365d, unless the key never expires]
+        #[arg(long, value_name = "DURATION", value_parser = expiry_or_never)]
         expires: Option<Expiry>,
     },
     /// Delete an operator and revoke its API key
@@ -204,9 +204,14 @@ async fn rotate(
         id,
         overlap: Some(overlap.into()),
         expires_at: expires.and_then(Expiry::time),
+        never_expires: expires == Some(Expiry::Never),
         request_id: global.request_id(),
     };
-    global.show(client.operators().rotate(request).await?.get_ref(), operator_with_key)?;
+    let rotated = client.operators().rotate(request).await?.into_inner();
+    global.show(&rotated, operator_with_key)?;
+    if expires == Some(Expiry::Never) && rotated.operator.is_some_and(|key| key.expires_at.is_some()) {
+        note("warning: this node is too old to remove the expiry of a key");
+    }
     if let Some(before) = before
         && before.certificate_sha256.is_empty()
     {

@@ -194,3 +194,65 @@ async fn a_key_that_was_made_with_a_password_of_the_colleague_is_named_and_kept(
     ensure!(works(&as_ann).await?);
     team.cluster.passed()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn doctor_names_all_that_a_deleted_key_has_made() -> Result<()> {
+    let Team { cluster, admin, .. } = Team::start().await?;
+    let handed = admin.with_new_key("handed --role admin --expires 30d").await?;
+    let handed = handed.with_key(
+        admin.json("operator rotate handed --expires never").await?["apiKey"]
+            .as_str()
+            .context("no key")?,
+    );
+    let child = handed.with_new_key("child --role admin --expires never").await?;
+    admin.script("site create old\nsite create clean").await?;
+    handed
+        .script(&format!(
+            "operator account create made --role admin --password-stdin <<< {PASSWORD}
+            operator account update ann --password-stdin <<< another {PASSWORD}
+            site rotate old --overlap 0s"
+        ))
+        .await?;
+    child
+        .script("operator create grandchild --role editor\nsite create new")
+        .await?;
+    let warnings = async || {
+        let report = admin.json("doctor").await?;
+        let mut lines = Vec::new();
+        for finding in report["findings"].as_array().context("no findings")? {
+            let text = |field: &str| finding[field].as_str().unwrap_or_default();
+            if text("found").ends_with("and is gone") && text("state") == "warn" {
+                let site = ["`old`", "`new`", "`clean`"]
+                    .into_iter()
+                    .find(|name| text("found").contains(name));
+                lines.push(site.unwrap_or_else(|| text("about")).to_owned());
+            }
+        }
+        lines.sort();
+        anyhow::Ok(lines)
+    };
+    assert_eq!(warnings().await?, [""; 0]);
+
+    admin.text("operator delete handed").await?;
+    let expected = [
+        "API key child",
+        "API key grandchild",
+        "`new`",
+        "`old`",
+        "account ann",
+        "account made",
+    ];
+    assert_eq!(warnings().await?, expected);
+    admin
+        .script(&format!(
+            "operator rotate child --overlap 0s
+            operator rotate grandchild --overlap 0s
+            site rotate old --overlap 0s
+            site rotate new --overlap 0s
+            operator account delete made
+            operator account update ann --password-stdin <<< {PASSWORD}"
+        ))
+        .await?;
+    assert_eq!(warnings().await?, [""; 0]);
+    cluster.passed()
+}

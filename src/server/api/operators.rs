@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::operators_server::Operators;
-use portcullis_model::auth::{Adapter, Secret};
+use portcullis_model::auth::{Adapter, Secret, Timestamp};
 use portcullis_model::fields::Violation;
 use portcullis_store::{AccountRecord, OperatorRecord, Role};
 use tonic::Request;
@@ -68,6 +68,10 @@ impl Operators for Admin {
             .request_id(request.request_id);
         let overlap = duration_from(request.overlap.unwrap_or_default(), "overlap").map_err(AdminError::from)?;
         let expires_at = optional_timestamp(request.expires_at, "expires_at").map_err(AdminError::from)?;
+        if request.never_expires && expires_at.is_some() {
+            return Err(AdminError::invalid("never_expires", "contradicts `expires_at`").into());
+        }
+        let expires_at = expires_at.or(request.never_expires.then_some(Timestamp::NEVER));
         let operator = self.rotate_operator(&call, &request.id, overlap, expires_at).await?;
         Ok(with_key(self, operator, &self.seen_keys(&call)).into())
     }

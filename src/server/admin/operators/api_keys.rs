@@ -269,6 +269,7 @@ impl Admin {
             .operator(id)
             .ok_or_else(|| AdminError::not_found("operator", id))?;
         let expires_at = match (old.scope.expires_at, expires_at) {
+            (_, Some(Timestamp::NEVER)) => None,
             (None, Some(_)) => {
                 return Err(AdminError::invalid(
                     "expires_at",

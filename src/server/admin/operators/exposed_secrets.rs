@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
-use portcullis_store::{AccountRecord, Actor, Colleague, OperatorRecord, Role, SeenBy};
+use portcullis_store::{AccountRecord, Actor, Colleague, KeyHandover, OperatorRecord, Role, SeenBy};
 
+use super::makers::{RecordedMakers, creation_of};
 use crate::admin::access::{Call, Operation, op};
 use crate::admin::handle::Admin;
 
@@ -21,7 +22,7 @@ pub struct FormerAdmin {
     /// The name of an account, or the id of an API key.
     pub name: String,
     pub departure: Departure,
-    /// The secret was made by this other account, to which the operator had the password.
+    /// The secret was made by this other account, to which the operator had the password, or by this key, which descends from it.
     signed_in_as: Option<String>,
 }
 
@@ -68,6 +69,14 @@ impl FormerAdmin {
         })
     }
 
+    const fn deleted_key(id: String, through: Option<String>) -> Self {
+        Self {
+            name: id,
+            departure: Departure::DeletedKey,
+            signed_in_as: through,
+        }
+    }
+
     fn has_seen(&self, what: &str) -> String {
         let name = &self.name;
         let seen = match &self.signed_in_as {
@@ -78,7 +87,10 @@ impl FormerAdmin {
             Departure::LowerRole => format!("`{name}` {seen}, and is no admin any more"),
             Departure::DeletedAccount => format!("`{name}` {seen}, and is gone"),
             Departure::ReplacedAccount => format!("an earlier account with the name `{name}` {seen}, and is gone"),
-            Departure::DeletedKey => format!("the API key `{name}` has made {what}, and is gone"),
+            Departure::DeletedKey => match &self.signed_in_as {
+                Some(key) => format!("the API key `{name}` can have made {what} through `{key}`, and is gone"),
+                None => format!("the API key `{name}` has made {what}, and is gone"),
+            },
         }
     }
 }
@@ -115,29 +127,31 @@ impl Admin {
         if key.certificate.is_some() || key.scope.has_expired(self.clock.now()) {
             return None;
         }
-        self.former_admin(self.colleague_behind(key), key.handover().to, accounts)
+        self.former_admin(self.colleague_behind(key), key.handover(), accounts)
     }
 
     /// `maker` is the account or the API key that has made a secret. A person can also have had only such a key.
     fn former_admin(
         &self,
         colleague: Option<Colleague>,
-        maker: String,
+        maker: KeyHandover,
         accounts: &[Arc<AccountRecord>],
     ) -> Option<FormerAdmin> {
         if let Some(former) = colleague.as_ref().and_then(|one| FormerAdmin::behind(one, accounts)) {
             return Some(former);
         }
-        let is_account = colleague.is_some_and(|colleague| colleague.account == maker);
-        let is_key = !is_account && !maker.is_empty() && maker != Actor::SYSTEM_NAME;
-        if !is_key || self.store.operator(&maker).is_some() {
-            return None;
+        let is_account = colleague.is_some_and(|colleague| colleague.account == maker.to);
+        let is_key = !is_account && !maker.to.is_empty() && maker.to != Actor::SYSTEM_NAME;
+        if is_key && self.store.operator(&maker.to).is_none() {
+            return Some(FormerAdmin::deleted_key(maker.to, None));
         }
-        Some(FormerAdmin {
-            name: maker,
-            departure: Departure::DeletedKey,
-            signed_in_as: None,
-        })
+        self.former_key(maker)
+    }
+
+    fn former_key(&self, maker: KeyHandover) -> Option<FormerAdmin> {
+        let deleted = self.deleted_key_behind(maker.clone())?;
+        let through = self.store.operator(&maker.to).map(|key| key.name.clone());
+        Some(FormerAdmin::deleted_key(deleted, through))
     }
 
     fn exposed_secrets(&self) -> Vec<ExposedSecret> {
@@ -147,13 +161,39 @@ impl Admin {
             exposed.extend(self.exposed_key(&key, &accounts));
             exposed.extend(self.exposed_previous_secret(&key, &accounts));
         }
-        exposed.extend(
-            accounts
-                .iter()
-                .filter_map(|account| exposed_password(account, &accounts)),
-        );
-        exposed.extend(self.exposed_site_tokens(&accounts));
+        let makers = self.recorded_makers();
+        for account in &accounts {
+            let password = self.exposed_password(account, &accounts, &makers);
+            exposed.extend(password.or_else(|| self.account_of_deleted_key(account)));
+        }
+        exposed.extend(self.exposed_site_tokens(&accounts, &makers));
         exposed
+    }
+
+    fn exposed_password(
+        &self,
+        account: &AccountRecord,
+        accounts: &[Arc<AccountRecord>],
+        makers: &RecordedMakers,
+    ) -> Option<ExposedSecret> {
+        let others = Colleague::knowing_password_of(account);
+        let colleague = others.iter().find_map(|other| FormerAdmin::of(other, accounts));
+        let to = colleague.or_else(|| self.former_key(makers.of_password(account)?))?;
+        let advice = "Let its owner change the password, or delete the account.";
+        let about = format!("account {}", account.name);
+        let finding = Finding::new(Severity::Warning, "keys", &about, to.has_seen("its password"), advice);
+        Some(ExposedSecret { to, finding })
+    }
+
+    /// The holder of the key can have chosen the password as the owner of the account. No change rules that out, so this is only a note.
+    fn account_of_deleted_key(&self, account: &AccountRecord) -> Option<ExposedSecret> {
+        let to = self
+            .former_key(creation_of(account))
+            .filter(|_| !account.lacks_password)?;
+        let advice = "Delete the account unless you know its owner.";
+        let about = format!("account {}", account.name);
+        let finding = Finding::new(Severity::Ok, "keys", &about, to.has_seen("it"), advice);
+        Some(ExposedSecret { to, finding })
     }
 
     fn exposed_key(&self, key: &OperatorRecord, accounts: &[Arc<AccountRecord>]) -> Option<ExposedSecret> {
@@ -163,7 +203,7 @@ impl Admin {
         if key.role != Role::Client {
             advice.push_str(" --overlap 0s");
         }
-        advice.push_str("` with another key.");
+        advice.push_str("` with a key that has no such finding.");
         let about = format!("API key {}", key.name);
         let finding = Finding::new(severity_of(key), "keys", &about, to.has_seen("it"), advice);
         Some(ExposedSecret { to, finding })
@@ -174,7 +214,7 @@ impl Admin {
         let colleague = self.colleague_behind_previous(key);
         // Without a record, the secret counts as the first one of the key.
         let to = if key.previous_seen_by == SeenBy::NotRecorded {
-            self.former_admin(colleague, key.created_by.clone(), accounts)?
+            self.former_admin(colleague, key.creation(), accounts)?
         } else {
             FormerAdmin::behind(&colleague?, accounts)?
         };
@@ -188,7 +228,7 @@ impl Admin {
     }
 
     /// One person can have installed thousands of sites, so each person gets one finding.
-    fn exposed_site_tokens(&self, accounts: &[Arc<AccountRecord>]) -> Vec<ExposedSecret> {
+    fn exposed_site_tokens(&self, accounts: &[Arc<AccountRecord>], makers: &RecordedMakers) -> Vec<ExposedSecret> {
         let now = self.clock.now();
         let mut sites_by_admin = BTreeMap::<FormerAdmin, Vec<String>>::new();
         for site in self.store.sites() {
@@ -196,8 +236,9 @@ impl Admin {
             if site.previous_key.is_some_and(|(_, until)| now < until) {
                 seen_tokens.push((&site.previous_key_seen_by, format!("`{}` (previous token)", site.name)));
             }
-            for (seen_by, name) in seen_tokens {
-                if let Some(former) = seen_by.colleague().and_then(|one| FormerAdmin::behind(one, accounts)) {
+            for (age, (seen_by, name)) in seen_tokens.into_iter().enumerate().filter(|_| site.key.is_some()) {
+                let colleague = seen_by.colleague().and_then(|one| FormerAdmin::behind(one, accounts));
+                if let Some(former) = colleague.or_else(|| self.former_key(makers.of_token(&site, age)?)) {
                     sites_by_admin.entry(former).or_default().push(name);
                 }
             }
@@ -220,15 +261,6 @@ fn severity_of(key: &OperatorRecord) -> Severity {
     } else {
         Severity::Warning
     }
-}
-
-fn exposed_password(account: &AccountRecord, accounts: &[Arc<AccountRecord>]) -> Option<ExposedSecret> {
-    let others = Colleague::knowing_password_of(account);
-    let to = others.iter().find_map(|other| FormerAdmin::of(other, accounts))?;
-    let advice = "Let its owner change the password, or delete the account.";
-    let about = format!("account {}", account.name);
-    let finding = Finding::new(Severity::Warning, "keys", &about, to.has_seen("its password"), advice);
-    Some(ExposedSecret { to, finding })
 }
 
 fn first_sites(mut names: Vec<String>) -> String {

@@ -8,6 +8,7 @@ use portcullis_model::auth::{Feature, Timestamp};
 use portcullis_store::{AccountRecord, Actor, Colleague, KeyHandover, OperatorRecord, SeenBy};
 
 use super::api_keys::is_generated_key_id;
+use super::makers::handover_at;
 use crate::admin::access::{Call, Operation, op};
 use crate::admin::error::AdminError;
 use crate::admin::handle::{Admin, Caller};
@@ -15,7 +16,7 @@ use crate::admin::handle::{Admin, Caller};
 /// The nodes that have created an account and its first key can have clocks that differ by this much.
 const CLOCK_MARGIN: Duration = Duration::from_secs(60);
 /// A guess follows this many keys that have made each other. Two keys can have rotated each other.
-const MAX_GUESSED_STEPS: usize = 100;
+pub(super) const MAX_GUESSED_STEPS: usize = 100;
 
 /// The API keys whose present secret a colleague has seen.
 #[derive(Default)]
@@ -114,8 +115,7 @@ impl Admin {
             let Some(maker) = self.store.operator(&handover.to) else {
                 return self.colleague_at(handover);
             };
-            let earlier_rotation = maker.rotation.clone().filter(|rotation| rotation.at <= handover.at);
-            handover = earlier_rotation.unwrap_or_else(|| maker.creation());
+            handover = handover_at(&maker, handover.at);
         }
         None
     }

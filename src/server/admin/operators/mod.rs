@@ -7,6 +7,7 @@ pub(crate) mod exposed_secrets;
 pub(crate) mod invitations;
 pub(crate) mod key_holders;
 pub(crate) mod key_limits;
+mod makers;
 pub(crate) mod provider_test;
 pub(crate) mod rate_limit;
 pub(crate) mod second_factor;
