@@ -15,5 +15,6 @@ lint:
   ignore:
     - portcullis/peer
 breaking:
+  # These rules protect the code that callers have generated, besides the wire and JSON.
   use:
-    - WIRE_JSON
+    - FILE
