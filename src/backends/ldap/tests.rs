@@ -79,9 +79,10 @@ fn settings_of_emqx_are_accepted_and_get_defaults() {
 
 #[test]
 fn every_violation_names_its_field() {
-    assert_eq!(violations(&json!({})), ["server", "username", "password", "base_dn"]);
+    assert_eq!(violations(&json!({})), ["server", "base_dn"]);
     for (more, field) in [
         (json!({"password": ""}), "password"),
+        (json!({"username": ""}), "username"),
         (json!({"base_dn": "${username}"}), "base_dn"),
         (json!({"filter": "(uid=${password})"}), "filter"),
         (json!({"filter": 5}), "filter"),

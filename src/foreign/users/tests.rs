@@ -121,7 +121,13 @@ async fn password_files_are_read_with_any_line_end() {
             "13 : is not a line",
         ];
         assert_texts(&entries.refused, &refused);
-        assert_texts(&entries.notes, &["left out: 1 user in lines that begin with `#`"]);
+        assert_texts(
+            &entries.notes,
+            &[
+                "the fields after the hash of 2 users (line 6, 7)",
+                "left out: 1 user in lines that begin with `#`",
+            ],
+        );
         entries.assert_passwords().await;
     }
 }

@@ -166,7 +166,7 @@ rules set --username q --no-rules
 authenticator create --no-test -f - <<< {"mechanism": "rules", "backend": "stored"} => 0 stored
 authenticator create --no-test -f - <<< {"mechanism": "rules", "backend": "list", "blocks": [{"rules": "allow all acme/1"}]} => 0 list
 authenticator move rules:list top => 0 a member such as `q`
-authenticator move rules:list bottom
+authenticator move rules:list bottom => 0 rules:list
 user bulk add-group meters --first --prefix q --yes => 0 `meters` comes first
 user update q --group early --group quarantine => 0 has no rules
 rules set --group early 'allow all acme/1' => 0 a member such as `q`

@@ -100,7 +100,7 @@ fn json_is_read_by_its_content_whatever_its_name() {
         (format!("{{\"users\": [{ann}, {jurgen}]}}"), ""),
         (
             format!("{{\"data\": [{ann}, {jurgen}], \"meta\": {{}}}}"),
-            "only the first list",
+            "the list `data`",
         ),
         (
             format!("{ann}\n{jurgen}").replace("{\"", "{\"_id\": {\"$oid\": \"1\"}, \""),
@@ -108,7 +108,7 @@ fn json_is_read_by_its_content_whatever_its_name() {
         ),
         (
             format!(r#"{{"count": 2, "errors": [], "meta": {{"page": [1]}}, "data": [ {ann}, {jurgen}]}}"#),
-            "",
+            "the list `data`",
         ),
         (CLEAN.to_owned(), ""),
     ] {
