@@ -28,7 +28,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("server/admin", "audit cluster_settings login permissions telemetry"),
     (
         "server/api",
-        "admin audit cluster_settings login permissions telemetry words",
+        "admin audit cluster_settings login permissions replication telemetry words",
     ),
     ("server/adapters", "admin login permissions telemetry"),
     ("server/cluster_settings", ""),

@@ -7,9 +7,10 @@ use portcullis_backends::Reconciler;
 use portcullis_cluster::Cluster;
 use portcullis_model::tasks::supervise;
 use portcullis_server::adapters::NatsCallout;
-use portcullis_server::admin::{Admin, Bootstrapper, RehashWorker};
+use portcullis_server::admin::Admin;
 use portcullis_server::audit::AuditLog;
 use portcullis_server::login::{LoginCaches, LoginService};
+use portcullis_server::upkeep::{Bootstrapper, RehashWorker};
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 

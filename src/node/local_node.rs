@@ -12,10 +12,11 @@ use portcullis_cluster::{
 };
 use portcullis_hash::Hasher;
 use portcullis_model::auth::{AuthenticatorKey, AuthenticatorReport, BoxFuture, Clock, LoginActivity};
-use portcullis_server::admin::{BulkJobs, ContactBook, ImportJobs, RehashQueue};
+use portcullis_server::admin::{BulkJobs, ContactBook, ImportJobs};
 use portcullis_server::audit::AuditLog;
 use portcullis_server::login::{LoginCaches, LoginLog, test_login};
 use portcullis_server::telemetry::resident_bytes;
+use portcullis_server::upkeep::RehashQueue;
 use portcullis_store::Store;
 use tokio::sync::watch;
 

@@ -12,11 +12,12 @@ use portcullis_cluster::{Cluster, JoinSecrets, NodeAddresses, NodeClock, NodeSec
 use portcullis_hash::Hasher;
 use portcullis_model::auth::SystemClock;
 use portcullis_server::adapters::NatsCallout;
-use portcullis_server::admin::{Admin, AdminParts, FirstAdmin, RehashQueue, rehash_queue};
+use portcullis_server::admin::{Admin, AdminParts, FirstAdmin};
 use portcullis_server::api;
 use portcullis_server::audit::AuditLog;
 use portcullis_server::login::{LoginCaches, LoginLog, LoginService, SavedLogins};
 use portcullis_server::telemetry::Traces;
+use portcullis_server::upkeep::{RehashQueue, rehash_queue};
 use portcullis_store::Store;
 use portcullis_store::journal::Journal;
 use tokio::task::JoinSet;

@@ -10,5 +10,7 @@ pub mod audit;
 pub mod cluster_settings;
 pub mod login;
 pub mod permissions;
+pub mod replication;
 pub mod telemetry;
+pub mod upkeep;
 pub mod words;

@@ -9,10 +9,10 @@ use portcullis_model::auth::Reason;
 use portcullis_model::fields::Violation;
 use portcullis_store::{RecordLimit, Refusal, StoreError, WriteOptions};
 
-use super::authenticators::secrets::USE_FILES;
-
 /// Suggested to clients after errors that pass.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// What to do about settings that are too large.
+pub(crate) const USE_FILES: &str = "put certificates and keys into files on the nodes, and name them as `file:NAME`";
 
 /// Why the cluster or this node cannot answer now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

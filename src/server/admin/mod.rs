@@ -5,115 +5,128 @@ mod applied_rules;
 mod audit;
 mod authenticators;
 mod bans;
+mod bulk;
+pub(crate) mod centre;
+mod chains;
 mod configuration;
+pub(crate) mod context;
+mod denials;
 mod diagnosis;
-mod differences;
-mod error;
+mod directory;
+pub(crate) mod error;
 mod grammar;
-mod handle;
+mod hidden_secrets;
 mod history;
+pub(crate) mod imports;
+mod key_holders;
 mod namespaces;
-mod needed_secrets;
 mod nodes;
 mod operators;
+pub(crate) mod own_copy;
 mod paging;
-mod reads;
+mod previews;
 mod receipts;
-mod restore;
-mod retries;
-mod rule_sets;
 mod rules;
-mod safeguards;
-mod sealing;
+pub(crate) mod safeguards;
+pub(crate) mod services;
 mod settings;
-mod sites;
+mod sign_in;
+pub(crate) mod sites;
 #[cfg(test)]
 mod tests;
+pub(crate) mod tokens;
 mod users;
+mod versions;
 mod view;
+
+pub use portcullis_foreign::user_files::{ImportFormat, attribute_name};
+pub use portcullis_hash::{PasswordLength, PasswordSeed, generate_password};
 
 #[cfg(test)]
 pub(crate) use self::access::OPERATIONS;
-pub use portcullis_hash::{PasswordLength, PasswordSeed, generate_password};
-
+pub use self::access::caller::{Caller, CallerKind};
+pub use self::access::twins::Twins;
 pub use self::access::{AccessError, Call, ChainName, Listener, Operation, Policy, Target, WholeCluster, op};
 pub use self::applied_rules::{
     AppliedRule, AppliedRules, CheckedClient, ClientGroup, NearestRule, RuleContent, TopicPart, topic_parts,
 };
-pub use self::audit::{audit_authenticator, audit_object};
-pub use self::authenticators::chains::{EffectiveChain, chain_or_global, effective_chain};
-pub use self::authenticators::create::{AuthenticatorDraft, DEFAULT_TIMEOUT};
-pub use self::authenticators::list::{AuthenticatorView, authenticator_key};
-pub use self::authenticators::status::{
-    AuthenticatorStatus, CommonStatus, NodeAuthenticatorStatus, NodeTest, test_warnings,
-};
+pub use self::authenticators::create::AuthenticatorDraft;
+pub use self::authenticators::trials::{NodeTest, test_warnings};
 pub use self::authenticators::update::AuthenticatorPatch;
-pub use self::bans::{AddedBans, BanFilter, BanKind, ban_kind, ban_subject};
+pub use self::bans::changes::{AddedBans, BanFilter, BanKind};
+pub use self::bulk::jobs::{BulkAction, BulkChange, BulkJobs, NodeBulkChange};
+pub use self::bulk::password_file::{PasswordColumns, read_password_file};
+pub use self::bulk::rotation::BatchRotation;
+pub use self::bulk::selection::SelectedUsers;
+pub use self::centre::contacts::ContactBook;
+pub use self::chains::effective::{EffectiveChain, chain_or_global, effective_chain};
+pub use self::chains::list::{AuthenticatorView, DEFAULT_TIMEOUT, authenticator_key};
+pub use self::chains::status::{AuthenticatorStatus, CommonStatus, NodeAuthenticatorStatus};
 pub use self::configuration::{DeclaredChain, DeclaredState, DumpedChain};
+pub use self::context::auditing::{audit_authenticator, audit_object};
+pub use self::context::handle::NodeResult;
+pub use self::context::sealing::Seal;
+pub use self::denials::logins::{ClusterDenial, DenialFilter, DenialList, denial_id};
+pub use self::denials::topics::{ClusterTopicDenial, TopicDenialFilter, TopicDenialList};
 pub use self::diagnosis::backends::check_backends;
-pub use self::diagnosis::denials::{ClusterDenial, DenialFilter, DenialList, denial_id};
-pub use self::diagnosis::denied_topics::{ClusterTopicDenial, TopicDenialFilter, TopicDenialList};
 pub use self::diagnosis::findings::KEY_WARNING;
 pub use self::diagnosis::links::check_calls_to;
 pub use self::diagnosis::login_test::{NodeLoginTest, OwnLoginTest};
-pub use self::diagnosis::nodes::{CLOCK_WARNING, check_node};
+pub use self::diagnosis::nodes::check_node;
+pub use self::diagnosis::status::{ClusterStatus, StatusRow};
+pub use self::directory::limits::BATCH_USERS;
+pub use self::directory::list::{User, UserList, UserListRequest};
+pub use self::directory::locks::Unlocked;
+pub use self::directory::names::user_database;
+pub use self::directory::status::UserStatus;
+pub use self::directory::twins::Twin;
 pub use self::error::{AdminError, LostSecret, UnavailableReason};
 pub use self::grammar::{capitalized, count, count_of, sentence};
-pub use self::handle::{Admin, AdminParts, Caller, CallerKind, NodeResult};
-pub use self::history::ObjectEdit;
-pub use self::needed_secrets::needed_secrets;
+pub use self::history::changes::ObjectEdit;
+pub use self::imports::estimate::RowEstimate;
+pub use self::imports::file::as_spreadsheet_text;
+pub use self::imports::incoming::IncomingFile;
+pub use self::imports::jobs::{ImportJobs, NodeImport, Upload};
+pub use self::imports::offline::{check_user_file, count_rows};
+pub use self::imports::options::{ImportOptions, PasswordType};
 pub use self::nodes::first_admin::{FirstAdmin, api_key_in_file, secret_in_file};
 pub use self::nodes::health::ClusterHealth;
 pub use self::nodes::members::{MemberStatus, NodeList};
+pub use self::nodes::needed_secrets::needed_secrets;
 pub use self::nodes::settings::SettingsView;
-pub use self::nodes::status::{ClusterStatus, StatusRow};
 pub use self::operators::accounts::AccountPatch;
 pub use self::operators::api_keys::NewOperator;
 pub(crate) use self::operators::api_keys::shown_key_id;
 pub use self::operators::exposed_secrets::{Departure, FormerAdmin};
-pub use self::operators::invitations::{Invitation, invitation_link};
 pub use self::operators::key_holders::SeenKeys;
 pub use self::operators::key_limits::{KeyLimits, certificate_fingerprint, key_scope};
-pub use self::operators::provider_test::SignInTest;
-pub use self::operators::second_factor::Enrolment;
-pub use self::operators::sessions::{BrowserInfo, OperatorSession};
-pub use self::operators::sign_in::{SignInError, SignInStep};
-pub use self::operators::sign_in_settings::{SignInPatch, SignInView};
-pub use self::operators::single_sign_on::{
+pub use self::own_copy::settings::SiteSettings;
+#[cfg(test)]
+pub(crate) use self::own_copy::state::limits_of_copy;
+pub use self::own_copy::state::{clock_difference, copy_finding};
+pub use self::paging::ListPage;
+pub use self::receipts::nodes::CLOCK_WARNING;
+pub use self::rules::chain_rules::ChainRulesPatch;
+pub use self::rules::rule_sets::RuleSetList;
+pub use self::safeguards::Consequence;
+pub use self::safeguards::ban_subjects::{ban_kind, ban_subject};
+pub use self::services::{Admin, AdminParts};
+pub use self::settings::Settings;
+pub use self::sign_in::invitations::{Invitation, invitation_link};
+pub use self::sign_in::passwords::{SignInError, SignInStep};
+pub use self::sign_in::provider_test::SignInTest;
+pub use self::sign_in::second_factor::Enrolment;
+pub use self::sign_in::sessions::{BrowserInfo, OperatorSession};
+pub use self::sign_in::sign_in_settings::{SignInPatch, SignInView};
+pub use self::sign_in::single_sign_on::{
     FinishedSignIn, ProviderButton, ProviderOutcome, ProviderRedirect, ProviderTrial, SignInMethods, SignInPurpose,
     SingleSignOnError, granted_role,
 };
-pub use self::operators::tokens::SecretToken;
-pub use self::paging::ListPage;
-pub use self::rule_sets::RuleSetList;
-pub use self::rules::ChainRulesPatch;
-pub use self::safeguards::Consequence;
-pub use self::sealing::Seal;
-pub use self::settings::Settings;
-#[cfg(test)]
-pub(crate) use self::sites::limits_of_copy;
-pub use self::sites::{
-    ContactBook, DEFAULT_MAX_OFFLINE, SiteCaller, SiteFilter, SitePatch, SiteSettings, clock_difference, copy_finding,
-};
-pub use self::users::bootstrap::Bootstrapper;
-pub use self::users::bulk::{
-    BATCH_USERS, BatchRotation, BulkAction, BulkChange, BulkJobs, NodeBulkChange, PasswordColumns, SelectedUsers,
-    read_password_file,
-};
+pub use self::sites::definitions::{DEFAULT_MAX_OFFLINE, SitePatch};
+pub use self::sites::overview::SiteFilter;
+pub use self::tokens::SecretToken;
 pub use self::users::create::UserDraft;
-pub use self::users::file::as_spreadsheet_text;
-pub use self::users::import::count_rows;
-pub use self::users::import::{
-    ImportFormat, ImportJobs, ImportOptions, IncomingFile, NodeImport, PasswordType, RowEstimate, Upload,
-    attribute_name, check_user_file,
-};
-pub use self::users::list::{User, UserList, UserListRequest};
-pub use self::users::locks::Unlocked;
-pub use self::users::names::user_database;
 pub use self::users::passwords::NewPassword;
-pub use self::users::rehash::{RehashQueue, RehashWorker, rehash_queue};
 pub use self::users::rotate::UserRotation;
-pub use self::users::status::UserStatus;
-pub use self::users::twins::{Twin, Twins};
 pub use self::users::update::UserPatch;
 pub use self::view::{ClusterView, UserDenials};

@@ -15,11 +15,12 @@ use portcullis_store::{Role, Store, WriteOptions};
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::admin::handle::MAX_LOGIN_TESTS;
+use super::diagnosis::login_test::MAX_LOGIN_TESTS;
 use crate::admin::{
-    AccountPatch, Admin, AdminError, AuthenticatorDraft, Bootstrapper, BrowserInfo, Call, Operation, SecretToken,
-    SignInError, SignInStep, UnavailableReason, WholeCluster,
+    AccountPatch, Admin, AdminError, AuthenticatorDraft, BrowserInfo, Call, Operation, SecretToken, SignInError,
+    SignInStep, UnavailableReason, WholeCluster,
 };
+use crate::upkeep::Bootstrapper;
 
 mod access;
 mod accounts;

@@ -11,25 +11,28 @@ use portcullis_model::auth::{
 };
 use portcullis_store::{AccountRecord, Colleague, OperatorRecord, Role, SessionRecord, VersionedObject};
 
+use super::access::caller::Caller;
 use super::access::{ChainName, Operation as _, Policy, WholeCluster, op};
-use super::authenticators::chains::EffectiveChain;
-use super::authenticators::list::AuthenticatorView;
-use super::authenticators::status::AuthenticatorStatus;
-use super::diagnosis::denials::{ClusterDenial, DenialFilter};
-use super::diagnosis::denied_topics::{ClusterTopicDenial, TopicDenialFilter};
+use super::bulk::jobs::NodeBulkChange;
+use super::chains::effective::EffectiveChain;
+use super::chains::list::AuthenticatorView;
+use super::chains::status::AuthenticatorStatus;
+use super::denials::logins::{ClusterDenial, DenialFilter};
+use super::denials::topics::{ClusterTopicDenial, TopicDenialFilter};
+use super::directory::list::{User, UserList, UserListRequest};
 use super::error::AdminError;
-use super::handle::{Admin, Caller};
-use super::history::ObjectEdit;
+use super::history::changes::ObjectEdit;
+use super::imports::jobs::NodeImport;
+use super::imports::options::{ImportOptions, PasswordType};
 use super::nodes::health::ClusterHealth;
 use super::nodes::members::{MemberStatus, NodeList};
 use super::nodes::settings::SettingsView;
 use super::operators::exposed_secrets::FormerAdmin;
 use super::paging::ListPage;
-use super::users::bulk::NodeBulkChange;
-use super::users::import::{ImportFormat, ImportOptions, NodeImport, PasswordType};
-use super::users::list::{User, UserList, UserListRequest};
+use super::services::Admin;
 use crate::audit::{AuditEvent, Difference};
 use crate::permissions::{AllowedLogin, StoreView, rules_at_login};
+use portcullis_foreign::user_files::ImportFormat;
 
 /// The cluster as one caller may see it. It leaves out what the caller's role hides. Needs no quorum.
 pub struct ClusterView {
@@ -286,7 +289,7 @@ impl ClusterView {
         let mut rules = rules_at_login(login, view);
         let call = SourceCall {
             sent: client,
-            patience: Patience::of(Waiter::Caller, super::DEFAULT_TIMEOUT),
+            patience: Patience::of(Waiter::Caller, super::chains::list::DEFAULT_TIMEOUT),
             clock: &*self.admin.clock,
         };
         rules.ask_sources(access, call).await;

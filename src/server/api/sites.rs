@@ -8,7 +8,8 @@ use tonic::{Request, Status};
 use super::convert::{RpcResult, duration_from, optional_duration, required, revision_from, with_caller};
 use super::error::unauthenticated;
 use super::mask::UpdateMask;
-use crate::admin::{Admin, AdminError, SiteCaller, SiteFilter, SitePatch, WholeCluster, op};
+use crate::admin::{Admin, AdminError, SiteFilter, SitePatch, WholeCluster, op};
+use crate::replication::SiteCaller;
 
 const UPDATABLE: [&str; 5] = ["chain", "namespace", "groups", "secrets_of", "max_offline"];
 

@@ -1,14 +1,13 @@
 //! The call that an operation takes as proof that its caller was checked.
 
 use portcullis_model::auth::{KeyScope, UserOwner, namespace_error};
-use portcullis_store::{Actor, Role, SecretHash, SeenBy};
+use portcullis_store::{Role, SecretHash};
 
-use super::policy::{AccessError, Operation, Policy};
+use super::policy::Operation;
 use super::target::{ChainName, Target};
-use crate::admin::Twins;
+use super::twins::Twins;
+use crate::admin::context::handle::WriteOptions;
 use crate::admin::error::AdminError;
-use crate::admin::handle::{Admin, Caller, WriteOptions};
-use crate::audit;
 
 /// A call of the operation `O` that the table allows. Only [`Admin::call`] creates one for an operator.
 ///
@@ -22,61 +21,6 @@ pub struct Call<O: Operation> {
     pub(in crate::admin) key_hash: Option<SecretHash>,
     pub(in crate::admin) scope: KeyScope,
     pub(in crate::admin) twins: Twins,
-}
-
-impl Admin {
-    /// Checks the role of the caller, the target against its scope, and whether this node can take the call now.
-    pub fn call<O: Operation>(&self, _: O, caller: Caller, mut target: O::Target) -> Result<Call<O>, AdminError> {
-        O::POLICY
-            .check(&caller)
-            .map_err(|why| self.forbidden(&caller.id, caller.is_key(), why))?;
-        if let Some(namespace) = &caller.scope.namespace {
-            target.enter(namespace);
-        }
-        check_target(&target, &caller.scope)?;
-        self.check_node_for(O::POLICY, Some(&caller))?;
-        let seen_by = if O::POLICY.is_for_admins() {
-            self.who_sees_secrets_of(&caller)?
-        } else {
-            SeenBy::NotRecorded
-        };
-        Ok(Call {
-            key_hash: caller.key_hash(),
-            options: WriteOptions {
-                by: Actor::Operator(caller.id),
-                origin: audit::origin(),
-                seen_by,
-                ..WriteOptions::default()
-            },
-            role: caller.role,
-            scope: caller.scope,
-            twins: Twins::Untouched,
-            target,
-        })
-    }
-
-    /// Whether this node can take a call with this policy now.
-    pub fn check_node_for(&self, policy: Policy, caller: Option<&Caller>) -> Result<(), AdminError> {
-        if policy.needs_fresh_node && caller.is_some_and(Caller::is_key) {
-            self.cluster.check_fresh()?;
-        }
-        self.require_audit(policy.class)
-    }
-
-    /// Fails unless the caller may also use another operation, which is a part of this call.
-    pub(in crate::admin) fn require_also<O: Operation>(
-        &self,
-        call: &Call<O>,
-        other: impl Into<Policy>,
-    ) -> Result<(), AdminError> {
-        let checked = other.into().check_role_and_scope(call.role, &call.scope);
-        checked.map_err(|why| self.forbidden(call.options.by.name(), call.key_hash.is_some(), why))
-    }
-
-    fn forbidden(&self, by: &str, is_key: bool, why: AccessError) -> AdminError {
-        let kind = if is_key { "API key" } else { "account" };
-        AdminError::Forbidden(format!("the {kind} `{}` {why}", self.event_by(by).actor))
-    }
 }
 
 impl<O: Operation> Call<O> {
@@ -144,7 +88,7 @@ impl<O: Operation<Target = UserOwner>> Call<O> {
     }
 }
 
-fn check_target(target: &impl Target, scope: &KeyScope) -> Result<(), AdminError> {
+pub(in crate::admin) fn check_target(target: &impl Target, scope: &KeyScope) -> Result<(), AdminError> {
     if target.is_within(scope) {
         return Ok(());
     }

@@ -1,9 +1,11 @@
 //! Who may do what: the table of operations, and the checked call that each operation takes.
 
-mod call;
-mod policy;
+pub(super) mod call;
+pub(super) mod caller;
+pub(super) mod policy;
 mod table;
-mod target;
+pub(super) mod target;
+pub(super) mod twins;
 
 pub use self::call::Call;
 pub use self::policy::{AccessError, Operation, Policy};

@@ -3,8 +3,8 @@
 use portcullis_model::auth::{Adapter, KeyScope};
 use portcullis_store::Role;
 
+use super::caller::Caller;
 use super::target::{Reach, Target};
-use crate::admin::handle::Caller;
 use crate::audit::AuditClass;
 
 /// A line of the table in `table.rs`.
@@ -35,7 +35,7 @@ pub struct Policy {
     roles: Roles,
     reach: Reach,
     pub class: AuditClass,
-    pub(super) needs_fresh_node: bool,
+    pub(in crate::admin) needs_fresh_node: bool,
     works_in_namespaces: bool,
 }
 
@@ -96,7 +96,7 @@ impl Policy {
     }
 
     /// Whether only admins may call the operation. Each operation that makes a secret is such a one.
-    pub(super) fn is_for_admins(self) -> bool {
+    pub(in crate::admin) fn is_for_admins(self) -> bool {
         matches!(self.roles, Roles::AtLeast(Role::Admin) | Roles::UnlimitedAdmin)
     }
 
@@ -105,7 +105,7 @@ impl Policy {
         self.check_role_and_scope(caller.role, &caller.scope)
     }
 
-    pub(super) fn check_role_and_scope(self, has: Role, scope: &KeyScope) -> Result<(), AccessError> {
+    pub(in crate::admin) fn check_role_and_scope(self, has: Role, scope: &KeyScope) -> Result<(), AccessError> {
         let lacks = |needs| Err(AccessError::Role { has, needs });
         match self.roles {
             Roles::Public => Ok(()),

@@ -19,7 +19,7 @@ use super::nearest::{NearestRule, nearest_rule};
 use super::rows::{AppliedRule, Visibility, concerns_tenant, rows_of};
 use crate::admin::access::{Call, ChainName, Operation, op};
 use crate::admin::error::AdminError;
-use crate::admin::handle::Admin;
+use crate::admin::services::Admin;
 use crate::permissions::{StoreView, assumed_rules_of_user, assumed_rules_without_user, rules_of_remembered_login};
 
 /// A list of rules waits only briefly for the rule sources, because its page also has the buttons that cut off a device.

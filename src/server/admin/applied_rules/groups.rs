@@ -7,7 +7,7 @@ use portcullis_model::fields::differs_by_one_slip;
 
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
-use crate::admin::handle::Admin;
+use crate::admin::services::Admin;
 
 /// A list has at most this many groups without rules.
 const MAX_LISTED_GROUPS: usize = 100;

@@ -13,18 +13,16 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::secrets::redirected_reference;
 use crate::admin::access::{Call, op};
-use crate::admin::authenticators::chains::chain_or_global;
-use crate::admin::authenticators::list::AuthenticatorView;
-use crate::admin::authenticators::secrets::check_settings;
+use crate::admin::chains::effective::chain_or_global;
+use crate::admin::chains::list::{AuthenticatorView, DEFAULT_TIMEOUT};
+use crate::admin::context::handle::WriteOptions;
 use crate::admin::error::AdminError;
-use crate::admin::handle::{Admin, WriteOptions};
+use crate::admin::hidden_secrets::{check_settings, redirected_reference};
+use crate::admin::services::Admin;
 use crate::audit;
 use crate::audit::AuditClass;
 
-/// How long an authenticator may take for a login by default.
-pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 const NOT_FINALISED: &str = "cannot be used until the upgrade is finalised: run `portcullis cluster finalise`";
 const MIN_TIMEOUT: Duration = Duration::from_millis(100);
 const MAX_TIMEOUT: Duration = Duration::from_secs(60);
@@ -179,22 +177,6 @@ impl Admin {
             key: draft.record.key,
             change,
         }));
-        warnings
-    }
-
-    /// What is allowed but unwise about an authenticator. The default timeout gets no warning, because the operator has not chosen it.
-    pub(crate) fn settings_warnings(&self, settings: &ParsedSettings, record: &AuthenticatorRecord) -> Vec<String> {
-        let mut warnings = settings.warnings(record);
-        let timeout = record.timeout;
-        if let Some(limit) = self.adapter_timeout
-            && timeout > limit
-            && timeout != DEFAULT_TIMEOUT
-        {
-            warnings.push(format!(
-                "the authenticator's `timeout` is {timeout:?}, but logins from brokers and proxies end after {limit:?}: \
-                 raise `adapters.timeout_ms` on each node, or lower it"
-            ));
-        }
         warnings
     }
 

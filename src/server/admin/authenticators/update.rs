@@ -10,14 +10,15 @@ use portcullis_store::{AuthenticatorChange, Position, Role, TypedCommand, comman
 use serde_json::{Map, Value};
 
 use crate::admin::access::{Call, op};
-use crate::admin::audit::audit_authenticator;
-use crate::admin::authenticators::chains::chain_or_global;
 use crate::admin::authenticators::create::{check_timeout, merge_setting};
-use crate::admin::authenticators::list::{AuthenticatorView, authenticator_key};
-use crate::admin::authenticators::secrets::check_settings;
+use crate::admin::chains::effective::chain_or_global;
+use crate::admin::chains::list::{AuthenticatorView, authenticator_key};
+use crate::admin::context::auditing::audit_authenticator;
+use crate::admin::context::handle::{WriteOptions, already_applied};
 use crate::admin::error::{AdminError, nothing_to_change};
-use crate::admin::handle::{Admin, WriteOptions, already_applied};
+use crate::admin::hidden_secrets::check_settings;
 use crate::admin::safeguards::Consequence;
+use crate::admin::services::Admin;
 
 /// The fields of an authenticator to change. No `Debug`, because the settings may hold secrets.
 #[derive(Clone, Default)]

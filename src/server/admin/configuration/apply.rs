@@ -11,10 +11,17 @@ use portcullis_store::{Role, SettingsChange, VersionContent, VersionedObject, co
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
-use super::plan::{ChangeStamp, ObjectChange, Plan, object_name};
-use crate::admin::differences::field_differences;
+use super::plan::{ChangeStamp, ObjectChange, Plan};
+use crate::admin::access::{Call, op};
+use crate::admin::authenticators::create::AuthenticatorDraft;
+use crate::admin::error::AdminError;
+use crate::admin::history::differences::field_differences;
+use crate::admin::history::differences::object_name;
 use crate::admin::nodes::settings;
-use crate::admin::{Admin, AdminError, AuthenticatorDraft, Call, ChainRulesPatch, Consequence, SignInPatch, op};
+use crate::admin::rules::chain_rules::ChainRulesPatch;
+use crate::admin::safeguards::Consequence;
+use crate::admin::services::Admin;
+use crate::admin::sign_in::sign_in_settings::SignInPatch;
 use crate::audit;
 
 /// Each authenticator has its settings checked, and that can take milliseconds.

@@ -7,10 +7,12 @@ use portcullis_store::command::{AuthenticatorChange, DeclaredObject};
 use portcullis_store::{Role, VersionContent, VersionedObject, command};
 
 use super::dump::without_defaults;
-use super::plan::{ChangeStamp, ObjectChange, Plan, object_name};
+use super::plan::{ChangeStamp, ObjectChange, Plan};
+use crate::admin::authenticators::create::AuthenticatorDraft;
 use crate::admin::authenticators::create::{CheckedDraft, check_draft};
-use crate::admin::differences::{difference, field_differences};
-use crate::admin::{AdminError, AuthenticatorDraft};
+use crate::admin::error::AdminError;
+use crate::admin::history::differences::object_name;
+use crate::admin::history::differences::{difference, field_differences};
 
 impl Plan<'_> {
     /// Creates and changes authenticators. Returns their ids.

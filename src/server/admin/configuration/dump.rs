@@ -7,8 +7,13 @@ use portcullis_model::auth::{AuthenticatorFeed as _, AuthenticatorRecord, ChainR
 use portcullis_store::Role;
 use serde_json::Value;
 
-use crate::admin::sites::declared_site;
-use crate::admin::{Admin, AdminError, AuthenticatorView, Call, SettingsView, SignInView, op};
+use crate::admin::access::{Call, op};
+use crate::admin::centre::advice::declared_site;
+use crate::admin::chains::list::AuthenticatorView;
+use crate::admin::error::AdminError;
+use crate::admin::nodes::settings::SettingsView;
+use crate::admin::services::Admin;
+use crate::admin::sign_in::sign_in_settings::SignInView;
 
 pub struct DumpedChain {
     pub name: String,
@@ -62,11 +67,6 @@ impl Admin {
                 .map(|site| declared_site(&site.name, &site.terms))
                 .collect(),
         })
-    }
-
-    /// A revision has a meaning only together with this ID. A restored cluster has a new one.
-    pub(crate) fn own_cluster_id(&self) -> String {
-        self.cluster.cluster_id().unwrap_or_default()
     }
 
     /// The revision of the last change or deletion of anything that can be declared. It is at least 1.

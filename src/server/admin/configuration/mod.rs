@@ -10,4 +10,4 @@ mod sites;
 
 pub use self::apply::{DeclaredChain, DeclaredState};
 pub use self::dump::DumpedChain;
-pub(super) use self::plan::object_name;
+pub(super) use super::history::differences::object_name;

@@ -3,12 +3,14 @@
 use portcullis_client::pb::timestamp;
 use portcullis_client::pb::v1::planned_change::Action;
 use portcullis_client::pb::v1::{ApplyRequest, Conflict, Difference, PlannedChange};
-use portcullis_model::auth::{AuthenticatorRecord, GLOBAL_CHAIN, Timestamp};
+use portcullis_model::auth::{AuthenticatorRecord, Timestamp};
 use portcullis_model::fields::Violation;
 use portcullis_store::command::{ConfigurationStep, DeclaredObject, MatchRecord, MatchedObject, RecordMatches};
 use portcullis_store::{Command, VersionedObject};
 
-use crate::admin::{Admin, AdminError, Call, op};
+use crate::admin::access::{Call, op};
+use crate::admin::error::AdminError;
+use crate::admin::services::Admin;
 
 /// What must happen to one object.
 pub(super) struct ObjectChange<'a> {
@@ -176,23 +178,5 @@ impl Plan<'_> {
             }
             result => result.map(Some),
         }
-    }
-}
-
-pub(in crate::admin) fn object_name(object: &VersionedObject) -> String {
-    match object {
-        VersionedObject::Authenticator(key) => format!("authenticator `{}`{}", key.id, of_chain(&key.chain)),
-        VersionedObject::Order(chain) => format!("order of chain `{chain}`"),
-        VersionedObject::Rules(chain) => format!("rules of chain `{chain}`"),
-        VersionedObject::Settings => "cluster settings".to_owned(),
-        VersionedObject::SignIn => "sign-in settings".to_owned(),
-    }
-}
-
-pub(super) fn of_chain(chain: &str) -> String {
-    if chain == GLOBAL_CHAIN {
-        String::new()
-    } else {
-        format!(" of chain `{chain}`")
     }
 }

@@ -10,11 +10,12 @@ use portcullis_model::rule_limits::check_rules;
 use portcullis_store::command::{DeclaredObject, NewRuleSet};
 use portcullis_store::{VersionedObject, command};
 
-use super::plan::{ChangeStamp, LastChange, ObjectChange, Plan, object_name, of_chain};
-use crate::admin::Consequence;
-use crate::admin::differences::{difference, rule_difference};
-use crate::admin::rule_sets::name_error;
-use crate::admin::rules::ChainRulesPatch;
+use super::plan::{ChangeStamp, LastChange, ObjectChange, Plan};
+use crate::admin::history::differences::{difference, rule_difference};
+use crate::admin::history::differences::{object_name, of_chain};
+use crate::admin::rules::chain_rules::ChainRulesPatch;
+use crate::admin::rules::rule_sets::name_error;
+use crate::admin::safeguards::Consequence;
 
 impl Plan<'_> {
     /// The settings for client IDs and forgotten clients stay as they are unless a file names them, or the plan prunes.

@@ -5,11 +5,14 @@ use portcullis_model::auth::Feature;
 use portcullis_store::command::DeclaredObject;
 use portcullis_store::{Role, VersionContent, VersionedObject};
 
-use super::plan::{ChangeStamp, ObjectChange, Plan, object_name};
-use crate::admin::differences::field_differences;
-use crate::admin::handle::FINALISED;
-use crate::admin::operators::sign_in_settings::sign_in_command;
-use crate::admin::{AdminError, SignInPatch, SignInView, op};
+use super::plan::{ChangeStamp, ObjectChange, Plan};
+use crate::admin::access::op;
+use crate::admin::context::handle::FINALISED;
+use crate::admin::error::AdminError;
+use crate::admin::history::differences::field_differences;
+use crate::admin::history::differences::object_name;
+use crate::admin::sign_in::sign_in_settings::sign_in_command;
+use crate::admin::sign_in::sign_in_settings::{SignInPatch, SignInView};
 
 impl Plan<'_> {
     pub(super) fn sign_in(&mut self, patch: SignInPatch) -> Result<(), AdminError> {

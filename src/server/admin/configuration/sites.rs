@@ -11,9 +11,10 @@ use portcullis_store::command::{self, DeclaredObject};
 use portcullis_store::sites::SiteTerms;
 
 use super::plan::{LastChange, ObjectChange, Plan};
-use crate::admin::handle::FINALISED;
-use crate::admin::sites::{check_terms, terms_of};
-use crate::admin::{AdminError, op};
+use crate::admin::access::op;
+use crate::admin::context::handle::FINALISED;
+use crate::admin::error::AdminError;
+use crate::admin::sites::definitions::{check_terms, terms_of};
 
 /// The changes of this many sites fit into one entry of the log.
 const MAX_CHANGED_SITES: usize = 2000;

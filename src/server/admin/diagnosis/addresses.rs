@@ -7,7 +7,7 @@ use portcullis_model::auth::{network_name, parse_network};
 
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
-use crate::admin::handle::Admin;
+use crate::admin::services::Admin;
 use crate::audit;
 
 /// `doctor` names at most this many addresses.

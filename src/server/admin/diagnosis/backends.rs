@@ -5,8 +5,8 @@ use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_model::auth::ProviderStatus;
 
-use crate::admin::authenticators::list::AuthenticatorView;
-use crate::admin::authenticators::status::{AuthenticatorStatus, NodeAuthenticatorStatus};
+use crate::admin::chains::list::AuthenticatorView;
+use crate::admin::chains::status::{AuthenticatorStatus, NodeAuthenticatorStatus};
 use crate::admin::diagnosis::nodes::node_list;
 
 /// Checks each authenticator on each node. The advice of a problem is a full sentence, the same for all nodes with the same cause.

@@ -6,7 +6,7 @@ use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_cluster::NodeReport;
 
-use crate::admin::handle::Admin;
+use crate::admin::services::Admin;
 use crate::telemetry::UndecidedKind;
 
 /// What all nodes have reported of one broker.

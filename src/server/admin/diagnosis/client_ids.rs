@@ -11,7 +11,7 @@ use portcullis_model::auth::{
 };
 use portcullis_store::Role;
 
-use crate::admin::handle::Admin;
+use crate::admin::services::Admin;
 
 /// The check looks at this many users of each database.
 const SAMPLED_USERS: usize = 32;

@@ -7,7 +7,7 @@ use portcullis_hash::StoredHash;
 use portcullis_model::auth::{AuthenticatorFeed as _, AuthenticatorRecord, UserDirectory as _};
 
 use super::nodes::CLUSTER;
-use crate::admin::handle::Admin;
+use crate::admin::services::Admin;
 
 /// The estimate looks at this many users of each database.
 const SAMPLED_USERS: usize = 64;

@@ -8,15 +8,16 @@ use portcullis_client::pb::v1::finding::Severity;
 use portcullis_cluster::{NodeReport, NodeStatus};
 use portcullis_model::auth::{AnonymousRights, ClusterSettings, GLOBAL_CHAIN, NoAuthenticator};
 
-use crate::admin::diagnosis::backends::check_backends;
-use crate::admin::diagnosis::certificates::check_certificates;
-use crate::admin::diagnosis::clones::{check_clones, own_clone_finding};
-use crate::admin::diagnosis::links::check_links;
-use crate::admin::diagnosis::nodes::{CLUSTER, check_agreement, check_members, check_node};
-use crate::admin::diagnosis::quorum::check_quorum_and_leader;
-use crate::admin::handle::Admin;
+use super::backends::check_backends;
+use super::certificates::check_certificates;
+use super::clones::{check_clones, own_clone_finding};
+use super::links::check_links;
+use super::nodes::{CLUSTER, check_agreement, check_members, check_node};
+use super::quorum::check_quorum_and_leader;
+use crate::admin::access::{Call, op};
 use crate::admin::nodes::members::NodeList;
 use crate::admin::nodes::settings::limit_warnings;
+use crate::admin::services::Admin;
 
 /// Operators are warned this long before an API key expires.
 pub const KEY_WARNING: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -169,6 +170,12 @@ impl Admin {
                 findings.push(Finding::new(Severity::Warning, "settings", &about, warning, advice));
             }
         }
+        findings
+    }
+
+    pub async fn get_findings(&self, _: &Call<op::Diagnose>) -> Vec<Finding> {
+        let mut findings = self.diagnose();
+        self.add_open_services(&mut findings).await;
         findings
     }
 }

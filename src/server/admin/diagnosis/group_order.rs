@@ -7,7 +7,7 @@ use portcullis_client::pb::v1::finding::Severity;
 use portcullis_model::auth::{AclRule, AuthenticatorFeed as _, AuthenticatorRecord, RuleSetKey, RuleSetKind};
 use serde_json::Value;
 
-use crate::admin::handle::Admin;
+use crate::admin::services::Admin;
 
 /// The check compares this many groups of each namespace.
 const COMPARED_GROUPS: usize = 200;

@@ -5,7 +5,7 @@ use portcullis_client::pb::v1::finding::Severity;
 use portcullis_cluster::NodeReport;
 
 use super::nodes::node_list;
-use crate::admin::Admin;
+use crate::admin::services::Admin;
 
 impl Admin {
     pub(super) fn check_login_tables(&self, reports: &[&NodeReport]) -> Vec<Finding> {

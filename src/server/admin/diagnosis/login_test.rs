@@ -10,11 +10,14 @@ use portcullis_model::auth::{
 use crate::admin::access::{Call, op};
 use crate::admin::applied_rules::CheckedClient;
 use crate::admin::authenticators::create::AuthenticatorDraft;
+use crate::admin::context::handle::NodeResult;
 use crate::admin::error::{AdminError, UnavailableReason};
-use crate::admin::handle::{Admin, MAX_LOGIN_TESTS, NodeResult};
+use crate::admin::services::Admin;
 use crate::login::check_limits;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
+/// Test logins a minute for each operator.
+pub(crate) const MAX_LOGIN_TESTS: usize = 30;
 
 /// The result of a test login on one node.
 pub type NodeLoginTest = NodeResult<LoginTestResult>;

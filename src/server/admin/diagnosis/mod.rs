@@ -1,25 +1,24 @@
 //! Health checks of the cluster, and test logins that show why a client is denied.
 
 mod addresses;
-pub(crate) mod backends;
+pub(super) mod backends;
 mod brokers;
 mod certificates;
 mod client_ids;
 mod clones;
 mod cold_start;
-pub(crate) mod denials;
-pub(crate) mod denied_topics;
-pub(crate) mod findings;
+pub(super) mod findings;
 mod group_order;
-pub(crate) mod links;
+pub(super) mod links;
 mod login_table;
-pub(crate) mod login_test;
-pub(crate) mod nodes;
+pub(super) mod login_test;
+pub(super) mod nodes;
 mod open_services;
 mod quarantines;
 mod quorum;
 mod refused_keys;
 mod resources;
+pub(super) mod status;
 mod stored_rules;
 mod tasks;
 mod tenant_topics;

@@ -9,17 +9,16 @@ use portcullis_client::pb::v1::node_verdict::State;
 use portcullis_cluster::{NodeReport, NodeStatus};
 use portcullis_model::fields::rough_duration;
 
-use crate::admin::diagnosis::resources::{check_disk, check_files, check_memory, check_syncs};
-use crate::admin::diagnosis::tasks::check_tasks;
+use super::resources::{check_disk, check_files, check_memory, check_syncs};
+use super::tasks::check_tasks;
 use crate::admin::nodes::members::NodeList;
+use crate::admin::receipts::nodes::CLOCK_WARNING;
 
 /// What cluster-wide findings are about.
 pub(crate) const CLUSTER: &str = "the cluster";
 
 /// Log entries that a node may be behind the leader.
 const MAX_LAG: u64 = 1000;
-/// Clock difference that is reported. It includes the time that the node's report took to arrive.
-pub const CLOCK_WARNING: Duration = Duration::from_secs(2);
 /// A SCRAM exchange cannot move between two nodes whose clocks differ by more than this.
 const CLOCK_FAILURE: Duration = Duration::from_secs(5);
 

@@ -11,7 +11,8 @@ use portcullis_model::auth::{AuthenticatorKey, ProviderStatus};
 use portcullis_store::Role;
 use tokio::time::timeout;
 
-use crate::admin::{Admin, AuthenticatorView};
+use crate::admin::chains::list::AuthenticatorView;
+use crate::admin::services::Admin;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 const CHECK: &str = "chains";

@@ -6,7 +6,7 @@ use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_cluster::NodeStatus;
 
-use crate::admin::handle::Admin;
+use crate::admin::services::Admin;
 
 #[derive(Default)]
 struct RefusedCalls<'a> {

@@ -5,7 +5,7 @@ use portcullis_client::pb::v1::finding::Severity;
 use portcullis_model::auth::{AuthenticatorFeed as _, Feature, GLOBAL_CHAIN, STORED_RULES};
 use portcullis_store::{ChangeAction, VersionedObject};
 
-use crate::admin::handle::Admin;
+use crate::admin::services::Admin;
 
 impl Admin {
     pub(in crate::admin) fn check_stored_rules(&self) -> Vec<Finding> {

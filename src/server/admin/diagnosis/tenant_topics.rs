@@ -7,7 +7,7 @@ use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_model::auth::{AclRule, AuthenticatorFeed as _, Feature};
 
-use crate::admin::handle::Admin;
+use crate::admin::services::Admin;
 
 /// The check names this many rules of each chain.
 const NAMED_RULES: usize = 20;

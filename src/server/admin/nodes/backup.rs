@@ -5,10 +5,10 @@ use futures_util::{Stream, StreamExt as _, stream};
 use portcullis_client::pb::v1::BackupResponse;
 use tokio::io::AsyncReadExt as _;
 
+use super::needed_secrets::needed_secrets;
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
-use crate::admin::handle::Admin;
-use crate::admin::needed_secrets;
+use crate::admin::services::Admin;
 
 const CHUNK_BYTES: usize = 64 << 10;
 

@@ -9,7 +9,7 @@ use super::first_admin::RECOVERED_KEY_NAME;
 use super::members::check_node_id;
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
-use crate::admin::handle::Admin;
+use crate::admin::services::Admin;
 
 /// These changes give their author a further credential.
 const NEW_CREDENTIALS: [ChangeAction; 5] = [

@@ -15,9 +15,9 @@ use zeroize::Zeroizing;
 
 use crate::admin::access::{Call, WholeCluster};
 use crate::admin::error::AdminError;
-use crate::admin::handle::Admin;
 use crate::admin::operators::api_keys::NewKey;
-use crate::admin::operators::tokens::random_bytes;
+use crate::admin::services::Admin;
+use crate::admin::tokens::random_bytes;
 use crate::audit;
 use crate::audit::{AuditClass, AuditOutcome};
 

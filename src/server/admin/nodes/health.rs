@@ -5,7 +5,7 @@ use std::time::Duration;
 use portcullis_client::pb::v1::{Finding, NodeVerdict};
 use portcullis_cluster::VoterCount;
 
-use crate::admin::handle::Admin;
+use crate::admin::services::Admin;
 
 /// The health of the cluster as this node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

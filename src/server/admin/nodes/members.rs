@@ -8,7 +8,7 @@ use portcullis_store::{NEWEST_VERSION, command};
 
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
-use crate::admin::handle::Admin;
+use crate::admin::services::Admin;
 
 const DEFAULT_TOKEN_TTL: Duration = Duration::from_secs(600);
 const MAX_TOKEN_TTL: Duration = Duration::from_secs(24 * 3600);

@@ -2,9 +2,10 @@
 
 mod backup;
 mod compromise;
-pub(crate) mod first_admin;
-pub(crate) mod health;
-pub(crate) mod members;
+pub(super) mod first_admin;
+pub(super) mod health;
+pub(super) mod members;
+pub(super) mod needed_secrets;
 mod root_key;
-pub(crate) mod settings;
-pub(super) mod status;
+pub(super) mod settings;
+mod status;

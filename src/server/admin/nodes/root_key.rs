@@ -8,7 +8,7 @@ use portcullis_store::{Role, WriteOptions, command};
 
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
-use crate::admin::handle::Admin;
+use crate::admin::services::Admin;
 
 impl Admin {
     /// After a compromise, the response also lists the secrets that the operator must change.

@@ -8,8 +8,9 @@ use portcullis_model::fields::Violation;
 use portcullis_store::{SettingsChange, command};
 
 use crate::admin::access::{Call, op};
+use crate::admin::context::handle::already_applied;
 use crate::admin::error::{AdminError, nothing_to_change};
-use crate::admin::handle::{Admin, already_applied};
+use crate::admin::services::Admin;
 use crate::cluster_settings::out_of_bounds;
 
 /// The cluster settings, with a warning for each chain that lets every client in and each limit that is off.

@@ -1,59 +1,22 @@
 //! The status of the whole cluster, as far as this node can know it.
 
-use portcullis_client::pb::v1::{Finding, NodeVerdict};
+use portcullis_client::pb::v1::NodeVerdict;
 use portcullis_cluster::{NodeRole, NodeStatus};
-use portcullis_model::auth::AuthenticatorKey;
 
-use super::members::{NodeList, log_end};
+use super::members::{MemberStatus, NodeList, log_end};
+use super::settings::SettingsView;
 use crate::admin::access::{Call, op};
-use crate::admin::authenticators::status::AuthenticatorStatus;
-use crate::admin::handle::Admin;
-
-/// All parts come from the same reports.
-pub struct ClusterStatus {
-    pub members: NodeList,
-    pub authenticators: Vec<StatusRow>,
-    pub findings: Vec<Finding>,
-    pub warnings: Vec<String>,
-}
-
-pub struct StatusRow {
-    pub key: AuthenticatorKey,
-    pub status: AuthenticatorStatus,
-    /// The number of its built-in users.
-    pub users: u64,
-}
+use crate::admin::error::AdminError;
+use crate::admin::services::Admin;
 
 impl Admin {
-    /// Asks all nodes, and takes less than a second. Needs no quorum.
-    pub async fn get_cluster_status(&self, _: &Call<op::Diagnose>) -> ClusterStatus {
-        let nodes = self.cluster.ask_for_status().await;
-        // A voter has just asked the others, which is newer than its last proof of a quorum.
-        let is_voter = self.cluster.membership().voters.contains(&self.cluster.node_id());
-        let members = self.node_list(nodes, !is_voter && self.cluster.has_quorum());
-        let rows = self
-            .chain_status_on(&members.nodes, "")
-            .into_iter()
-            .map(|(view, status)| StatusRow {
-                users: self.count_users(&view.record.key),
-                key: view.record.key,
-                status,
-            });
-        ClusterStatus {
-            authenticators: rows.collect(),
-            findings: self.diagnose_nodes(&members),
-            warnings: self.settings().warnings,
-            members,
-        }
-    }
-
     /// All members, from their last reports. Needs no quorum.
     pub(crate) fn list_nodes(&self) -> NodeList {
         self.node_list(self.cluster.nodes(), self.cluster.has_quorum())
     }
 
     /// With `has_proof` of a quorum, this node is not cut off even if reports are missing, as they are just after its start.
-    fn node_list(&self, mut nodes: Vec<NodeStatus>, has_proof: bool) -> NodeList {
+    pub(in crate::admin) fn node_list(&self, mut nodes: Vec<NodeStatus>, has_proof: bool) -> NodeList {
         let own = self.cluster.node_id();
         let answers = |id: u64| nodes.iter().any(|node| node.id == id && node.answered);
         let has_quorum = self.cluster.has_quorum();
@@ -88,6 +51,20 @@ impl Admin {
             voters: self.cluster.count_voters(&nodes),
             nodes,
         }
+    }
+
+    pub async fn get_settings(&self, _: &Call<op::GetSettings>) -> Result<SettingsView, AdminError> {
+        self.ensure_linearizable().await?;
+        Ok(self.settings())
+    }
+
+    pub fn get_nodes(&self, _: &Call<op::ListNodes>) -> NodeList {
+        self.list_nodes()
+    }
+
+    /// One member, and the end of the leader's log. 0 means this node.
+    pub fn get_node(&self, _: &Call<op::ListNodes>, id: u64) -> Result<MemberStatus, AdminError> {
+        self.node_status(id)
     }
 }
 

@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use portcullis_hash::Algorithm;
-use portcullis_model::auth::{Feature, PasswordRecord, Secret, UserPresence};
+use portcullis_model::auth::{Feature, LookupName, LookupSource, PasswordRecord, Secret, UserPresence};
 use portcullis_model::fields::Violation;
 use portcullis_model::text::non_empty;
 use portcullis_store::{
-    AccountChange, AccountRecord, Command, NewAccount, Role, TypedOutcome, account_name_error, command,
+    AccountChange, AccountRecord, Command, NewAccount, OperatorRecord, Role, TypedOutcome, account_name_error, command,
 };
 
 use crate::admin::access::{Call, op};
+use crate::admin::context::handle::{WriteOptions, already_applied};
 use crate::admin::error::{AdminError, nothing_to_change};
-use crate::admin::handle::{Admin, WriteOptions, already_applied};
-use crate::admin::operators::sign_in::account_name;
+use crate::admin::services::Admin;
 
 /// Hashes the passwords of accounts. Sign-in with an unknown name costs the same, so a change must also apply to stored hashes.
 pub(crate) const ALGORITHM: Algorithm = Algorithm::recommended();
@@ -131,7 +131,7 @@ impl Admin {
     }
 
     /// Forgets the wrong passwords of an account on all nodes.
-    pub(super) async fn unlock_account(&self, name: &str) {
+    pub(in crate::admin) async fn unlock_account(&self, name: &str) {
         let tag = self.guesses.name_tag(&account_name(name), UserPresence::Stored);
         self.unlock(tag).await;
     }
@@ -139,6 +139,18 @@ impl Admin {
     pub(crate) async fn hash_account_password(&self, password: &Secret) -> Result<PasswordRecord, AdminError> {
         let hash = self.hasher.hash(&ALGORITHM, password.expose()).await?;
         Ok(PasswordRecord::new(hash))
+    }
+
+    /// All API keys, sorted by id.
+    pub async fn list_operators(&self, _: &Call<op::ListKeys>) -> Result<Vec<Arc<OperatorRecord>>, AdminError> {
+        self.ensure_linearizable().await?;
+        Ok(self.operators())
+    }
+
+    /// All accounts, sorted by name.
+    pub async fn list_accounts(&self, _: &Call<op::ListAccounts>) -> Result<Vec<Arc<AccountRecord>>, AdminError> {
+        self.ensure_linearizable().await?;
+        Ok(self.accounts())
     }
 }
 
@@ -163,8 +175,17 @@ pub(crate) fn check_password(field: &str, password: &Secret, violations: &mut Ve
     }
 }
 
-pub(super) fn check_role(role: Role, violations: &mut Vec<Violation>) {
+pub(in crate::admin) fn check_role(role: Role, violations: &mut Vec<Violation>) {
     if role == Role::Client {
         violations.push(Violation::new("role", "must be VIEWER, EDITOR or ADMIN"));
+    }
+}
+
+/// The case of an account's name makes no difference.
+pub(in crate::admin) fn account_name(name: &str) -> LookupName<'static> {
+    LookupName {
+        namespace: "".into(),
+        kind: LookupSource::Account,
+        text: name.to_ascii_lowercase().into(),
     }
 }

@@ -13,15 +13,17 @@ use portcullis_model::fields::Violation;
 use portcullis_store::{OperatorRecord, Role, SecretHash, command};
 use sha2::{Digest as _, Sha256};
 
+use crate::admin::access::caller::{Caller, CallerKind};
 use crate::admin::access::{Call, Operation, op};
+use crate::admin::context::handle::{WriteOptions, already_applied};
 use crate::admin::error::{AdminError, LostSecret};
-use crate::admin::handle::{Admin, Caller, CallerKind, WriteOptions, already_applied};
-use crate::admin::operators::tokens::{SecretToken, random_bytes};
+use crate::admin::key_holders::colleagues::{ID_BYTES, is_generated_key_id};
+use crate::admin::services::Admin;
+use crate::admin::tokens::{SecretToken, random_bytes};
 
 const PREFIX: &str = "pck_";
 const DAY_MS: u64 = 24 * 3600 * 1000;
 const USE_INTERVAL: Duration = Duration::from_secs(300);
-const ID_BYTES: usize = 6;
 const SECRET_BYTES: usize = 32;
 const MAX_NAME_BYTES: usize = 128;
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -77,10 +79,6 @@ impl NewKey {
 pub(crate) fn shown_key_id(api_key: &str) -> Option<&str> {
     let (id, _) = split_key(api_key)?;
     is_generated_key_id(id).then_some(id)
-}
-
-pub(super) fn is_generated_key_id(text: &str) -> bool {
-    text.len() == 2 * ID_BYTES && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 fn split_key(api_key: &str) -> Option<(&str, &str)> {

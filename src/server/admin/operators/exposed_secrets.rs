@@ -11,7 +11,7 @@ use portcullis_store::{AccountRecord, Actor, Colleague, KeyHandover, OperatorRec
 
 use super::makers::{RecordedMakers, creation_of};
 use crate::admin::access::{Call, Operation, op};
-use crate::admin::handle::Admin;
+use crate::admin::services::Admin;
 
 /// One finding names this many sites.
 const MAX_NAMED_SITES: usize = 20;

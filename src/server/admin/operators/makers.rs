@@ -5,13 +5,11 @@
 
 use std::collections::HashMap;
 
-use portcullis_model::auth::Timestamp;
 use portcullis_store::sites::SiteRecord;
-use portcullis_store::{AccountRecord, ChangeAction, KeyHandover, OperatorRecord};
+use portcullis_store::{AccountRecord, ChangeAction, KeyHandover};
 
-use super::api_keys::is_generated_key_id;
-use super::key_holders::MAX_GUESSED_STEPS;
-use crate::admin::handle::Admin;
+use crate::admin::key_holders::colleagues::{MAX_GUESSED_STEPS, handover_at, is_generated_key_id};
+use crate::admin::services::Admin;
 
 /// Who has set the passwords of accounts and the tokens of sites, by their names. The latest comes first.
 #[derive(Default)]
@@ -96,10 +94,4 @@ impl Admin {
         }
         None
     }
-}
-
-/// Who had made the secret that a key had at this time, as far as its record says.
-pub(super) fn handover_at(key: &OperatorRecord, time: Timestamp) -> KeyHandover {
-    let earlier_rotation = key.rotation.clone().filter(|rotation| rotation.at <= time);
-    earlier_rotation.unwrap_or_else(|| key.creation())
 }

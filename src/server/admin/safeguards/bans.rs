@@ -8,10 +8,15 @@ use portcullis_model::auth::{
 };
 
 use super::Consequence;
-use crate::admin::bans::check_count;
-use crate::admin::users::status::StatusReader;
-use crate::admin::users::twins::{TwinFinder, Twins};
-use crate::admin::{Admin, AdminError, Call, ClusterTopicDenial, EffectiveChain, effective_chain, op};
+use super::ban_subjects::check_count;
+use crate::admin::access::twins::Twins;
+use crate::admin::access::{Call, op};
+use crate::admin::chains::effective::{EffectiveChain, effective_chain};
+use crate::admin::denials::topics::ClusterTopicDenial;
+use crate::admin::directory::status::StatusReader;
+use crate::admin::directory::twins::TwinFinder;
+use crate::admin::error::AdminError;
+use crate::admin::services::Admin;
 
 /// A name is looked up in every namespace, so a request has only its first ones checked.
 const MAX_CHECKED_NAMES: usize = 20;

@@ -5,16 +5,18 @@ use std::sync::Arc;
 
 use portcullis_client::pb::v1::UserWarning;
 use portcullis_model::auth::{
-    AclRule, AuthenticatorFeed as _, KeyScope, NoAuthenticator, Timestamp, UserDirectory as _, UserKey, UserOwner,
-    UserRecord, UserSource,
+    AclRule, AuthenticatorFeed as _, KeyScope, NoAuthenticator, Timestamp, UserKey, UserOwner, UserRecord, UserSource,
 };
 use portcullis_model::text::first_chars;
 
 use super::gap::{Gap, TwinGap};
 use super::quarantines::PlannedRules;
-use crate::admin::users::status::{StatusReader, UserStatus};
-use crate::admin::users::twins::{Twin, TwinFinder, Twins};
-use crate::admin::{Admin, EffectiveChain, Target as _, effective_chain};
+use crate::admin::access::Target as _;
+use crate::admin::access::twins::Twins;
+use crate::admin::chains::effective::{EffectiveChain, effective_chain};
+use crate::admin::directory::status::{StatusReader, UserStatus};
+use crate::admin::directory::twins::{Twin, TwinFinder};
+use crate::admin::services::Admin;
 
 const MAX_NAME_CHARS: usize = 64;
 
@@ -29,7 +31,7 @@ pub(in crate::admin) struct UserCheck<'a> {
     /// The twins of the next user, as its write will leave them.
     planned_twins: Vec<(UserKey, Arc<UserRecord>)>,
     /// The twins that are deleted with the next user.
-    pub(super) deleted_twins: Vec<UserKey>,
+    pub(in crate::admin) deleted_twins: Vec<UserKey>,
     /// The checks see these rules instead of the stored ones.
     pub(super) planned_rules: Option<&'a PlannedRules>,
     /// The rules of groups, by namespace and name.
@@ -134,11 +136,5 @@ impl<'a> UserCheck<'a> {
             }
         }
         twins
-    }
-}
-
-impl Admin {
-    pub(in crate::admin) fn user_record(&self, key: &UserKey) -> Option<Arc<UserRecord>> {
-        self.store.user(&key.chain, &key.authenticator, &key.user_id)
     }
 }

@@ -4,10 +4,16 @@ use portcullis_client::pb::millis;
 use portcullis_client::pb::v1::{Claim, UserWarning};
 use portcullis_model::auth::{RequestedNamespace, UserKey, UserName, UserOwner, UserRecord};
 
+use super::ban_subjects::ban_subject;
 use super::check::UserCheck;
 use super::gap::{Gap, TwinGap};
-use crate::admin::users::create::check_groups;
-use crate::admin::{Admin, AdminError, BATCH_USERS, Call, Target as _, Twin, ban_subject, op, user_database};
+use crate::admin::access::{Call, Target as _, op};
+use crate::admin::directory::limits::BATCH_USERS;
+use crate::admin::directory::limits::check_groups;
+use crate::admin::directory::names::user_database;
+use crate::admin::directory::twins::Twin;
+use crate::admin::error::AdminError;
+use crate::admin::services::Admin;
 
 /// Names the users of a claim. `None` if the claim says nothing.
 pub(in crate::admin) fn claim_for(owner: &UserOwner, mut user_ids: Vec<String>, claim: Claim) -> Option<Claim> {
@@ -102,7 +108,7 @@ impl UserCheck<'_> {
     }
 
     /// Checks one user and its twins.
-    pub(super) fn verify(&mut self, claim: &Claim, key: &UserKey, user: Option<&UserRecord>) {
+    pub(in crate::admin) fn verify(&mut self, claim: &Claim, key: &UserKey, user: Option<&UserRecord>) {
         if self.is_chain_open {
             self.add(key, &Gap::OpenChain);
         }

@@ -11,7 +11,8 @@ use portcullis_store::command::SetRuleSets;
 use portcullis_store::{Command, Role};
 
 use super::Consequence;
-use crate::admin::{Admin, EffectiveChain, effective_chain};
+use crate::admin::chains::effective::{EffectiveChain, effective_chain};
+use crate::admin::services::Admin;
 
 /// What decides which clients can log in.
 #[derive(Clone)]

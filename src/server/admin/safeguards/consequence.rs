@@ -6,7 +6,7 @@ use portcullis_model::auth::{
     AuthenticatorKey, BanDoubt, ChainRules, ClientSelector, GLOBAL_CHAIN, RuleSetKey, Timestamp,
 };
 
-use crate::admin::{count, count_of};
+use crate::admin::grammar::{count, count_of};
 
 /// The numbers of logins and topics are those since the nodes began to count. Only the brokers know which clients are connected.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,9 +9,9 @@ use portcullis_model::auth::{KeyScope, UserKey, UserOwner};
 use super::check::UserCheck;
 use super::claims::claim_for;
 use super::gap::TwinGap;
-use crate::admin::Admin;
+use crate::admin::services::Admin;
 
-pub(super) fn claim_of_deletion() -> Claim {
+pub(in crate::admin) fn claim_of_deletion() -> Claim {
     Claim {
         refused: true,
         deleted: true,

@@ -10,7 +10,8 @@ use portcullis_model::auth::{
 
 use super::check::UserCheck;
 use super::gap::{Gap, Override};
-use crate::admin::{Admin, Call, ChainName, Target as _, op};
+use crate::admin::access::{Call, ChainName, Target as _, op};
+use crate::admin::services::Admin;
 
 /// A call warns about this many groups without rules.
 const MAX_NAMED_GROUPS: usize = 5;
@@ -42,7 +43,7 @@ impl Admin {
     }
 
     /// The added groups that only deny, and would follow a group that allows their topics.
-    pub(super) fn late_groups(
+    pub(in crate::admin) fn late_groups(
         &self,
         call: &Call<op::UpdateUser>,
         user_ids: &[String],

@@ -6,17 +6,19 @@
 //!
 //! All other changes have *consequences*, which follow from their commands. A preview returns them for a confirmation.
 
+pub(crate) mod ban_subjects;
 mod bans;
 mod check;
 mod claims;
 mod configuration;
 mod consequence;
-mod deletions;
+pub(super) mod deletions;
 mod gap;
 mod groups;
 mod passwords;
-mod previews;
+mod quarantine_members;
 mod quarantines;
+mod sites;
 mod writes;
 
 pub(super) use self::check::UserCheck;

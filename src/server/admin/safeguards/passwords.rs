@@ -6,7 +6,7 @@ use portcullis_model::text::is_unfilled;
 
 use super::check::UserCheck;
 use super::gap::TwinGap;
-use crate::admin::Admin;
+use crate::admin::services::Admin;
 
 pub(super) fn is_placeholder(password: &Secret) -> bool {
     str::from_utf8(password.expose()).is_ok_and(is_unfilled)

@@ -10,7 +10,7 @@ use portcullis_model::auth::{
 use portcullis_store::{Command, UserQuery, UserSet};
 
 use super::{Consequence, UserCheck};
-use crate::admin::Admin;
+use crate::admin::services::Admin;
 
 /// This many groups of each namespace are read.
 const READ_GROUPS: usize = 200;

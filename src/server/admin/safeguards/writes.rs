@@ -12,7 +12,8 @@ use super::check::UserCheck;
 use super::claims::claim_for;
 use super::gap::{Gap, Override, TwinGap};
 use super::passwords::is_placeholder;
-use crate::admin::{Admin, User};
+use crate::admin::directory::list::User;
+use crate::admin::services::Admin;
 
 /// The creation or the change of one user.
 #[derive(Clone, Copy)]

@@ -9,15 +9,16 @@ use portcullis_model::auth::{
 };
 use portcullis_model::fields::{Violation, exact_duration, unknown};
 use portcullis_store::command;
-use portcullis_store::sites::{SiteRecord, SiteScope, SiteTerms};
+use portcullis_store::sites::{GoneMachine, SiteRecord, SiteTerms};
 
-use super::tokens::NewToken;
 use crate::admin::access::{Call, op};
-use crate::admin::authenticators::chains::chain_or_global;
-use crate::admin::authenticators::secrets::has_secrets;
-use crate::admin::count_of;
+use crate::admin::centre::machines::machine_id;
+use crate::admin::centre::tokens::NewToken;
+use crate::admin::chains::effective::chain_or_global;
 use crate::admin::error::{AdminError, nothing_to_change};
-use crate::admin::handle::Admin;
+use crate::admin::grammar::count_of;
+use crate::admin::hidden_secrets::has_secrets;
+use crate::admin::services::Admin;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 pub const DEFAULT_MAX_OFFLINE: Duration = DAY.saturating_mul(30);
@@ -78,24 +79,6 @@ pub(crate) fn terms_of(site: &pb::Site) -> SiteTerms {
         max_offline: Some(max_offline.unwrap_or(DEFAULT_MAX_OFFLINE)),
     };
     patch.applied_to(SiteTerms::default())
-}
-
-/// The fields of a site that an admin decides.
-pub(crate) fn declared_site(name: &str, terms: &SiteTerms) -> pb::Site {
-    let SiteScope {
-        chain,
-        namespace,
-        groups,
-    } = terms.scope.clone();
-    pb::Site {
-        name: name.to_owned(),
-        chain,
-        namespace: namespace.unwrap_or_default(),
-        groups,
-        secrets_of: terms.secrets_of.clone(),
-        max_offline: Some(terms.max_offline().into()),
-        ..pb::Site::default()
-    }
 }
 
 /// What `old` already names may have been deleted since, and is not checked again.
@@ -319,5 +302,37 @@ impl Admin {
 
     pub(super) fn stored_site(&self, name: &str) -> Result<SiteRecord, AdminError> {
         self.store.site(name).ok_or_else(|| AdminError::not_found("site", name))
+    }
+
+    /// Records that a machine is gone. Returns the revision.
+    pub async fn forget_machine(&self, call: &Call<op::ManageSites>, name: &str, id: &str) -> Result<u64, AdminError> {
+        self.require_feature(Feature::UnattendedSites, "forgetting a machine needs")
+            .await?;
+        self.ensure_linearizable().await?;
+        self.gather_contacts().await;
+        let sites = self.store.sites_named(name);
+        if sites.is_empty() {
+            return Err(AdminError::not_found("site", name));
+        }
+        for site in sites {
+            let mut machines = self.machines_of(&site).into_iter();
+            let Some(contact) = machines.find(|contact| machine_id(contact).eq_ignore_ascii_case(id)) else {
+                continue;
+            };
+            if !contact.has_ended && contact.digest.is_some() && self.clock.now() <= contact.expected_until {
+                let why = "this machine still calls: switch it off, and try again in a minute";
+                return Err(AdminError::Precondition(why.to_owned()));
+            }
+            let command = command::ForgetMachine {
+                deleted_at: site.is_deleted.then_some(site.revision),
+                name: site.name,
+                machine: GoneMachine {
+                    id: contact.machine(),
+                    seen_at: contact.seen_at,
+                },
+            };
+            return Ok(self.write(&call.options, command).await?.revision);
+        }
+        Err(AdminError::not_found("machine", id))
     }
 }

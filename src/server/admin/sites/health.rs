@@ -10,10 +10,10 @@ use portcullis_model::fields::rough_duration;
 use portcullis_model::text::{first_chars, printable};
 use portcullis_store::sites::{CLOCK_TOLERANCE_MS, SiteContact, SiteFinding, SiteRecord};
 
-use super::copy::CHECK as COPY_CHECK;
-use super::machines::machine_id;
-use super::tokens::token_checksum;
-use crate::admin::handle::Admin;
+use crate::admin::centre::machines::machine_id;
+use crate::admin::centre::tokens::token_checksum;
+use crate::admin::own_copy::state::clock_finding;
+use crate::admin::services::Admin;
 
 /// An idle site polls 1,920 times a day, so its findings take at most 2 MB a day.
 const MAX_FINDINGS_BYTES: usize = 1000;
@@ -22,31 +22,15 @@ const MAX_FOUND_CHARS: usize = 160;
 const MAX_NAME_CHARS: usize = 64;
 
 /// How far the clock of a site is ahead. It is 0 within the tolerance, and if one side has sent no time.
-pub(super) const fn clock_ahead_ms(of_site: u64, of_centre: u64) -> i64 {
+pub(crate) const fn clock_ahead_ms(of_site: u64, of_centre: u64) -> i64 {
     if of_site == 0 || of_centre == 0 || of_site.abs_diff(of_centre) <= CLOCK_TOLERANCE_MS {
         return 0;
     }
     of_site.cast_signed().saturating_sub(of_centre.cast_signed())
 }
 
-/// Such as `2h ahead, so bans and expiries end too early`.
-pub fn clock_difference(ahead_ms: i64) -> String {
-    // The way of a call must not turn two hours into one.
-    let difference = rough_duration(Duration::from_millis(ahead_ms.unsigned_abs() + CLOCK_TOLERANCE_MS / 10));
-    if ahead_ms > 0 {
-        format!("{difference} ahead, so bans and expiries end too early")
-    } else {
-        format!("{difference} behind, so expired users and old passwords still get in")
-    }
-}
-
-pub(super) fn clock_finding(check: &str, ahead_ms: i64) -> Option<Finding> {
-    let found = format!("compared with the centre, it is {}", clock_difference(ahead_ms));
-    (ahead_ms != 0).then(|| Finding::new(Severity::Failure, check, "clock", found, "Check NTP at the site."))
-}
-
 /// As many failures and warnings as a poll carries. The failures come first.
-pub(super) fn kept_findings(all: &[Finding]) -> Vec<SiteFinding> {
+pub(crate) fn kept_findings(all: &[Finding]) -> Vec<SiteFinding> {
     let mut problems = Vec::from_iter(all.iter().filter(|finding| finding.severity() > Severity::Ok));
     problems.sort_by_key(|finding| Reverse(finding.severity));
     let shown = |text: &str, limit| first_chars(&printable(text), limit);
@@ -68,7 +52,7 @@ pub(super) fn kept_findings(all: &[Finding]) -> Vec<SiteFinding> {
     kept
 }
 
-fn as_finding(kept: &SiteFinding) -> Finding {
+pub(crate) fn as_finding(kept: &SiteFinding) -> Finding {
     let severity = if kept.is_failure {
         Severity::Failure
     } else {
@@ -77,23 +61,11 @@ fn as_finding(kept: &SiteFinding) -> Finding {
     Finding::new(severity, &kept.check, &kept.about, &kept.found, "")
 }
 
-/// Most sites have one node, and their settings come from the centre or from whoever has set them up. Such warnings would never end.
-fn is_by_choice(finding: &Finding) -> bool {
-    finding.severity() == Severity::Warning && ["quorum", "settings"].contains(&finding.check.as_str())
-}
-
 fn time_between(start: Timestamp, end: Timestamp) -> String {
     rough_duration(Duration::from_millis(end.0.saturating_sub(start.0)))
 }
 
 impl Admin {
-    /// The findings that a site sends. The centre checks the copy and the clock by itself. Blocking.
-    pub(super) fn findings_for_centre(&self) -> Vec<Finding> {
-        let mut all = self.diagnose();
-        all.retain(|finding| finding.check != COPY_CHECK && !is_by_choice(finding));
-        kept_findings(&all).iter().map(as_finding).collect()
-    }
-
     /// All findings about a site, with the failures first. `machines` begins with its present one.
     pub(super) fn findings_of_site(&self, site: &SiteRecord, machines: &[SiteContact]) -> Vec<Finding> {
         let Some((present, others)) = machines.split_first() else {

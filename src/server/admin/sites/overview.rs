@@ -11,13 +11,13 @@ use portcullis_model::auth::{AuthenticatorFeed as _, Timestamp};
 use portcullis_model::fields::rough_duration;
 use portcullis_store::sites::{SiteContact, SiteRecord};
 
-use super::advice::some_sites;
-use super::definitions::declared_site;
-use super::machines::machine_id;
 use crate::admin::access::{Call, op};
+use crate::admin::centre::advice::declared_site;
+use crate::admin::centre::machines::machine_id;
 use crate::admin::error::AdminError;
-use crate::admin::handle::Admin;
+use crate::admin::grammar::some_sites;
 use crate::admin::paging::ListPage;
+use crate::admin::services::Admin;
 use crate::telemetry::{CopyAgeSample, FindingsSample, SiteSamples};
 
 /// Selects a page of sites.

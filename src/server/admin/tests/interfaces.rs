@@ -27,6 +27,8 @@ const WITHOUT_CALL: &[&str] = &[
     "authenticate_site answer_poll answer_fetch answer_fetch_changes take_logins",
 ];
 
+const FOLDERS: [&str; 3] = ["admin", "replication", "upkeep"];
+
 fn sources(folder: &str) -> Vec<(PathBuf, String)> {
     let mut found = Vec::new();
     for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).unwrap() {
@@ -43,7 +45,7 @@ fn sources(folder: &str) -> Vec<(PathBuf, String)> {
 /// The name and the signature of each method of `Admin` with this visibility.
 fn methods(visibility: &str) -> Vec<(String, String)> {
     let mut found = Vec::new();
-    for (_, text) in sources("admin") {
+    for (_, text) in FOLDERS.into_iter().flat_map(sources) {
         for block in text.split("\nimpl Admin {").skip(1) {
             let block = block.split("\n}").next().unwrap();
             for item in block.split(&format!("\n    {visibility} ")).skip(1) {
@@ -74,9 +76,11 @@ fn an_interface_reaches_an_operation_only_with_a_call() {
     // The compiler keeps other crates from the internal methods, but not the interfaces in this one.
     let mut internal: Vec<_> = methods("pub(crate)").into_iter().map(|(name, _)| name + "(").collect();
     internal.extend(["store.", "cluster.", "imports."].map(str::to_owned));
-    let others = sources("")
-        .into_iter()
-        .filter(|(path, _)| !path.starts_with(Path::new(env!("CARGO_MANIFEST_DIR")).join("admin")));
+    let others = sources("").into_iter().filter(|(path, _)| {
+        !FOLDERS
+            .iter()
+            .any(|folder| path.starts_with(Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)))
+    });
     for (path, text) in others {
         let mut code: String = text.split_whitespace().collect();
         if text.contains(" for Admin {") {

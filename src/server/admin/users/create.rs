@@ -4,24 +4,24 @@ use std::collections::BTreeMap;
 
 use portcullis_hash::Algorithm;
 use portcullis_model::auth::{
-    AclRule, KeyScope, NAMESPACE_ATTRIBUTE, RABBITMQ_TAGS_ATTRIBUTE, Timestamp, UserKey, UserOwner, group_error,
+    AclRule, KeyScope, NAMESPACE_ATTRIBUTE, RABBITMQ_TAGS_ATTRIBUTE, Timestamp, UserKey, UserOwner,
 };
 use portcullis_model::fields::Violation;
 use portcullis_model::rule_limits::check_rules;
 use portcullis_store::{NewUser, command};
 
+use super::passwords::{CheckedPassword, NewPassword};
 use crate::admin::access::{Call, ChainName, op};
+use crate::admin::directory::limits::check_groups;
+use crate::admin::directory::list::User;
+use crate::admin::directory::names::stored_name;
 use crate::admin::error::AdminError;
-use crate::admin::handle::Admin;
-use crate::admin::rules::check_rules_inside;
-use crate::admin::users::list::User;
-use crate::admin::users::names::stored_name;
-use crate::admin::users::passwords::{CheckedPassword, NewPassword};
+use crate::admin::rules::chain_rules::check_rules_inside;
+use crate::admin::services::Admin;
 
 const MAX_FURTHER_DATABASES: usize = 7;
 /// A login has the same limit.
 const MAX_CLIENT_ID_BYTES: usize = 1024;
-const MAX_GROUPS: usize = 32;
 const MAX_ATTRIBUTES: usize = 64;
 const MAX_ATTRIBUTE_NAME_BYTES: usize = 128;
 const MAX_ATTRIBUTE_BYTES: usize = 1024;
@@ -177,20 +177,6 @@ fn check_in_databases(
     users
 }
 
-pub(crate) fn check_groups(groups: &[String]) -> Option<Violation> {
-    if groups.len() > MAX_GROUPS {
-        return Some(Violation::new(
-            "groups",
-            format!("must have at most {MAX_GROUPS} entries"),
-        ));
-    }
-    let why = groups.iter().find_map(|name| group_error(name))?;
-    Some(Violation::new(
-        "groups",
-        format!("has a name that is not valid: it {why}"),
-    ))
-}
-
 /// A user of a namespace must have no right that reaches beyond it.
 pub(crate) fn check_in_namespace(
     namespace: &str,
@@ -252,7 +238,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::admin::users::names::user_database;
+    use crate::admin::directory::names::user_database;
 
     const BUILT_IN: &str = "password_based:built_in_database";
     const SCRAM: &str = "scram:built_in_database";

@@ -4,14 +4,15 @@ use portcullis_hash::{
     Algorithm, PasswordLength, ScramRecord, generate_password, hash_generated, looks_generated, marked_password,
     prepare_scram_password,
 };
-use portcullis_model::auth::{AuthenticatorRecord, PasswordRecord, Secret, UserOwner, namespace_error};
+use portcullis_model::auth::{PasswordRecord, Secret};
 use portcullis_model::fields::Violation;
 use portcullis_store::{TypedCommand, WrittenUser};
 use serde_json::Value;
 
-use super::list::User;
+use crate::admin::context::handle::WriteOptions;
+use crate::admin::directory::list::User;
 use crate::admin::error::{AdminError, LostSecret};
-use crate::admin::handle::{Admin, WriteOptions};
+use crate::admin::services::Admin;
 
 /// A plain password, a hash, or the keys of a SCRAM user. Exactly one must be given.
 #[derive(Clone, Debug, Default)]
@@ -224,43 +225,7 @@ pub(crate) fn choose_algorithm(requested: &str, default: &Algorithm) -> Result<A
     algorithm.map_err(|violations| violations.into_iter().map(|fault| fault.within("algorithm")).collect())
 }
 
-/// The algorithm in the settings of an authenticator.
-pub(crate) struct CachedAlgorithm {
-    record: AuthenticatorRecord,
-    algorithm: Algorithm,
-}
-
 impl Admin {
-    /// The algorithm for new passwords of an authenticator, which must have a built-in database.
-    pub(crate) fn algorithm_of(&self, key: &UserOwner) -> Result<Algorithm, AdminError> {
-        self.password_algorithm(key, "authenticator")
-    }
-
-    /// Works like [`Self::algorithm_of`]. `field` is where the request names the authenticator.
-    pub(crate) fn password_algorithm(&self, key: &UserOwner, field: &str) -> Result<Algorithm, AdminError> {
-        if key.names_namespace()
-            && let Some(why) = namespace_error(key.namespace())
-        {
-            return Err(AdminError::invalid("namespace", why));
-        }
-        let record = self.authenticator_record(&key.authenticator())?;
-        if let Some(last) = self.last_algorithm.load().as_deref()
-            && last.record == record
-        {
-            return Ok(last.algorithm.clone());
-        }
-        let algorithm = portcullis_backends::ParsedSettings::stored(&record)
-            .password_algorithm()
-            .cloned()
-            .ok_or_else(|| AdminError::invalid(field, format!("`{}` has no built-in database", key.stored_id())))?;
-        let last = CachedAlgorithm {
-            record,
-            algorithm: algorithm.clone(),
-        };
-        self.last_algorithm.store(Some(last.into()));
-        Ok(algorithm)
-    }
-
     /// Fills in the password if the request asks for a generated one, and returns it.
     pub(crate) async fn generate(&self, new: &mut NewPassword) -> Result<Option<Secret>, AdminError> {
         let text = new

@@ -8,13 +8,13 @@ use portcullis_model::auth::{
 };
 use portcullis_store::command::{RotatePasswords, Rotation};
 
-use super::list::User;
 use super::passwords::{CheckedPassword, NewPassword};
-use super::twins::TwinFinder;
 use crate::admin::access::{Call, ChainName, op};
+use crate::admin::directory::list::User;
+use crate::admin::directory::twins::TwinFinder;
 use crate::admin::error::AdminError;
-use crate::admin::handle::Admin;
 use crate::admin::safeguards::UserWrite;
+use crate::admin::services::Admin;
 
 const MAX_OVERLAP: Duration = Duration::from_secs(366 * 24 * 3600);
 
@@ -133,7 +133,7 @@ impl Admin {
     }
 }
 
-pub(super) fn overlap_millis(overlap: Duration) -> Result<u64, AdminError> {
+pub(in crate::admin) fn overlap_millis(overlap: Duration) -> Result<u64, AdminError> {
     if overlap > MAX_OVERLAP {
         return Err(AdminError::invalid("overlap", "must be at most 366 days"));
     }

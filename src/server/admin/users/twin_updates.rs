@@ -4,8 +4,10 @@ use portcullis_model::auth::{UserKey, UserRecord};
 use portcullis_store::{Command, UserChange, command};
 
 use super::passwords::{CheckedPassword, NewPassword};
-use super::twins::{Twin, TwinFinder, Twins};
-use crate::admin::{Admin, AdminError};
+use crate::admin::access::twins::Twins;
+use crate::admin::directory::twins::{Twin, TwinFinder};
+use crate::admin::error::AdminError;
+use crate::admin::services::Admin;
 
 impl Admin {
     /// `password` is what the hash in `own` was made from.

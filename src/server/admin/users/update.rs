@@ -9,19 +9,22 @@ use portcullis_model::rule_limits::check_rules;
 use portcullis_store::command::WithTwins;
 use portcullis_store::{ChangeRecord, Command, UserChange, WriteOptions, command};
 
-use super::bulk::BatchWithTwins;
-use super::create::{check_groups, check_in_namespace};
-use super::twins::{TwinFinder, Twins};
+use super::batch::BatchWithTwins;
+use super::create::check_in_namespace;
+use crate::admin::access::twins::Twins;
 use crate::admin::access::{Call, op};
+use crate::admin::context::handle::already_applied;
+use crate::admin::directory::limits::check_groups;
+use crate::admin::directory::list::User;
+use crate::admin::directory::names::stored_user_id_error;
+use crate::admin::directory::prefixes::options_of_part;
+use crate::admin::directory::twins::TwinFinder;
 use crate::admin::error::{AdminError, nothing_to_change};
-use crate::admin::handle::{Admin, already_applied};
-use crate::admin::rules::check_rules_inside;
+use crate::admin::rules::chain_rules::check_rules_inside;
 use crate::admin::safeguards::{UserWrite, fields_of};
+use crate::admin::services::Admin;
 use crate::admin::users::create::{check_attributes, check_client_id};
-use crate::admin::users::list::User;
-use crate::admin::users::names::stored_user_id_error;
 use crate::admin::users::passwords::NewPassword;
-use crate::admin::users::prefixes::options_of_part;
 
 /// Users that can be deleted in one request.
 const MAX_DELETED: usize = 1000;
@@ -267,7 +270,7 @@ impl Admin {
         Ok(total)
     }
 
-    pub(super) async fn delete_users_of(
+    pub(in crate::admin) async fn delete_users_of(
         &self,
         options: &WriteOptions,
         owner: UserOwner,

@@ -19,10 +19,10 @@ use tempfile::TempDir;
 use tokio::time::Instant;
 
 use super::credentials::{PASSWORD, certificate, token};
-use crate::admin::rehash_queue;
 use crate::login::decider::{Decider, LoginEnd, LoginStart};
 use crate::login::{LoginCaches, LoginRequest, SavedLogins};
 use crate::permissions::{Asker, ClientPermissions, ExpiryCheck, LaterQuestions, Lease, PastLogin};
+use crate::upkeep::rehash_queue;
 
 /// The time at which each test begins, in seconds.
 pub(super) const BEGIN: u64 = 1_800_000_000;

@@ -1,0 +1,3 @@
+//! The audit events of all nodes.
+
+mod events;

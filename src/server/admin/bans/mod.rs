@@ -1,0 +1,3 @@
+//! Adds, lists and removes bans.
+
+pub(super) mod changes;

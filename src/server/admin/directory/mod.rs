@@ -1,0 +1,11 @@
+//! Finds built-in users, their twins and their status. It changes none.
+
+pub(super) mod algorithms;
+mod groups;
+pub(super) mod limits;
+pub(super) mod list;
+pub(super) mod locks;
+pub(super) mod names;
+pub(super) mod prefixes;
+pub(super) mod status;
+pub(super) mod twins;

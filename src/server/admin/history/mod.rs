@@ -1,0 +1,4 @@
+//! The recorded changes and the versions of objects, as people read them.
+
+pub(super) mod changes;
+pub(super) mod differences;

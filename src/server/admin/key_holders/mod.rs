@@ -1,0 +1,3 @@
+//! Who has seen the secret of an API key.
+
+pub(super) mod colleagues;

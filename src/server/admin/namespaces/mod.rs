@@ -1,0 +1,3 @@
+//! Lists and deletes the namespaces of tenants.
+
+mod changes;

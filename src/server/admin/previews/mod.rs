@@ -1,0 +1,3 @@
+//! The consequences of changes that are not made yet.
+
+mod changes;

@@ -1,0 +1,4 @@
+//! Confirms that a change is in force on each node and site.
+
+pub(super) mod nodes;
+mod sites;

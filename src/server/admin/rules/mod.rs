@@ -1,0 +1,4 @@
+//! Changes the rules of chains, groups, names and namespaces.
+
+pub(super) mod chain_rules;
+pub(super) mod rule_sets;

@@ -1,0 +1,4 @@
+//! Lists and restores the earlier versions of authenticators and settings.
+
+pub(super) mod list;
+mod restore;

@@ -1,0 +1,8 @@
+//! The tasks that change stored data without an operator.
+
+mod bootstrap;
+mod expired_bans;
+mod rehash;
+
+pub use self::bootstrap::Bootstrapper;
+pub use self::rehash::{RehashQueue, RehashWorker, rehash_queue};
