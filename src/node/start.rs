@@ -244,7 +244,9 @@ impl PartsBuilder<'_> {
     }
 
     fn admin(&self, local: &LocalNode, cluster: &Cluster) -> Result<Admin, NodeError> {
-        let admin = Admin::new(AdminParts {
+        let adapters = &self.settings.adapters;
+        let has_adapters = !adapters.listen.is_empty() || !adapters.nats.servers.is_empty();
+        Ok(Admin::new(AdminParts {
             cluster: cluster.clone(),
             store: self.store.clone(),
             hasher: self.hasher.clone(),
@@ -256,14 +258,10 @@ impl PartsBuilder<'_> {
             site_contacts: local.site_contacts.clone(),
             first_admin: self.first_admin(cluster)?,
             dashboard_url: self.listeners.dashboard_url(self.settings),
-        });
-        let adapters = &self.settings.adapters;
-        let has_adapters = !adapters.listen.is_empty() || !adapters.nats.servers.is_empty();
-        let adapter_timeout = has_adapters.then(|| Duration::from_millis(adapters.timeout_ms));
-        Ok(admin
-            .with_adapter_timeout(adapter_timeout)
-            .with_reconciler(&local.reconciler)
-            .with_login_caches(&local.caches))
+            adapter_timeout: has_adapters.then(|| Duration::from_millis(adapters.timeout_ms)),
+            reconciler: local.reconciler.clone(),
+            login_caches: local.caches.clone(),
+        }))
     }
 
     fn first_admin(&self, cluster: &Cluster) -> Result<FirstAdmin, NodeError> {

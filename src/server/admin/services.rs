@@ -1,7 +1,7 @@
 //! Builds the services of administration, each after those that it uses.
 
 use std::collections::{BTreeSet, HashSet};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
@@ -59,8 +59,8 @@ pub struct Admin {
     /// The longest time for a decision that a broker or proxy asks for. `None` without adapters.
     pub(crate) adapter_timeout: Option<Duration>,
     /// The authenticators that run on this node.
-    pub(crate) reconciler: Weak<Reconciler>,
-    pub(crate) login_caches: Weak<LoginCaches>,
+    pub(crate) reconciler: Arc<Reconciler>,
+    pub(crate) login_caches: Arc<LoginCaches>,
     /// Why this node, as the leader, cannot use the section `site` of its configuration.
     pub(crate) site_settings_error: Arc<Mutex<Option<String>>>,
     pub(crate) site_feed: Arc<SiteFeed>,
@@ -81,6 +81,10 @@ pub struct AdminParts {
     pub first_admin: FirstAdmin,
     /// See [`Admin::dashboard_url`].
     pub dashboard_url: String,
+    /// The longest time for a decision that a broker or proxy asks for. `None` without adapters.
+    pub adapter_timeout: Option<Duration>,
+    pub reconciler: Arc<Reconciler>,
+    pub login_caches: Arc<LoginCaches>,
 }
 
 impl Admin {
@@ -97,6 +101,9 @@ impl Admin {
             site_contacts,
             first_admin,
             dashboard_url,
+            adapter_timeout,
+            reconciler,
+            login_caches,
         } = parts;
         Self {
             cluster,
@@ -118,33 +125,12 @@ impl Admin {
             last_algorithm: Arc::default(),
             first_admin: Arc::new(first_admin),
             dashboard_url: dashboard_url.into(),
-            adapter_timeout: None,
-            reconciler: Weak::new(),
-            login_caches: Weak::new(),
+            adapter_timeout,
+            reconciler,
+            login_caches,
             site_settings_error: Arc::default(),
             site_feed: Arc::default(),
             site_contacts,
         }
-    }
-
-    /// Lets operators see what the running authenticators have loaded.
-    #[must_use]
-    pub fn with_reconciler(mut self, reconciler: &Arc<Reconciler>) -> Self {
-        self.reconciler = Arc::downgrade(reconciler);
-        self
-    }
-
-    /// Lets the check of a topic find the rules that a token or a backend has returned.
-    #[must_use]
-    pub fn with_login_caches(mut self, caches: &Arc<LoginCaches>) -> Self {
-        self.login_caches = Arc::downgrade(caches);
-        self
-    }
-
-    /// Authenticators with a longer timeout get a warning.
-    #[must_use]
-    pub fn with_adapter_timeout(mut self, timeout: Option<Duration>) -> Self {
-        self.adapter_timeout = timeout;
-        self
     }
 }

@@ -1,9 +1,11 @@
 //! Tests of accounts, sessions, setup and bootstrap files on a cluster of one node, with a test clock.
 
 use std::collections::HashMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_backends::{CredentialCache, Reconciler};
 use portcullis_client::pb::peer::v1::Caller;
 use portcullis_cluster::wire::Peers;
 use portcullis_cluster::{Cluster, NoServices, NodeAddresses, raft};
@@ -17,10 +19,11 @@ use tempfile::TempDir;
 
 use super::diagnosis::login_test::MAX_LOGIN_TESTS;
 use crate::admin::{
-    AccountPatch, Admin, AdminError, AuthenticatorDraft, BrowserInfo, Call, Operation, SecretToken, SignInError,
-    SignInStep, UnavailableReason, WholeCluster,
+    AccountPatch, Admin, AdminError, AuthenticatorDraft, BrowserInfo, BulkJobs, Call, ImportJobs, Operation,
+    SecretToken, SignInError, SignInStep, UnavailableReason, WholeCluster,
 };
-use crate::upkeep::Bootstrapper;
+use crate::login::{LoginCaches, SavedLogins};
+use crate::upkeep::{Bootstrapper, rehash_queue};
 
 mod access;
 mod accounts;
@@ -45,6 +48,9 @@ const BEGIN: u64 = 1_700_000_000_000;
 
 struct TestNode {
     admin: Admin,
+    init_key: String,
+    imports: Arc<ImportJobs>,
+    bulk_changes: Arc<BulkJobs>,
     cluster: Cluster,
     raft: raft::Handle,
     hasher: Hasher,
@@ -55,6 +61,10 @@ struct TestNode {
 
 impl TestNode {
     async fn without_cluster() -> Self {
+        Self::with_first_key_file(Path::new("")).await
+    }
+
+    async fn with_first_key_file(first_key_file: &Path) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let journal = Journal::open(&dir.path().join("journal"), 1, &Default::default()).unwrap();
         let incarnation = journal.identity().incarnation;
@@ -109,7 +119,26 @@ impl TestNode {
             time.clone(),
         ));
         let hasher = Hasher::new(&portcullis_hash::Settings::default());
-        let first_admin = super::FirstAdmin::prepare(dir.path(), "".as_ref(), true).unwrap();
+        let shared = Arc::new(store.clone());
+        let passwords = Arc::new(CredentialCache::new(&Default::default(), shared.clone(), time.clone()));
+        let backends = portcullis_backends::Context {
+            users: shared.clone(),
+            hasher: hasher.clone(),
+            credential_cache: passwords.clone(),
+            clock: time.clone(),
+            keys: shared.clone(),
+            upgrades: Arc::new(rehash_queue(1).0),
+            cache_dir: dir.path().to_owned(),
+            secrets_dir: dir.path().into(),
+            is_trial: false,
+            secret_hosts: Arc::default(),
+        };
+        let saved = SavedLogins::new(dir.path(), Disk::open(dir.path(), 0));
+        let login_caches = Arc::new(LoginCaches::new(passwords, guesses.clone(), saved, time.clone()));
+        let first_admin = super::FirstAdmin::prepare(dir.path(), first_key_file, true).unwrap();
+        let imports = Arc::new(ImportJobs::default());
+        let bulk_changes = Arc::new(BulkJobs::default());
+        let init_key = first_admin.init_key.as_ref().unwrap().to_string();
         Self {
             hasher: hasher.clone(),
             admin: Admin::new(super::AdminParts {
@@ -117,14 +146,20 @@ impl TestNode {
                 store,
                 hasher,
                 clock: time,
-                imports: Arc::default(),
-                bulk_changes: Arc::default(),
+                imports: imports.clone(),
+                bulk_changes: bulk_changes.clone(),
                 audit,
                 guesses,
                 site_contacts: Arc::default(),
                 first_admin,
                 dashboard_url: String::new(),
+                adapter_timeout: None,
+                reconciler: Arc::new(Reconciler::new(shared, backends)),
+                login_caches,
             }),
+            init_key,
+            imports,
+            bulk_changes,
             cluster,
             raft,
             clock,
@@ -135,11 +170,7 @@ impl TestNode {
     /// Also returns the setup token.
     async fn start() -> (Self, String) {
         let node = Self::without_cluster().await;
-        let created = node
-            .admin
-            .init_cluster(node.admin.first_admin.init_key.as_ref().unwrap())
-            .await
-            .unwrap();
+        let created = node.admin.init_cluster(&node.init_key).await.unwrap();
         let mut ready = node.cluster.watch_ready();
         let waited = tokio::time::timeout(TIMEOUT, ready.wait_for(|ready| *ready)).await;
         waited.unwrap_or_else(|_| panic!("{:?}", node.cluster.ready())).unwrap();

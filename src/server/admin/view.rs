@@ -174,8 +174,8 @@ impl ClusterView {
 
         self.admin.collect_denials();
         let tenant = self.caller.scope.namespace.as_deref();
-        let mut logins = self.admin.recent_denials.lock().find(tenant, is_own_login);
-        let mut topics = self.admin.recent_topics.lock().find(tenant, is_own_topic);
+        let mut logins = self.admin.find_denied_logins(tenant, is_own_login);
+        let mut topics = self.admin.find_denied_topics(tenant, is_own_topic);
         logins.truncate(limit);
         topics.truncate(limit);
         Ok(UserDenials { logins, topics })
@@ -254,7 +254,7 @@ impl ClusterView {
         identity: &ClientIdentity,
         access: &Access,
     ) -> Option<Permission> {
-        let reconciler = self.admin.reconciler.upgrade()?;
+        let reconciler = &self.admin.reconciler;
         let chain = reconciler.chain(&key.chain);
         let name_proof = chain.link(&key.id).map_or(NameProof::Subject, Link::name_proof);
         let store = &self.admin.store;

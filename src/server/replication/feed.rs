@@ -46,7 +46,7 @@ impl Drop for RunningPoll<'_> {
         if !contact.has_unfollowed {
             contact.expected_until = self.admin.clock.now().plus(NEXT_CALL);
         }
-        self.admin.site_contacts.merge([contact]);
+        self.admin.site_contacts().merge([contact]);
     }
 }
 
@@ -73,7 +73,7 @@ impl Admin {
         let ahead_ms = clock_ahead_ms(request.time_ms, self.clock.now().0);
         let position = request.position.unwrap_or_default();
         let mut admitted = self.admit_site(caller, position).await?;
-        let _call = self.site_feed.begin_call(&admitted.site.name)?;
+        let _call = self.site_feed().begin_call(&admitted.site.name)?;
         let applied = self.store.applied().index;
         let mut scope = self.scope_of(&admitted).await?;
         if request.is_test {
@@ -150,7 +150,7 @@ impl Admin {
             cluster_id: Some(&cluster_id),
         };
         let earlier_runs = request.earlier_runs.iter().copied().take(MAX_EARLIER_RUNS);
-        let contact = self.site_contacts.begin(site, machine, now, |contact| {
+        let contact = self.site_contacts().begin(site, machine, now, |contact| {
             contact.expected_until = if request.has_unfollowed {
                 Timestamp::default()
             } else {
@@ -186,9 +186,10 @@ impl Admin {
         }
         let position = request.position.unwrap_or_default();
         let Admitted { site, standing, .. } = self.admit_site(caller, position).await?;
-        let (SiteStanding::Served, Some(caches)) = (standing, self.login_caches.upgrade()) else {
+        if standing != SiteStanding::Served {
             return Err(AdminError::Precondition("the site is not served".to_owned()));
-        };
+        }
+        let caches = &self.login_caches;
         let scope = &site.terms.scope;
         let today = LastLogin::at(self.clock.now(), false).day;
         for reported in request.owners {

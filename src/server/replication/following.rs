@@ -46,16 +46,12 @@ impl Admin {
         let _age = self.age_of_copy();
         let is_site = self.store.following().is_some() || !settings.centre.is_empty();
         if !is_site || !self.cluster.is_leader() || self.cluster.ready().is_err() {
-            self.site_settings_error.lock().take();
+            self.set_settings_error(None);
             return None;
         }
         if !settings.centre.is_empty() {
             let error = self.follow_configured_centre(settings.clone()).await.err();
-            let mut warning = self.site_settings_error.lock();
-            if let Some(error) = error.as_ref().filter(|error| Some(*error) != warning.as_ref()) {
-                tracing::warn!(error, "configured centre not followed");
-            }
-            *warning = error;
+            self.set_settings_error(error);
         }
         self.store.following().as_deref().cloned()
     }

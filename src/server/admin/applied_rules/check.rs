@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use portcullis_backends::{ParsedSettings, Reconciler, user_source};
+use portcullis_backends::{ParsedSettings, user_source};
 use portcullis_model::auth::{
     Access, AclRule, BoxFuture, Chain, ChainRules, ClientRules, ConnectionValue, Credentials, GLOBAL_CHAIN,
     GROUPS_ATTRIBUTE, Link, LiveChains, LoginTrace, NAMESPACE_ATTRIBUTE, NameKind, Patience, Reason,
@@ -113,7 +113,7 @@ impl Admin {
             };
             let authenticator = client.authenticator.clone();
             let sent = self.credentials_of(client, call.target.name(), namespace);
-            let reconciler = self.running_chains()?;
+            let reconciler = &self.reconciler;
             let name = call.target.name();
             let chain = reconciler.chains().named(name).unwrap_or_else(|| {
                 Arc::new(Chain {
@@ -126,10 +126,8 @@ impl Admin {
             users.retain(|user| authenticator.is_empty() || user.owner().authenticator_id() == authenticator);
             let view = self.store_view(&sent, reconciler.chains());
             let mut remembered = None;
-            if users.is_empty()
-                && let Some(caches) = self.login_caches.upgrade()
-            {
-                remembered = rules_of_remembered_login(&caches.memory, &chain, view);
+            if users.is_empty() {
+                remembered = rules_of_remembered_login(&self.login_caches.memory, &chain, view);
             }
             let is_remembered = remembered.is_some();
             let assumed = match users.first() {
@@ -188,16 +186,10 @@ impl Admin {
             is_from_key: true,
         };
         let sent = self.credentials_of(client, chain, namespace);
-        let chain = self.running_chains().ok()?.chains().named(chain)?;
+        let chain = self.reconciler.chains().named(chain)?;
         let user = self.users_with_names(&chain, &sent).into_iter().next()?;
         let login_name = self.assume_user(&user, sent).ok()?.login_name;
         Some((user, login_name))
-    }
-
-    fn running_chains(&self) -> Result<Arc<Reconciler>, AdminError> {
-        self.reconciler
-            .upgrade()
-            .ok_or_else(|| AdminError::Internal("this node is stopping".to_owned()))
     }
 
     fn store_view<'a>(&'a self, sent: &'a Credentials, chains: &'a LiveChains) -> StoreView<'a> {
@@ -262,7 +254,7 @@ impl Admin {
             sent.username.clone_from(&login_name);
         }
 
-        let reconciler = self.running_chains()?;
+        let reconciler = &self.reconciler;
         Ok(AssumedClient {
             chain: user.chain.clone(),
             rules: assumed_rules_of_user(user, users, self.store_view(&sent, reconciler.chains())),

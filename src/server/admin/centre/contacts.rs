@@ -133,6 +133,11 @@ impl ContactBook {
 }
 
 impl Admin {
+    /// The last call of each machine of a site.
+    pub(crate) fn site_contacts(&self) -> &ContactBook {
+        &self.site_contacts
+    }
+
     /// Adds the contacts of all nodes to those of this one. Returns whether each has answered.
     pub(in crate::admin) async fn gather_contacts(&self) -> bool {
         if !self.store.is_centre() {

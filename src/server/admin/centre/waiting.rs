@@ -107,6 +107,11 @@ fn refresh_with_files(index: &mut ScopeIndex, store: &Store, reconciler: &Reconc
 }
 
 impl Admin {
+    /// The running calls of the sites.
+    pub(crate) fn site_feed(&self) -> &SiteFeed {
+        &self.site_feed
+    }
+
     /// Runs `read` with an index that has all changes which this node had applied before the call.
     pub(crate) async fn with_index<T: Send + 'static>(
         &self,
@@ -114,12 +119,7 @@ impl Admin {
     ) -> Result<T, AdminError> {
         let mut locked = Arc::clone(&self.site_feed.index).lock_owned().await;
         let store = self.store.clone();
-        let Some(reconciler) = self.reconciler.upgrade() else {
-            return Err(AdminError::unavailable(
-                UnavailableReason::NotReady,
-                "this node is stopping",
-            ));
-        };
+        let reconciler = Arc::clone(&self.reconciler);
         let result = run_blocking(move || {
             // After an error the index can lack changes, so it is put back only at the end.
             let mut index = match locked.take() {
@@ -137,9 +137,7 @@ impl Admin {
     /// This task does nothing while no site waits.
     pub async fn keep_waking_sites(self) {
         let mut applied = self.store.watch_applied();
-        let Some(mut files) = self.reconciler.upgrade().map(|reconciler| reconciler.watch_files()) else {
-            return;
-        };
+        let mut files = self.reconciler.watch_files();
         let mut ticks = interval(COMPARE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

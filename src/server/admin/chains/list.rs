@@ -61,9 +61,7 @@ impl Admin {
     /// One authenticator, as `role` may see it.
     pub(crate) fn authenticator(&self, role: Role, key: &AuthenticatorKey) -> Result<AuthenticatorView, AdminError> {
         let mut view = self.authenticator_view(self.authenticator_record(key)?, role);
-        if let Some(reconciler) = self.reconciler.upgrade() {
-            view.authorities = reconciler.authorities(key);
-        }
+        view.authorities = self.reconciler.authorities(key);
         Ok(view)
     }
 

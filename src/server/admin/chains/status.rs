@@ -82,6 +82,11 @@ impl Admin {
         views.into_iter().map(with_status).collect()
     }
 
+    /// Notes the rates in the reports of these nodes.
+    pub(in crate::admin) fn observe_peaks(&self, nodes: &[NodeStatus]) {
+        self.peak_rates.observe(nodes);
+    }
+
     /// This node can lag, so it needs a quorum to say that an authenticator does not exist.
     pub(in crate::admin) async fn catch_up_if_missing(&self, key: &AuthenticatorKey) -> Result<(), AdminError> {
         if self.store.authenticator(key).is_none() {

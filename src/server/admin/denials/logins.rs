@@ -256,6 +256,15 @@ impl Admin {
         self.recent_denials.lock().page(filter, size, token)
     }
 
+    /// The wanted denials, newest first. `tenant` is the namespace to which the caller is limited.
+    pub(in crate::admin) fn find_denied_logins(
+        &self,
+        tenant: Option<&str>,
+        is_wanted: impl Fn(&DeniedLogin) -> bool,
+    ) -> Vec<ClusterDenial> {
+        self.recent_denials.lock().find(tenant, is_wanted)
+    }
+
     /// This node does not know all denials before this time.
     pub(crate) fn denials_known_since(&self) -> Timestamp {
         self.recent_denials.lock().known_since
@@ -265,7 +274,7 @@ impl Admin {
     pub(crate) fn collect_denials(&self) {
         let mut nodes = self.cluster.nodes();
         // This runs every second, so no peak is missed while no operator looks.
-        self.peak_rates.observe(&nodes);
+        self.observe_peaks(&nodes);
         nodes.retain(|node| node.answered);
         for node in &nodes {
             let topics = node.denied_topics();

@@ -228,6 +228,15 @@ impl RecentTopics {
 }
 
 impl Admin {
+    /// The wanted rows, newest first. `tenant` is the namespace to which the caller is limited.
+    pub(in crate::admin) fn find_denied_topics(
+        &self,
+        tenant: Option<&str>,
+        is_wanted: impl Fn(&ClusterTopicDenial) -> bool,
+    ) -> Vec<ClusterTopicDenial> {
+        self.recent_topics.lock().find(tenant, is_wanted)
+    }
+
     /// A page of the denied topics in the chain of the call, newest first.
     pub fn list_topic_denials(
         &self,

@@ -224,8 +224,9 @@ impl Admin {
         let versions = self.store.versions(object);
         if versions.is_empty()
             && let VersionedObject::Authenticator(key) = object
+            && self.store.authenticator(key).is_none()
         {
-            self.authenticator_record(key)?;
+            return Err(AdminError::not_found("authenticator", &key.id));
         }
         if let Some(revision) = compare_to {
             // This fails if that version is no longer kept.

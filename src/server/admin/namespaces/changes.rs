@@ -46,14 +46,12 @@ impl Admin {
 
     /// Whether nothing is stored for a namespace, but the nodes remember a login that is valid in it. A mistyped name has neither.
     async fn is_named_only_by_logins(&self, name: &str) -> bool {
-        let Some(caches) = self.login_caches.upgrade() else {
-            return false;
-        };
         if !self.store.has(Feature::NamespacesOfTokens) || self.store.namespaces().contains_key(name) {
             return false;
         }
         let store = self.store.clone();
         let name = name.to_owned();
+        let caches = self.login_caches.clone();
         let search = spawn_blocking(move || caches.memory.has_login_in(&name, &store));
         search.await.unwrap_or_default()
     }

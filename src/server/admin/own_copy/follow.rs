@@ -170,8 +170,7 @@ impl Admin {
     }
 
     pub(super) fn has_configured_centre(&self) -> bool {
-        let caches = self.login_caches.upgrade();
-        caches.is_some_and(|caches| caches.copy_age.is_centre_configured())
+        self.login_caches.copy_age.is_centre_configured()
     }
 
     pub(crate) fn follows_as(&self, command: &command::Follow) -> bool {

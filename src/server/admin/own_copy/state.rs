@@ -41,10 +41,19 @@ impl Admin {
         self.cluster.site_copy_error().map_or(Ok(()), Err)
     }
 
+    /// Notes why this node, as the leader, cannot use the section `site` of its configuration. A new reason is logged.
+    pub(crate) fn set_settings_error(&self, error: Option<String>) {
+        let mut known = self.site_settings_error.lock();
+        if let Some(error) = error.as_ref().filter(|error| Some(*error) != known.as_ref()) {
+            tracing::warn!(error, "configured centre not followed");
+        }
+        *known = error;
+    }
+
     /// `None` unless this cluster is a site with a copy.
     pub(crate) fn age_of_copy(&self) -> Option<Duration> {
         let following = self.store.following()?;
-        self.login_caches.upgrade()?.copy_age.of(&following, &*self.clock)
+        self.login_caches.copy_age.of(&following, &*self.clock)
     }
 
     /// `None` unless this cluster is a site.

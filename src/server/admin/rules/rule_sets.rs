@@ -216,7 +216,7 @@ impl Admin {
         if kind != RuleSetKind::Username || namespace.is_empty() || scope.namespace.is_some() {
             return None;
         }
-        let running = self.reconciler.upgrade()?.chains().named(chain)?;
+        let running = self.reconciler.chains().named(chain)?;
         let mut names = running.separators().map(|separator| {
             UserName {
                 namespace,

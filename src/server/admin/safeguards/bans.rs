@@ -193,8 +193,8 @@ impl Admin {
         let is_in_login = |login: &DeniedLogin| is_named(&login.namespace, &login.username, &login.client_id);
         let is_in_topic =
             |row: &ClusterTopicDenial| is_named(&row.denied.namespace, &row.denied.username, &row.denied.client_id);
-        let logins = self.recent_denials.lock().find(tenant, is_in_login);
-        let topics = self.recent_topics.lock().find(tenant, is_in_topic);
+        let logins = self.find_denied_logins(tenant, is_in_login);
+        let topics = self.find_denied_topics(tenant, is_in_topic);
         !logins.is_empty() || !topics.is_empty() || self.has_user_named(kind, name, namespace)
     }
 

@@ -174,8 +174,7 @@ impl UserCheck<'_> {
         if let Some(earlier) = self.earlier_group(&owner, group, &user.groups) {
             return Some(Override::EarlierGroup(earlier));
         }
-        let reconciler = self.admin.reconciler.upgrade()?;
-        let chains = reconciler.chains();
+        let chains = self.admin.reconciler.chains();
         if !chains.skips_stored_rules(&key.chain) && overrides(&self.rules_of_names(key, user, source)) {
             return Some(Override::NameRules);
         }

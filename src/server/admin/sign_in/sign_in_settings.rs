@@ -263,10 +263,7 @@ impl Admin {
     }
 
     pub(super) fn secret_access(&self) -> SecretAccess {
-        let reconciler = self.reconciler.upgrade();
-        reconciler
-            .map(|reconciler| reconciler.secret_access())
-            .unwrap_or_default()
+        self.reconciler.secret_access()
     }
 
     /// Refuses a change that would lock its author out. An API key does not depend on these settings.

@@ -1,24 +1,20 @@
 //! The first API key of a cluster.
 
-use std::sync::Arc;
-
 use portcullis_store::{Command, Role, command};
 
 use super::TestNode;
 use crate::admin::access::{WholeCluster, op};
-use crate::admin::{AdminError, Caller, CallerKind, FirstAdmin};
+use crate::admin::{AdminError, Caller, CallerKind};
 
 #[tokio::test]
 async fn the_first_key_cannot_have_the_name_of_the_nodes() {
-    let mut node = TestNode::without_cluster().await;
     let folder = tempfile::tempdir().unwrap();
     let key_file = folder.path().join("admin.key");
     let key = format!("pck_system_{}", "a".repeat(64));
     portcullis_store::disk::write_private(&key_file, key.as_bytes()).unwrap();
-    node.admin.first_admin = Arc::new(FirstAdmin::prepare(folder.path(), &key_file, true).unwrap());
+    let node = TestNode::with_first_key_file(&key_file).await;
 
-    let init_key = node.admin.first_admin.init_key.as_ref().unwrap();
-    let error = node.admin.init_cluster(init_key).await.unwrap_err();
+    let error = node.admin.init_cluster(&node.init_key).await.unwrap_err();
     assert!(matches!(error, AdminError::Precondition(why) if why.contains("reserved for the nodes")));
     assert!(!node.admin.store.has_operators());
 }

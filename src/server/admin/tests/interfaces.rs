@@ -20,8 +20,8 @@ const WITHOUT_CALL: &[&str] = &[
     // They only validate a draft.
     "check_authenticator draft_warnings",
     // The node itself calls them.
-    "new with_adapter_timeout with_reconciler recover_admin found_cluster audit_other_nodes keep_recording_key_use",
-    "with_login_caches keep_collecting_denials keep_removing_expired_bans",
+    "new recover_admin found_cluster audit_other_nodes keep_recording_key_use",
+    "keep_collecting_denials keep_removing_expired_bans",
     "keep_following keep_site_contacts keep_waking_sites site_samples readiness",
     // The token of a site allows them.
     "authenticate_site answer_poll answer_fetch answer_fetch_changes take_logins",

@@ -58,7 +58,7 @@ async fn a_stopped_change_of_many_users_can_continue_for_an_hour() {
         action: BulkAction::Delete,
     };
     let id = node.admin.start_bulk_change(&call, change).await.unwrap();
-    let jobs = &node.admin.bulk_changes;
+    let jobs = &node.bulk_changes;
     jobs.stop(&id);
     assert_waits_for(60, || jobs.reports()[0].can_continue).await;
     assert!(jobs.resume(&id).is_err());
@@ -86,5 +86,5 @@ async fn the_file_of_a_check_is_kept_for_a_quarter_of_an_hour() {
         .import_in_background(&call, permit, options, upload)
         .await
         .unwrap();
-    assert_waits_for(15, || node.admin.imports.reports()[0].kept_for == "ann").await;
+    assert_waits_for(15, || node.imports.reports()[0].kept_for == "ann").await;
 }
