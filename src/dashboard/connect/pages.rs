@@ -6,7 +6,9 @@ use axum::http::header::HOST;
 use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_model::auth::{AclRule, Adapter, GLOBAL_CHAIN, KeyScope, RuleSetKind};
-use portcullis_server::admin::{AdminError, ChainName, ChainRulesPatch, ClusterView, NewOperator, WholeCluster, op};
+use portcullis_server::admin::{
+    AdminError, ChainName, ChainRulesPatch, ClusterView, NewOperator, ReadFor, WholeCluster, op,
+};
 use portcullis_store::Role;
 
 use super::address::{AdapterAddress, AdapterPorts};
@@ -189,7 +191,7 @@ impl<'a> Guide<'a> {
     /// Gives each user its own topics, if the chain still denies all topics.
     async fn add_first_rule(&self, chain: &str) -> Result<(), AdminError> {
         let admin = self.session.admin();
-        admin.ensure_linearizable().await?;
+        admin.ensure_linearizable(ReadFor::Change).await?;
         if !self.denies_all_topics(chain) {
             return Ok(());
         }

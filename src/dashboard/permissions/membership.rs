@@ -7,7 +7,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 use portcullis_model::auth::{AuthenticatorKey, UserKey, UserOwner, group_error};
 use portcullis_model::text::lines;
-use portcullis_server::admin::{AdminError, Twins, User, UserPatch, op};
+use portcullis_server::admin::{AdminError, ReadFor, Twins, User, UserPatch, op};
 
 use super::members::databases_of;
 use crate::form::FormData;
@@ -136,7 +136,7 @@ pub(crate) async fn change(
         return Err(PageError::invalid_request(too_many()));
     }
     let place = GroupPlace::read(&input);
-    session.admin().ensure_linearizable().await?;
+    session.admin().ensure_linearizable(ReadFor::Change).await?;
     if let [member] = members.as_slice() {
         let user = read_member(&session, &query, member)?;
         let owner = user.key.owner();
@@ -316,7 +316,7 @@ pub(crate) async fn add_members(
     group.namespace = session
         .call(op::ListRuleSets, group.chain())?
         .namespace(&group.namespace)?;
-    if let Err(error) = session.admin().ensure_linearizable().await {
+    if let Err(error) = session.admin().ensure_linearizable(ReadFor::Change).await {
         return Ok(members_page(
             &session,
             &group,

@@ -4,7 +4,7 @@ use axum::extract::Query;
 use axum::response::Response;
 use maud::html;
 use portcullis_model::auth::UserOwner;
-use portcullis_server::admin::{AdminError, Call, NewPassword, User, UserDraft, UserPatch, UserStatus, op};
+use portcullis_server::admin::{AdminError, Call, NewPassword, ReadFor, User, UserDraft, UserPatch, UserStatus, op};
 
 use super::fields::{
     changes_nothing, common_fields, form_data, read_attributes, read_expiry, read_groups, read_password, read_patch,
@@ -219,7 +219,7 @@ pub(crate) async fn update(
     let admin = session.admin();
     let owner = &key;
     let mut errors = FormErrors::default();
-    if let Err(error) = admin.ensure_linearizable().await {
+    if let Err(error) = admin.ensure_linearizable(ReadFor::Change).await {
         errors = FormErrors::from(&error);
     }
 

@@ -64,7 +64,7 @@ pub use self::chains::list::{AuthenticatorView, DEFAULT_TIMEOUT, authenticator_k
 pub use self::chains::status::{AuthenticatorStatus, CommonStatus, NodeAuthenticatorStatus};
 pub use self::configuration::{DeclaredChain, DeclaredState, DumpedChain};
 pub use self::context::auditing::{audit_authenticator, audit_object};
-pub use self::context::handle::NodeResult;
+pub use self::context::handle::{NodeResult, ReadFor};
 pub use self::context::sealing::Seal;
 pub use self::denials::logins::{ClusterDenial, DenialFilter, DenialList, denial_id};
 pub use self::denials::topics::{ClusterTopicDenial, TopicDenialFilter, TopicDenialList};

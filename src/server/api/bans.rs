@@ -8,14 +8,14 @@ use portcullis_store::command::NewBan;
 use tonic::Request;
 
 use super::convert::{RpcResult, optional_timestamp, timestamp, with_caller};
-use crate::admin::{AddedBans, Admin, AdminError, BanFilter, WholeCluster, ban_kind, ban_subject, op};
+use crate::admin::{AddedBans, Admin, AdminError, BanFilter, ReadFor, WholeCluster, ban_kind, ban_subject, op};
 
 #[tonic::async_trait]
 impl Bans for Admin {
     async fn list(&self, request: Request<pb::ListBansRequest>) -> RpcResult<pb::ListBansResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.call(op::ListBans, caller, WholeCluster)?;
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         let filter = BanFilter {
             kind: request.kind(),
             namespace: request.namespace,

@@ -8,7 +8,8 @@ use tonic::Request;
 use super::convert::{RpcResult, required, with_caller};
 use super::{authenticators, cluster_settings, preview, sign_in};
 use crate::admin::{
-    Admin, AdminError, ChainRulesPatch, DeclaredChain, DeclaredState, DumpedChain, WholeCluster, chain_or_global, op,
+    Admin, AdminError, ChainRulesPatch, DeclaredChain, DeclaredState, DumpedChain, ReadFor, WholeCluster,
+    chain_or_global, op,
 };
 
 #[tonic::async_trait]
@@ -32,7 +33,7 @@ impl Configuration for Admin {
         let (caller, request) = with_caller(request)?;
         self.call(op::Preview, caller.clone(), ())?;
         let change = required(request.change, "change").map_err(AdminError::from)?;
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         Ok(preview::response(self, caller, change)?.into())
     }
 

@@ -16,9 +16,10 @@ use super::convert::role;
 use super::error::{no_keys_yet, permission_denied, status, unauthenticated};
 use super::own_writes;
 use super::server::Services;
-use crate::admin::{self, Caller};
-use crate::audit::{self, AuditClass, AuditEvent, AuditOutcome};
+use crate::admin::{Caller, ReadFor};
+use crate::audit::{AuditClass, AuditEvent, AuditOutcome};
 use crate::login::LoginLog;
+use crate::{admin, audit};
 
 /// The largest request of a method that needs no API key.
 pub const PUBLIC_REQUEST_BYTES: usize = 16 << 10;
@@ -122,13 +123,14 @@ impl Guard {
     ) -> Response<RequestBody> {
         // A stranger can neither cause work for the leader nor learn the revision.
         let has_key = caller.is_some();
+        let is_change = class == AuditClass::Change;
+        let purpose = if is_change { ReadFor::Change } else { ReadFor::Response };
         if has_key
             && is_behind
-            && let Err(error) = Box::pin(self.admin.ensure_linearizable()).await
+            && let Err(error) = Box::pin(self.admin.ensure_linearizable(purpose)).await
         {
             return Status::from(error).into_http();
         }
-        let is_change = class == AuditClass::Change;
         let is_stream = CLIENT_STREAMS.contains(&request.uri().path());
         let mut response = pass_on(caller, request, next).await;
         if has_key && (is_change || is_behind) {

@@ -19,7 +19,7 @@ use super::login_messages::{
 use super::pipeline::pipeline;
 use super::revocations;
 use super::settings::Settings;
-use crate::admin::{Admin, AdminError, Caller, Policy, op};
+use crate::admin::{Admin, AdminError, Caller, Policy, ReadFor, op};
 use crate::login::{Authorization, BrokerChecks, CallSpan, LoginError, LoginResponse, LoginService};
 
 /// How a caller wants to learn that an authenticator or a rule source has failed.
@@ -181,7 +181,9 @@ impl Login for LoginApi {
     ) -> RpcResult<Self::WatchRevocationsStream> {
         let ConnectionEnd(end) = request.extensions().get::<ConnectionEnd>().cloned().unwrap_or_default();
         let (caller, request) = with_caller(request)?;
-        self.admin.require_finalised("revocations need").await?;
+        self.admin
+            .require_finalised("revocations need", ReadFor::Response)
+            .await?;
         let messages = revocations::watch(Arc::clone(&self.login), &caller, request.after_revision);
         let messages = while_key_works(&self.admin, &caller, messages).take_until(end.cancelled_owned());
         Ok(messages.boxed().into())

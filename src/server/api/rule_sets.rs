@@ -12,7 +12,7 @@ use tonic::Request;
 use super::applied_rules;
 use super::convert::{RpcResult, key_name, known_timestamp, revision_from, with_caller};
 use super::login_messages::access;
-use crate::admin::{Admin, AdminError, ChainName, CheckedClient, RuleSetList, chain_or_global, op};
+use crate::admin::{Admin, AdminError, ChainName, CheckedClient, ReadFor, RuleSetList, chain_or_global, op};
 
 #[tonic::async_trait]
 impl RuleSets for Admin {
@@ -20,7 +20,7 @@ impl RuleSets for Admin {
         let (caller, request) = with_caller(request)?;
         let call = self.call(op::ListRuleSets, caller, ChainName(chain_or_global(&request.chain)))?;
         let kind = kind_from(request.kind)?;
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         let RuleSetList { page, total_size } =
             self.list_rule_sets(&call, &request.namespace, kind, request.page_size, &request.page_token)?;
         let sets = page
@@ -45,7 +45,7 @@ impl RuleSets for Admin {
         let (caller, request) = with_caller(request)?;
         let call = self.call(op::ListRuleSets, caller, ChainName(chain_or_global(&request.chain)))?;
         let kind = kind_from(request.kind)?;
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         let set = self.get_rule_set(&call, &request.namespace, kind, &request.name)?;
         let mut members = 0;
         if kind == RuleSetKind::Group {

@@ -15,8 +15,8 @@ use super::mask::UpdateMask;
 use super::new_password::new_password;
 use super::{applied_rules, user_batches, user_changes, user_files};
 use crate::admin::{
-    Admin, AdminError, BATCH_USERS, CheckedClient, ListPage, Twins, User, UserDraft, UserListRequest, UserPatch,
-    WholeCluster, op,
+    Admin, AdminError, BATCH_USERS, CheckedClient, ListPage, ReadFor, Twins, User, UserDraft, UserListRequest,
+    UserPatch, WholeCluster, op,
 };
 
 const UPDATABLE: [&str; 9] = [
@@ -118,7 +118,7 @@ impl Users for Admin {
     ) -> RpcResult<pb::ListNamespacesResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.call(op::ListNamespaces, caller, WholeCluster)?;
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         let page = ListPage::new(self.list_namespaces(&call), request.page_size, &request.page_token)?;
         let response = pb::ListNamespacesResponse {
             namespaces: page

@@ -71,12 +71,6 @@ pub fn annotate(change: impl FnOnce(&mut AuditEvent)) {
     let _in_background = CALL.try_with(|call| change(&mut call.borrow_mut().event));
 }
 
-/// Whether the running call is one that changes something.
-pub(crate) fn is_change() -> bool {
-    CALL.try_with(|call| call.borrow().class == AuditClass::Change)
-        .unwrap_or(false)
-}
-
 /// Where the running call comes from.
 pub fn origin() -> Origin {
     let origin = CALL.try_with(|call| {

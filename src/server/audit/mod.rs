@@ -8,7 +8,6 @@ mod outcome;
 pub use portcullis_client::pb::v1::{AuditEvent, AuditFilter, Difference};
 pub use portcullis_client::pb::{millis, timestamp};
 
-pub(crate) use self::call::is_change;
 pub use self::call::{AuditClass, annotate, origin};
 pub use self::files::parse_event;
 pub use self::log::{AuditLog, Settings};

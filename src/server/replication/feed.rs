@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use super::callers::SiteCaller;
 use crate::admin::centre::machines::{CallingMachine, MAX_WAIT};
 use crate::admin::centre::tokens::token_checksum;
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::services::Admin;
 use crate::admin::sites::health::{clock_ahead_ms, kept_findings};
@@ -267,7 +268,7 @@ impl Admin {
         let mut site = self.site_of(caller)?;
         // This node lags, or all nodes were put back to an older state. A quorum tells which.
         if is_ahead(&site) {
-            self.ensure_linearizable().await?;
+            self.ensure_linearizable(ReadFor::Response).await?;
             site = self.site_of(caller)?;
         }
 

@@ -9,16 +9,17 @@ use std::{fs, io};
 
 use portcullis_backends::{Bootstrap, bootstrap_of};
 use portcullis_client::pb::v1::ImportUsersProgress;
+use portcullis_foreign::user_files::ImportFormat;
 use portcullis_model::auth::{AuthenticatorFeed as _, AuthenticatorKey};
 use rustix::fs::{Mode, OFlags};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
 use crate::admin::imports::options::{ImportOptions, PasswordType};
 use crate::admin::services::Admin;
-use portcullis_foreign::user_files::ImportFormat;
 
 /// How long a follower waits until another node imports some users. Then it imports the file itself.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -118,7 +119,7 @@ impl Bootstrapper {
         revision: u64,
         bootstrap: &Bootstrap,
     ) -> Result<bool, AdminError> {
-        self.admin.ensure_linearizable().await?;
+        self.admin.ensure_linearizable(ReadFor::Change).await?;
         if self.is_imported(owner, bootstrap)
             || (!self.admin.cluster.is_leader() && self.another_node_imports(owner, bootstrap).await)
         {

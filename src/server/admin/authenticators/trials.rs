@@ -9,7 +9,7 @@ use portcullis_store::command;
 use super::create::AuthenticatorDraft;
 use crate::admin::access::{Call, op};
 use crate::admin::context::auditing::audit_authenticator;
-use crate::admin::context::handle::NodeResult;
+use crate::admin::context::handle::{NodeResult, ReadFor};
 use crate::admin::error::AdminError;
 use crate::admin::services::Admin;
 
@@ -32,7 +32,7 @@ impl Admin {
     pub async fn reset_metrics(&self, call: &Call<op::ResetMetrics>) -> Result<Vec<NodeResult<()>>, AdminError> {
         let key = call.target.clone();
         audit_authenticator(&key);
-        self.catch_up_if_missing(&key).await?;
+        self.catch_up_if_missing(&key, ReadFor::Change).await?;
         self.authenticator_record(&key)?;
         let request = request::ResetMetrics { key };
         Ok(self.ask_nodes(None, request, RESET_TIMEOUT).await)
@@ -42,7 +42,7 @@ impl Admin {
     pub async fn purge_cache(&self, call: &Call<op::PurgeCache>) -> Result<Vec<NodeResult<()>>, AdminError> {
         let key = call.target.clone();
         audit_authenticator(&key);
-        self.catch_up_if_missing(&key).await?;
+        self.catch_up_if_missing(&key, ReadFor::Change).await?;
         self.authenticator_record(&key)?;
         let request = request::PurgeCache { key: key.clone() };
         let results = self.ask_nodes(None, request, RESET_TIMEOUT).await;
@@ -63,7 +63,7 @@ impl Admin {
         let draft = draft.at(&call.target);
         // The draft can refer to the secrets of a stored authenticator.
         if self.record_to_test(by, draft.clone()).is_err() {
-            self.catch_up_if_missing(&call.target).await?;
+            self.catch_up_if_missing(&call.target, ReadFor::Response).await?;
         }
         let record = Box::new(self.record_to_test(by, draft)?);
         let request = request::TestAuthenticator { record };

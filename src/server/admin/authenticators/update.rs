@@ -9,12 +9,12 @@ use portcullis_model::fields::Violation;
 use portcullis_store::{AuthenticatorChange, Position, Role, TypedCommand, command};
 use serde_json::{Map, Value};
 
+use super::create::{check_timeout, merge_setting};
 use crate::admin::access::{Call, op};
-use crate::admin::authenticators::create::{check_timeout, merge_setting};
 use crate::admin::chains::effective::chain_or_global;
 use crate::admin::chains::list::{AuthenticatorView, authenticator_key};
 use crate::admin::context::auditing::audit_authenticator;
-use crate::admin::context::handle::{WriteOptions, already_applied};
+use crate::admin::context::handle::{ReadFor, WriteOptions, already_applied};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::hidden_secrets::check_settings;
 use crate::admin::safeguards::Consequence;
@@ -61,7 +61,7 @@ impl Admin {
     ) -> Result<AuthenticatorView, AdminError> {
         let options = &call.options;
         let key = &call.target;
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         let before = self.authenticator_record(key)?;
         let stored = ParsedSettings::stored(&before);
         let CheckedPatch {

@@ -10,7 +10,7 @@ use portcullis_store::command::{BanKey, NewBan};
 use tokio::task::spawn_blocking;
 
 use crate::admin::access::{Call, op};
-use crate::admin::context::handle::already_applied;
+use crate::admin::context::handle::{ReadFor, already_applied};
 use crate::admin::error::AdminError;
 use crate::admin::paging::{ListPage, name_before, page_size, token_after};
 use crate::admin::safeguards::Consequence;
@@ -153,7 +153,7 @@ impl Admin {
         if !namespace.is_empty() && bans.iter().any(|ban| ban.spares_tenants) {
             return Err(AdminError::invalid("spares_tenants", "excludes a namespace"));
         }
-        self.require_finalised("bans need").await?;
+        self.require_finalised("bans need", ReadFor::Change).await?;
         let limit = if call.scope.namespace.is_some() {
             MAX_BANS / 2
         } else {
@@ -217,7 +217,7 @@ impl Admin {
     ) -> Result<RemoveBansResponse, AdminError> {
         let namespace = call.namespace(namespace)?;
         check_count(subjects.len())?;
-        self.require_finalised("bans need").await?;
+        self.require_finalised("bans need", ReadFor::Change).await?;
         let bans = subjects
             .into_iter()
             .map(|subject| BanKey {

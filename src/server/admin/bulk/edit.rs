@@ -16,7 +16,7 @@ use portcullis_store::{TypedOutcome, UserChange};
 
 use crate::admin::access::twins::Twins;
 use crate::admin::access::{Call, op};
-use crate::admin::context::handle::{WriteOptions, already_applied};
+use crate::admin::context::handle::{ReadFor, WriteOptions, already_applied};
 use crate::admin::directory::limits::{BATCH_USERS, check_groups};
 use crate::admin::directory::twins::{Twin, TwinFinder};
 use crate::admin::error::AdminError;
@@ -120,7 +120,7 @@ impl Admin {
             let why = format!("must be at most {BATCH_USERS} in one request, not {users}");
             return Err(AdminError::invalid("users", why));
         }
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         self.require_feature(Feature::BulkChanges, "a change of many users needs")
             .await?;
         self.algorithm_of(owner)?;

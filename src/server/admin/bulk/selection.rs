@@ -7,6 +7,7 @@ use portcullis_store::{Role, UserQuery};
 use tokio::time::Instant;
 
 use crate::admin::access::{Call, op};
+use crate::admin::context::handle::ReadFor;
 use crate::admin::directory::list::UserListRequest;
 use crate::admin::directory::status::{StatusReader, UserStatus};
 use crate::admin::error::AdminError;
@@ -36,7 +37,7 @@ impl Admin {
         mut filter: UserListRequest,
     ) -> Result<SelectedUsers, AdminError> {
         filter.owner.clone_from(&call.target);
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         let now = self.clock.now();
         let mut selected = SelectedUsers::default();
         let is_complete = self.visit_users(call.role, &filter, None, |key, user| {

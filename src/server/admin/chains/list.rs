@@ -13,7 +13,7 @@ use portcullis_store::{Role, TypedOutcome};
 use super::effective::chain_or_global;
 use super::status::AuthenticatorStatus;
 use crate::admin::access::{Call, op};
-use crate::admin::context::handle::{WriteOptions, already_applied};
+use crate::admin::context::handle::{ReadFor, WriteOptions, already_applied};
 use crate::admin::error::AdminError;
 use crate::admin::grammar::some_sites;
 use crate::admin::hidden_secrets::{has_secrets, hide, schema_of};
@@ -124,12 +124,12 @@ impl Admin {
         &self,
         call: &Call<op::ListAuthenticators>,
     ) -> Result<Vec<AuthenticatorView>, AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         Ok(self.authenticators(call.role, call.target.name()))
     }
 
     pub async fn get_authenticator(&self, call: &Call<op::GetAuthenticator>) -> Result<AuthenticatorView, AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         self.authenticator(call.role, &call.target)
     }
 
@@ -137,12 +137,12 @@ impl Admin {
         &self,
         call: &Call<op::GetAuthenticator>,
     ) -> Result<AuthenticatorStatus, AdminError> {
-        self.catch_up_if_missing(&call.target).await?;
+        self.catch_up_if_missing(&call.target, ReadFor::Response).await?;
         self.authenticator_status(&call.target)
     }
 
     pub async fn get_rules(&self, call: &Call<op::GetRules>) -> Result<Arc<ChainRules>, AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         self.chain_rules(call.target.name())
     }
 

@@ -10,6 +10,7 @@ use portcullis_store::Role;
 
 use super::list::AuthenticatorView;
 use super::peaks::earliest;
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
 use crate::admin::services::Admin;
 
@@ -88,9 +89,13 @@ impl Admin {
     }
 
     /// This node can lag, so it needs a quorum to say that an authenticator does not exist.
-    pub(in crate::admin) async fn catch_up_if_missing(&self, key: &AuthenticatorKey) -> Result<(), AdminError> {
+    pub(in crate::admin) async fn catch_up_if_missing(
+        &self,
+        key: &AuthenticatorKey,
+        purpose: ReadFor,
+    ) -> Result<(), AdminError> {
         if self.store.authenticator(key).is_none() {
-            self.ensure_linearizable().await?;
+            self.ensure_linearizable(purpose).await?;
         }
         Ok(())
     }

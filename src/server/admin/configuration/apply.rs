@@ -14,9 +14,9 @@ use sha2::{Digest as _, Sha256};
 use super::plan::{ChangeStamp, ObjectChange, Plan};
 use crate::admin::access::{Call, op};
 use crate::admin::authenticators::create::AuthenticatorDraft;
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
-use crate::admin::history::differences::field_differences;
-use crate::admin::history::differences::object_name;
+use crate::admin::history::differences::{field_differences, object_name};
 use crate::admin::nodes::settings;
 use crate::admin::rules::chain_rules::ChainRulesPatch;
 use crate::admin::safeguards::Consequence;
@@ -66,7 +66,7 @@ impl Admin {
         state: DeclaredState,
         request: &ApplyRequest,
     ) -> Result<ApplyResponse, AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         if request.resolved.len() > MAX_RESOLVED {
             return Err(AdminError::invalid(
                 "resolved",
@@ -108,7 +108,7 @@ impl Admin {
         response: &ApplyResponse,
         request: &ApplyRequest,
     ) -> Result<u64, AdminError> {
-        self.require_finalised("`apply` needs").await?;
+        self.require_finalised("`apply` needs", ReadFor::Change).await?;
         check_changes(response, request)?;
         let objects = response.changes.iter().map(|change| change.object.clone()).collect();
         let command = command::ApplyConfiguration {

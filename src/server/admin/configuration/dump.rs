@@ -10,6 +10,7 @@ use serde_json::Value;
 use crate::admin::access::{Call, op};
 use crate::admin::centre::advice::declared_site;
 use crate::admin::chains::list::AuthenticatorView;
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
 use crate::admin::nodes::settings::SettingsView;
 use crate::admin::services::Admin;
@@ -38,7 +39,7 @@ pub struct DumpedState {
 impl Admin {
     /// Every caller gets what a viewer may see, because dumps go into Git.
     pub async fn dump(&self, _: &Call<op::DumpConfiguration>) -> Result<DumpedState, AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         // What changes while the dump is read counts as later.
         let seen = self.store.applied().index;
         let records = self.store.authenticators();

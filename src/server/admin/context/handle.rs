@@ -22,6 +22,15 @@ const READ_TIMEOUT: Duration = Duration::from_secs(6);
 /// Continues a text that ends with "needs".
 pub(crate) const FINALISED: &str = "a finalised cluster: upgrade all nodes, then run `portcullis cluster finalise`";
 
+/// Why a linearizable read is made. That decides what it does while the cluster has no leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadFor {
+    /// The caller only wants the result, so the read fails at once.
+    Response,
+    /// A write depends on the read. So it waits for the next leader, as that write would.
+    Change,
+}
+
 /// What a node has returned for a request, or why it failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeResult<T> {
@@ -39,8 +48,8 @@ impl Admin {
     /// Waits until the memory of this node contains every write that was acknowledged before. Needs a quorum.
     ///
     /// Operations that are not `async` read this memory. Without this call they also work without a quorum, but can miss new writes.
-    pub async fn ensure_linearizable(&self) -> Result<(), AdminError> {
-        if crate::audit::is_change() {
+    pub async fn ensure_linearizable(&self, purpose: ReadFor) -> Result<(), AdminError> {
+        if purpose == ReadFor::Change {
             return Ok(self.cluster.before_write(READ_TIMEOUT).await?);
         }
         let requirement = ReadRequirement {
@@ -130,14 +139,18 @@ impl Admin {
     }
 
     /// Refuses what nodes of release 0.1.0 would misread. `what` ends with its verb, such as "bans need".
-    pub async fn require_finalised(&self, what: &str) -> Result<(), AdminError> {
-        self.require_feature(Feature::Fleets, what).await
+    pub async fn require_finalised(&self, what: &str, purpose: ReadFor) -> Result<(), AdminError> {
+        self.check_feature(Feature::Fleets, what, purpose).await
     }
 
-    /// Refuses what older nodes would not obey. `what` ends with its verb, such as "bans need".
+    /// Refuses a change that older nodes would not obey. `what` ends with its verb, such as "bans need".
     pub(crate) async fn require_feature(&self, feature: Feature, what: &str) -> Result<(), AdminError> {
+        self.check_feature(feature, what, ReadFor::Change).await
+    }
+
+    async fn check_feature(&self, feature: Feature, what: &str, purpose: ReadFor) -> Result<(), AdminError> {
         if !self.store.has(feature) {
-            self.ensure_linearizable().await?;
+            self.ensure_linearizable(purpose).await?;
         }
         if !self.store.has(feature) {
             return Err(AdminError::Precondition(format!("{what} {FINALISED}")));

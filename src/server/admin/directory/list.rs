@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::status::{StatusReader, UserStatus};
 use crate::admin::access::{Call, op};
-use crate::admin::context::handle::{WriteOptions, already_applied};
+use crate::admin::context::handle::{ReadFor, WriteOptions, already_applied};
 use crate::admin::error::AdminError;
 use crate::admin::paging::{name_before, page_size, token_after};
 use crate::admin::services::Admin;
@@ -166,7 +166,7 @@ impl Admin {
         mut request: UserListRequest,
     ) -> Result<UserList, AdminError> {
         request.owner.clone_from(&call.target);
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         if let Some(claimed) = self.claimed_user(&request.owner, &request.prefix) {
             request.owner = claimed.owner();
             request.prefix = claimed.user_id;
@@ -236,7 +236,8 @@ impl Admin {
             return Err(AdminError::Forbidden(why.to_owned()));
         }
         if request.unused_for.is_some() {
-            self.require_finalised("the last login needs").await?;
+            self.require_finalised("the last login needs", ReadFor::Response)
+                .await?;
         }
         let now = self.clock.now();
         let request = request.clone();
@@ -265,8 +266,8 @@ impl Admin {
 
     /// Returns a user.
     pub async fn get_user(&self, call: &Call<op::GetUser>, user_id: &str) -> Result<User, AdminError> {
-        let key = self.find_user_key(&call.target, user_id).await?;
-        self.ensure_linearizable().await?;
+        let key = self.find_user_key(&call.target, user_id, ReadFor::Response).await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         Ok(self.stored_user(key)?.seen_by(call.role))
     }
 

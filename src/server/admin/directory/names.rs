@@ -6,6 +6,7 @@ use portcullis_hash::saslprep;
 use portcullis_model::auth::{UserDirectory as _, UserKey, UserOwner, default_id};
 
 use crate::admin::chains::effective::chain_or_global;
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
 use crate::admin::services::Admin;
 
@@ -65,13 +66,22 @@ pub(crate) fn stored_name(user_id: &str, is_scram: bool) -> Result<Cow<'_, str>,
 
 impl Admin {
     /// The key of the user that an operator means by this name.
-    pub(crate) async fn find_user_key(&self, owner: &UserOwner, user_id: &str) -> Result<UserKey, AdminError> {
+    pub(crate) async fn find_user_key(
+        &self,
+        owner: &UserOwner,
+        user_id: &str,
+        purpose: ReadFor,
+    ) -> Result<UserKey, AdminError> {
         if let Some(fault) = stored_user_id_error(user_id) {
             return Err(AdminError::invalid("user_id", fault));
         }
-        self.catch_up_for_prefixes(owner, user_id).await?;
+        self.catch_up_for_prefixes(owner, user_id, purpose).await?;
         let mut key = self.meant_user(owner, user_id)?;
-        if let Some(stored) = self.stored_names(&key.owner(), vec![key.user_id.clone()]).await?.pop() {
+        if let Some(stored) = self
+            .stored_names(&key.owner(), vec![key.user_id.clone()], purpose)
+            .await?
+            .pop()
+        {
             key.user_id = stored;
         }
         Ok(key)
@@ -82,12 +92,13 @@ impl Admin {
         &self,
         owner: &UserOwner,
         mut names: Vec<String>,
+        purpose: ReadFor,
     ) -> Result<Vec<String>, AdminError> {
         let prepared: Vec<_> = names.iter().map(|name| saslprep_form(name)).collect();
         if prepared.iter().all(Option::is_none) {
             return Ok(names);
         }
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(purpose).await?;
         if !self.algorithm_of(owner).is_ok_and(|algorithm| algorithm.is_scram()) {
             return Ok(names);
         }

@@ -8,6 +8,7 @@ use portcullis_model::auth::{
 };
 use portcullis_store::{Store, WriteOptions};
 
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
 use crate::admin::services::Admin;
 
@@ -121,12 +122,17 @@ impl Admin {
     }
 
     /// This node may lack the users that decide how a name is read.
-    pub(crate) async fn catch_up_for_prefixes(&self, owner: &UserOwner, name: &str) -> Result<(), AdminError> {
+    pub(crate) async fn catch_up_for_prefixes(
+        &self,
+        owner: &UserOwner,
+        name: &str,
+        purpose: ReadFor,
+    ) -> Result<(), AdminError> {
         if self
             .prefix_reader_for(owner, name)
             .is_some_and(|reader| name.contains(reader.separator))
         {
-            self.ensure_linearizable().await?;
+            self.ensure_linearizable(purpose).await?;
         }
         Ok(())
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use portcullis_client::pb::v1::ExportUsersResponse;
+use portcullis_foreign::user_files::ImportFormat;
 use portcullis_model::auth::{UserName, UserOwner};
 use portcullis_store::{Store, UserQuery};
 use tokio::runtime::Handle;
@@ -15,9 +16,9 @@ use super::file::UserFile;
 use super::options::PasswordType;
 use crate::admin::access::{Call, op};
 use crate::admin::context::auditing::audit_object;
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::services::Admin;
-use portcullis_foreign::user_files::ImportFormat;
 
 /// Exports that may run at once on a node.
 pub(crate) const MAX_EXPORTS: usize = 2;
@@ -46,7 +47,7 @@ impl Admin {
         let overloaded =
             |_| AdminError::unavailable(UnavailableReason::Overloaded, "other exports are running on this node");
         let permit = self.exports.clone().try_acquire_owned().map_err(overloaded)?;
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         self.algorithm_of(&owner)?;
         let (chunks, received) = mpsc::channel(CHUNKS_AHEAD);
         let export = Export::new(self.store.clone(), owner, prefix, format, chunks.clone());

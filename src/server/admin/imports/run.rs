@@ -16,7 +16,7 @@ use super::writing::ImportTask;
 use crate::admin::access::twins::Twins;
 use crate::admin::access::{Call, op};
 use crate::admin::context::auditing::audit_object;
-use crate::admin::context::handle::WriteOptions;
+use crate::admin::context::handle::{ReadFor, WriteOptions};
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::services::Admin;
 
@@ -71,9 +71,9 @@ impl Admin {
         options: ImportOptions,
         file: ImportFile,
     ) -> Result<ImportMessages, AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         if !options.owner.namespace().is_empty() {
-            self.require_finalised("namespaces need").await?;
+            self.require_finalised("namespaces need", ReadFor::Change).await?;
         }
         if options.twins == Twins::Included {
             self.require_feature(Feature::Twins, "an import that changes twins needs")

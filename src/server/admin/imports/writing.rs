@@ -20,7 +20,7 @@ use super::options::{Algorithms, ImportFile, ImportOptions};
 use super::report::ProgressReporter;
 use super::rows::{ImportedUser, PasswordSource};
 use super::twins::{TwinRow, twin_commands};
-use crate::admin::context::handle::{WriteOptions, accepted};
+use crate::admin::context::handle::{ReadFor, WriteOptions, accepted};
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::safeguards::{UserCheck, UserWrite};
 use crate::admin::services::Admin;
@@ -319,7 +319,7 @@ impl ImportTask {
 
     /// Merges for a cluster that is not finalised. A change of a user between this read and the write of its batch is lost.
     async fn merge_with_stored(&self, users: &mut [HashedUser]) -> Result<(), AdminError> {
-        self.admin.ensure_linearizable().await?;
+        self.admin.ensure_linearizable(ReadFor::Change).await?;
         for user in users {
             if let Some(stored) = self.stored_user(&user.namespace, &user.user_id) {
                 user.record = user.stated.merge(&user.record, &stored);

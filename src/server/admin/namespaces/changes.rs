@@ -7,7 +7,7 @@ use portcullis_store::command;
 use tokio::task::spawn_blocking;
 
 use crate::admin::access::{Call, Target as _, op};
-use crate::admin::context::handle::already_applied;
+use crate::admin::context::handle::{ReadFor, already_applied};
 use crate::admin::error::AdminError;
 use crate::admin::services::Admin;
 
@@ -26,7 +26,7 @@ impl Admin {
         call: &Call<op::DeleteNamespace>,
         name: &str,
     ) -> Result<DeleteNamespaceResponse, AdminError> {
-        self.require_finalised("namespaces need").await?;
+        self.require_finalised("namespaces need", ReadFor::Change).await?;
         let outcome = if self.is_named_only_by_logins(name).await {
             self.write(&call.options, command::DeleteNamespaceOfTokens(name.to_owned()))
                 .await?

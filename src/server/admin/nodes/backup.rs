@@ -7,6 +7,7 @@ use tokio::io::AsyncReadExt as _;
 
 use super::needed_secrets::needed_secrets;
 use crate::admin::access::{Call, op};
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
 use crate::admin::services::Admin;
 
@@ -18,7 +19,7 @@ impl Admin {
         &self,
         _: &Call<op::Backup>,
     ) -> Result<impl Stream<Item = Result<BackupResponse, AdminError>> + use<>, AdminError> {
-        let stale = self.ensure_linearizable().await.is_err();
+        let stale = self.ensure_linearizable(ReadFor::Response).await.is_err();
         let (taken, file) = self.cluster.open_backup().await?;
         let description = BackupResponse {
             cluster_id: self.cluster.cluster_id().unwrap_or_default(),

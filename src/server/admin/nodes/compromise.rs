@@ -8,6 +8,7 @@ use portcullis_store::{Actor, ChangeAction, ChangeRecord, Role, command};
 use super::first_admin::RECOVERED_KEY_NAME;
 use super::members::check_node_id;
 use crate::admin::access::{Call, op};
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
 use crate::admin::services::Admin;
 
@@ -67,7 +68,7 @@ impl Admin {
     ) -> Result<MembershipResponse, AdminError> {
         let options = &call.options;
         check_node_id(id)?;
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         if !self.cluster.membership().members.contains_key(&id) && !self.store.is_retired(id) {
             return Err(AdminError::not_found("node", &id.to_string()));
         }
@@ -96,7 +97,7 @@ impl Admin {
         node: u64,
         mut response: MembershipResponse,
     ) -> Result<MembershipResponse, AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         let changes: Vec<_> = self.store.changes().collect();
         if let Some(oldest) = changes.last()
             && (changes.len() as u64) < self.store.change_count()

@@ -7,6 +7,7 @@ use portcullis_cluster::{NodeStatus, TokenAuthor, TokenUse, VoterCount, request}
 use portcullis_store::{NEWEST_VERSION, command};
 
 use crate::admin::access::{Call, op};
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
 use crate::admin::services::Admin;
 
@@ -78,7 +79,7 @@ impl Admin {
     ) -> Result<JoinToken, AdminError> {
         let by = call.options.by.name();
         let author = if let Some(secret_hash) = call.key_hash {
-            self.ensure_linearizable().await?;
+            self.ensure_linearizable(ReadFor::Change).await?;
             TokenAuthor::Key {
                 id: by.to_owned(),
                 secret_hash,

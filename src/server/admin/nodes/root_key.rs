@@ -7,6 +7,7 @@ use portcullis_model::auth::Feature;
 use portcullis_store::{Role, WriteOptions, command};
 
 use crate::admin::access::{Call, op};
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
 use crate::admin::services::Admin;
 
@@ -17,7 +18,7 @@ impl Admin {
         call: &Call<op::RotateRootKey>,
         is_compromised: bool,
     ) -> Result<RotateRootKeyResponse, AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         let RootKeyRotation {
             previous_id,
             id,
@@ -65,7 +66,7 @@ impl Admin {
 
     /// Returns the root key if `root.key` contains it. Other sources decide themselves who may read theirs.
     pub async fn export_root_key(&self, _: &Call<op::ExportRootKey>) -> Result<RootKey, AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         let id = self.store.wrapped_keys().unwrap_or_default().root_id;
         let key = self
             .cluster

@@ -6,6 +6,7 @@ use portcullis_cluster::{NodeRole, NodeStatus};
 use super::members::{MemberStatus, NodeList, log_end};
 use super::settings::SettingsView;
 use crate::admin::access::{Call, op};
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
 use crate::admin::services::Admin;
 
@@ -54,7 +55,7 @@ impl Admin {
     }
 
     pub async fn get_settings(&self, _: &Call<op::GetSettings>) -> Result<SettingsView, AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         Ok(self.settings())
     }
 

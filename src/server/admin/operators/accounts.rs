@@ -11,7 +11,7 @@ use portcullis_store::{
 };
 
 use crate::admin::access::{Call, op};
-use crate::admin::context::handle::{WriteOptions, already_applied};
+use crate::admin::context::handle::{ReadFor, WriteOptions, already_applied};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::services::Admin;
 
@@ -143,13 +143,13 @@ impl Admin {
 
     /// All API keys, sorted by id.
     pub async fn list_operators(&self, _: &Call<op::ListKeys>) -> Result<Vec<Arc<OperatorRecord>>, AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         Ok(self.operators())
     }
 
     /// All accounts, sorted by name.
     pub async fn list_accounts(&self, _: &Call<op::ListAccounts>) -> Result<Vec<Arc<AccountRecord>>, AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         Ok(self.accounts())
     }
 }

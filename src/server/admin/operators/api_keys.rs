@@ -15,7 +15,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::admin::access::caller::{Caller, CallerKind};
 use crate::admin::access::{Call, Operation, op};
-use crate::admin::context::handle::{WriteOptions, already_applied};
+use crate::admin::context::handle::{ReadFor, WriteOptions, already_applied};
 use crate::admin::error::{AdminError, LostSecret};
 use crate::admin::key_holders::colleagues::{ID_BYTES, is_generated_key_id};
 use crate::admin::services::Admin;
@@ -261,7 +261,7 @@ impl Admin {
         expires_at: Option<Timestamp>,
     ) -> Result<NewOperator, AdminError> {
         let options = &call.options;
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         let old = self
             .store
             .operator(id)

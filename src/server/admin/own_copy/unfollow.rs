@@ -12,6 +12,7 @@ use portcullis_store::sites::{CopiedChain, Following};
 
 use super::follow::{CONFIGURED, ask_centre};
 use crate::admin::access::{Call, op};
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
 use crate::admin::services::Admin;
 
@@ -47,7 +48,7 @@ impl Admin {
         if self.has_configured_centre() {
             return Err(AdminError::Precondition(CONFIGURED.to_owned()));
         }
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         let limits = self.store.site_limits();
         let mut response = pb::UnfollowResponse::default();
         if let Some(following) = self.store.following() {

@@ -9,6 +9,7 @@ use portcullis_model::auth::Timestamp;
 use portcullis_store::{ChangedObject, Revoked, Version, VersionContent, VersionedObject};
 
 use crate::admin::access::{Call, op};
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
 use crate::admin::services::Admin;
 use crate::login::{OUTAGE_WINDOW, READMISSION_WINDOW};
@@ -49,9 +50,9 @@ impl Admin {
         wanted: &GetReceiptRequest,
     ) -> Result<Receipt, AdminError> {
         let mut revision = wanted.revision;
-        self.require_finalised("receipts need").await?;
+        self.require_finalised("receipts need", ReadFor::Response).await?;
         if self.revision() < revision || wanted.claim.is_some() {
-            self.ensure_linearizable().await?;
+            self.ensure_linearizable(ReadFor::Response).await?;
         }
         if revision == 0 || self.revision() < revision {
             return Err(AdminError::invalid("revision", "must be that of a change"));

@@ -11,7 +11,7 @@ use portcullis_model::rule_limits::check_chain_rules;
 use portcullis_store::command;
 
 use crate::admin::access::{Call, op};
-use crate::admin::context::handle::already_applied;
+use crate::admin::context::handle::{ReadFor, already_applied};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::services::Admin;
 use crate::permissions::{Separator, Tenant};
@@ -55,7 +55,7 @@ impl Admin {
     pub(crate) async fn require_placeholders(&self, acl: &[AclRule]) -> Result<(), AdminError> {
         AdminError::unless_empty(Vec::from_iter(self.check_rule_versions(acl)))?;
         if acl.iter().any(AclRule::needs_version_2) {
-            self.require_finalised("`${namespace}` and `${client_attrs.NAME}` need")
+            self.require_finalised("`${namespace}` and `${client_attrs.NAME}` need", ReadFor::Change)
                 .await?;
         }
         Ok(())

@@ -11,6 +11,7 @@ use portcullis_store::{RuleSetPage, command};
 
 use super::chain_rules::check_rules_inside;
 use crate::admin::access::{Call, op};
+use crate::admin::context::handle::ReadFor;
 use crate::admin::directory::prefixes::options_of_part;
 use crate::admin::error::AdminError;
 use crate::admin::paging::{ListPage, name_before, page_size, token_after};
@@ -118,7 +119,7 @@ impl Admin {
     ) -> Result<SetRuleSetsResponse, AdminError> {
         let namespace = call.namespace(namespace)?;
         AdminError::unless_empty(check_sets(call, &namespace, &sets))?;
-        self.require_finalised("rules of groups, names and namespaces need")
+        self.require_finalised("rules of groups, names and namespaces need", ReadFor::Change)
             .await?;
         let chain = call.target.name();
         let only_group = match sets.as_slice() {

@@ -9,7 +9,7 @@ use portcullis_model::text::non_empty;
 use portcullis_store::{AccountRecord, InvitationRecord, Role, command};
 
 use crate::admin::access::{Call, op};
-use crate::admin::context::handle::WriteOptions;
+use crate::admin::context::handle::{ReadFor, WriteOptions};
 use crate::admin::error::{AdminError, LostSecret};
 use crate::admin::operators::accounts::{check_name, check_password, check_role};
 use crate::admin::services::Admin;
@@ -78,7 +78,7 @@ impl Admin {
 
     /// Sets the password of an invited account. `token` can also be the whole link.
     pub async fn accept_invitation(&self, name: &str, token: &str, password: &Secret) -> Result<(), AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         self.require_passwords()?;
         let token = token.rsplit(TOKEN_MARK).next().unwrap_or_default().trim();
         let token_hash = token_hash(PREFIX, token).unwrap_or_default();

@@ -11,7 +11,7 @@ use portcullis_model::auth::Secret;
 use portcullis_store::{AccountChange, AccountRecord, SessionRecord, command};
 
 use super::sessions::{BrowserInfo, session_ended};
-use crate::admin::context::handle::WriteOptions;
+use crate::admin::context::handle::{ReadFor, WriteOptions};
 use crate::admin::error::AdminError;
 use crate::admin::operators::accounts::{ALGORITHM, account_name, check_password};
 use crate::admin::services::Admin;
@@ -256,7 +256,7 @@ impl Admin {
 
     /// `None`: the name or the password is wrong.
     async fn verify_account(&self, name: &str, password: &Secret) -> Result<Option<Arc<AccountRecord>>, AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         let account = self.store.account(name).filter(|account| !account.lacks_password);
         let hash = match &account {
             Some(account) => StoredHash::parse(account.password.expose())?,

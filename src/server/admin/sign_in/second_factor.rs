@@ -11,7 +11,7 @@ use super::codes;
 use super::passwords::SignInError;
 use super::sessions::{BrowserInfo, session_ended};
 use crate::admin::access::{Call, op};
-use crate::admin::context::handle::{WriteOptions, already_applied};
+use crate::admin::context::handle::{ReadFor, WriteOptions, already_applied};
 use crate::admin::context::sealing::Seal;
 use crate::admin::error::AdminError;
 use crate::admin::services::Admin;
@@ -173,7 +173,7 @@ impl Admin {
         let proof: RightPassword = self
             .unseal(RIGHT_PASSWORD, &browser.id, ticket)
             .ok_or(SignInError::Expired)?;
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         let account = self.store.account(&proof.account);
         let account = account.filter(|account| account.password_revision == proof.password_revision);
         let account = account.ok_or(SignInError::Expired)?;

@@ -10,7 +10,7 @@ use subtle::ConstantTimeEq as _;
 
 use super::sessions::BrowserInfo;
 use crate::admin::access::{Call, op};
-use crate::admin::context::handle::WriteOptions;
+use crate::admin::context::handle::{ReadFor, WriteOptions};
 use crate::admin::error::AdminError;
 use crate::admin::operators::accounts::{check_name, check_password};
 use crate::admin::services::Admin;
@@ -89,7 +89,7 @@ impl Admin {
     }
 
     async fn require_open_setup(&self) -> Result<(), AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         if self.setup_is_open() {
             Ok(())
         } else {

@@ -14,6 +14,7 @@ use serde_json::{Map, Value};
 
 use super::provider_test::SignInTest;
 use crate::admin::access::{Call, Operation, op};
+use crate::admin::context::handle::ReadFor;
 use crate::admin::context::sealing::Seal;
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::hidden_secrets::{check_provider, hide};
@@ -127,7 +128,7 @@ pub(in crate::admin) fn provider_change(new: Option<SecretText>, old: &SignInRec
 
 impl Admin {
     pub async fn get_sign_in(&self, _: &Call<op::GetSettings>) -> Result<SignInView, AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         Ok(SignInView::of(self.store.sign_in()))
     }
 
@@ -142,7 +143,7 @@ impl Admin {
         call: &Call<op::GetSettings>,
         compare_to: Option<u64>,
     ) -> Result<Vec<ObjectVersion>, AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         self.versions(call.role, &VersionedObject::SignIn, compare_to)
     }
 
@@ -184,7 +185,7 @@ impl Admin {
         _: &Call<op::TestSignIn>,
         sent: Option<Map<String, Value>>,
     ) -> Result<SignInTest, AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         let stored = self.store.sign_in();
         let provider = match sent {
             Some(sent) => checked(sent, &stored)?,
@@ -258,7 +259,7 @@ impl Admin {
     async fn current_sign_in(&self) -> Result<SignInRecord, AdminError> {
         self.require_feature(Feature::SignInSettings, "the sign-in settings need")
             .await?;
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         Ok(self.store.sign_in())
     }
 

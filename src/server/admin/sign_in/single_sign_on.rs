@@ -18,7 +18,7 @@ use super::rate_limit::RateLimit;
 use super::sessions::BrowserInfo;
 use super::sign_in_settings::{ADMIN_TRIAL, provider_in};
 use crate::admin::access::{WholeCluster, op};
-use crate::admin::context::handle::WriteOptions;
+use crate::admin::context::handle::{ReadFor, WriteOptions};
 use crate::admin::context::sealing::Seal;
 use crate::admin::error::AdminError;
 use crate::admin::services::Admin;
@@ -318,7 +318,7 @@ impl Admin {
     ) -> Result<Person, SingleSignOnError> {
         let _turn = self.turn_at_provider(browser).await?;
         // The code works once, so it is not spent on a node that could not store the session.
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         let settings = self.settings_for(pending.purpose);
         // The code of one provider must never go to another.
         if settings.revision != pending.settings_revision

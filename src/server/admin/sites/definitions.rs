@@ -15,6 +15,7 @@ use crate::admin::access::{Call, op};
 use crate::admin::centre::machines::machine_id;
 use crate::admin::centre::tokens::NewToken;
 use crate::admin::chains::effective::chain_or_global;
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::grammar::count_of;
 use crate::admin::hidden_secrets::has_secrets;
@@ -164,7 +165,7 @@ impl Admin {
         site: &pb::Site,
     ) -> Result<pb::SiteWithToken, AdminError> {
         self.require_feature(Feature::Sites, "sites need").await?;
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         let terms = terms_of(site);
         AdminError::unless_empty(check_terms(&site.name, &terms, None, &self.store.authenticators()))?;
         let NewToken { token, secret_hash } = NewToken::generate(&site.name)?;
@@ -270,7 +271,7 @@ impl Admin {
     pub async fn accept_restore(&self, call: &Call<op::ManageSites>, name: Option<String>) -> Result<u64, AdminError> {
         self.require_feature(Feature::Sites, "sites need").await?;
         let cluster_id = self.own_cluster_id();
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         self.gather_contacts().await;
         let sites = match &name {
             Some(name) => vec![self.stored_site(name)?],
@@ -296,7 +297,7 @@ impl Admin {
     }
 
     async fn current_site(&self, name: &str) -> Result<SiteRecord, AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         self.stored_site(name)
     }
 
@@ -308,7 +309,7 @@ impl Admin {
     pub async fn forget_machine(&self, call: &Call<op::ManageSites>, name: &str, id: &str) -> Result<u64, AdminError> {
         self.require_feature(Feature::UnattendedSites, "forgetting a machine needs")
             .await?;
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         self.gather_contacts().await;
         let sites = self.store.sites_named(name);
         if sites.is_empty() {

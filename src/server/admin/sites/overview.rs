@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_client::pb::v1::site::State;
-use portcullis_client::pb::v1::{self as pb, Finding};
-use portcullis_client::pb::{millis, timestamp};
+use portcullis_client::pb::{millis, timestamp, v1 as pb};
 use portcullis_model::auth::{AuthenticatorFeed as _, Timestamp};
 use portcullis_model::fields::rough_duration;
 use portcullis_store::sites::{SiteContact, SiteRecord};
@@ -14,6 +14,7 @@ use portcullis_store::sites::{SiteContact, SiteRecord};
 use crate::admin::access::{Call, op};
 use crate::admin::centre::advice::declared_site;
 use crate::admin::centre::machines::machine_id;
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
 use crate::admin::grammar::some_sites;
 use crate::admin::paging::ListPage;
@@ -106,7 +107,7 @@ impl Admin {
     pub async fn get_site(&self, _: &Call<op::ListSites>, name: &str) -> Result<pb::Site, AdminError> {
         // This node can lag, so it needs a quorum to say that a site does not exist.
         if self.stored_site(name).is_err() {
-            self.ensure_linearizable().await?;
+            self.ensure_linearizable(ReadFor::Response).await?;
         }
         let site = self.stored_site(name)?;
         self.gather_contacts().await;

@@ -1,6 +1,7 @@
 //! Accounts and their sessions.
 
 use super::*;
+use crate::admin::ReadFor;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_setup_token_creates_one_account_and_signs_it_in() {
@@ -76,7 +77,7 @@ async fn a_used_session_is_renewed_at_intervals() {
     let mut applied = node.admin.store.watch_applied();
     let renewed = tokio::time::timeout(TIMEOUT, applied.wait_for(|_| renewed_at() > due)).await;
     renewed.unwrap().unwrap();
-    node.admin.ensure_linearizable().await.unwrap();
+    node.admin.ensure_linearizable(ReadFor::Response).await.unwrap();
     assert_eq!(revision(), before + 1);
     node.clock.advance(Duration::from_secs(29 * 60));
     assert!(node.is_open(&cookie));

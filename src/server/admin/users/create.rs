@@ -12,6 +12,7 @@ use portcullis_store::{NewUser, command};
 
 use super::passwords::{CheckedPassword, NewPassword};
 use crate::admin::access::{Call, ChainName, op};
+use crate::admin::context::handle::ReadFor;
 use crate::admin::directory::limits::check_groups;
 use crate::admin::directory::list::User;
 use crate::admin::directory::names::stored_name;
@@ -49,7 +50,8 @@ impl Admin {
     pub async fn create_user(&self, call: &Call<op::CreateUser>, mut draft: UserDraft) -> Result<User, AdminError> {
         let options = &call.options;
         let mut owner = call.target.clone();
-        self.catch_up_for_prefixes(&owner, &draft.user_id).await?;
+        self.catch_up_for_prefixes(&owner, &draft.user_id, ReadFor::Change)
+            .await?;
         if let Some(claimed) = self.claimed_user(&owner, &draft.user_id) {
             owner = claimed.owner();
             draft.user_id = claimed.user_id;
@@ -59,7 +61,7 @@ impl Admin {
             call.require_within(&ChainName(owner.chain().to_owned()))?;
         }
         if !owner.namespace().is_empty() {
-            self.require_finalised("namespaces need").await?;
+            self.require_finalised("namespaces need", ReadFor::Change).await?;
         }
         self.require_placeholders(&draft.acl).await?;
 
@@ -117,7 +119,7 @@ impl Admin {
         // A hash that names its algorithm does not depend on the settings of the authenticator.
         let needs_settings = !also_in.is_empty() || !password.names_algorithm();
         if needs_settings || !self.store.has_authenticator_of(first) {
-            self.ensure_linearizable().await?;
+            self.ensure_linearizable(ReadFor::Change).await?;
         }
         let mut databases = vec![(first.clone(), self.algorithm_of(first)?)];
         for (at, id) in also_in.iter().enumerate() {

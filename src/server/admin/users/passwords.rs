@@ -9,7 +9,7 @@ use portcullis_model::fields::Violation;
 use portcullis_store::{TypedCommand, WrittenUser};
 use serde_json::Value;
 
-use crate::admin::context::handle::WriteOptions;
+use crate::admin::context::handle::{ReadFor, WriteOptions};
 use crate::admin::directory::list::User;
 use crate::admin::error::{AdminError, LostSecret};
 use crate::admin::services::Admin;
@@ -245,7 +245,8 @@ impl Admin {
                 "cannot be used together with a password, a hash or an algorithm",
             ));
         }
-        self.require_finalised("generated passwords need").await?;
+        self.require_finalised("generated passwords need", ReadFor::Change)
+            .await?;
         new.password = Some(Secret::new(generate_password(length)?.as_str()));
         Ok(new.password.clone())
     }

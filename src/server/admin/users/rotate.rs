@@ -10,6 +10,7 @@ use portcullis_store::command::{RotatePasswords, Rotation};
 
 use super::passwords::{CheckedPassword, NewPassword};
 use crate::admin::access::{Call, ChainName, op};
+use crate::admin::context::handle::ReadFor;
 use crate::admin::directory::list::User;
 use crate::admin::directory::twins::TwinFinder;
 use crate::admin::error::AdminError;
@@ -41,8 +42,8 @@ impl Admin {
             call.require_within(&ChainName(call.target.chain().to_owned()))?;
         }
         let overlap_ms = overlap_millis(rotation.overlap)?;
-        self.require_finalised("rotation needs").await?;
-        self.ensure_linearizable().await?;
+        self.require_finalised("rotation needs", ReadFor::Change).await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
 
         let generated = self.generate(&mut rotation.password).await?;
         let mut passwords = Vec::new();
@@ -54,7 +55,7 @@ impl Admin {
             if algorithm == Algorithm::Certificate && rotation.password.certificate_sha256.trim().is_empty() {
                 return Err(AdminError::invalid("password.certificate_sha256", "is needed"));
             }
-            let key = self.find_user_key(&owner, user_id).await?;
+            let key = self.find_user_key(&owner, user_id, ReadFor::Change).await?;
             let checked = rotation.password.check(&algorithm).map_err(AdminError::Invalid)?;
             if self.store.user(&key.chain, &key.authenticator, &key.user_id).is_none() {
                 let is_first_database = passwords.is_empty();

@@ -10,10 +10,11 @@ use portcullis_store::command::WithTwins;
 use portcullis_store::{ChangeRecord, Command, UserChange, WriteOptions, command};
 
 use super::batch::BatchWithTwins;
-use super::create::check_in_namespace;
+use super::create::{check_attributes, check_client_id, check_in_namespace};
+use super::passwords::NewPassword;
 use crate::admin::access::twins::Twins;
 use crate::admin::access::{Call, op};
-use crate::admin::context::handle::already_applied;
+use crate::admin::context::handle::{ReadFor, already_applied};
 use crate::admin::directory::limits::check_groups;
 use crate::admin::directory::list::User;
 use crate::admin::directory::names::stored_user_id_error;
@@ -23,8 +24,6 @@ use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::rules::chain_rules::check_rules_inside;
 use crate::admin::safeguards::{UserWrite, fields_of};
 use crate::admin::services::Admin;
-use crate::admin::users::create::{check_attributes, check_client_id};
-use crate::admin::users::passwords::NewPassword;
 
 /// Users that can be deleted in one request.
 const MAX_DELETED: usize = 1000;
@@ -57,11 +56,11 @@ impl Admin {
         mut patch: UserPatch,
     ) -> Result<User, AdminError> {
         let options = &call.options;
-        let key = self.find_user_key(&call.target, user_id).await?;
+        let key = self.find_user_key(&call.target, user_id, ReadFor::Change).await?;
         let owner = &key.owner();
         // Only a new password depends on the settings of the authenticator. The safeguards need the user.
         if patch.password.is_some() || call.twins == Twins::Included || self.user_record(&key).is_none() {
-            self.ensure_linearizable().await?;
+            self.ensure_linearizable(ReadFor::Change).await?;
         }
         let algorithm = self.algorithm_of(owner)?;
         self.require_placeholders(patch.acl.as_deref().unwrap_or_default())
@@ -154,9 +153,9 @@ impl Admin {
         call: &Call<op::DeleteUsers>,
         user_id: &str,
     ) -> Result<DeleteUserResponse, AdminError> {
-        let key = self.find_user_key(&call.target, user_id).await?;
+        let key = self.find_user_key(&call.target, user_id, ReadFor::Change).await?;
         if call.twins == Twins::Included {
-            self.ensure_linearizable().await?;
+            self.ensure_linearizable(ReadFor::Change).await?;
         }
         let deletion = |key: UserKey| command::DeleteUser { key, can_restore: true };
         let twins = TwinFinder::new(self, &call.target, call.twins).deleted_with(&key);
@@ -209,14 +208,14 @@ impl Admin {
         user_id: &str,
         revision: Option<u64>,
     ) -> Result<(UserKey, u64), AdminError> {
-        let meant = self.find_user_key(&call.target, user_id).await?;
+        let meant = self.find_user_key(&call.target, user_id, ReadFor::Change).await?;
         let whole = call.target.user(user_id);
         if let Some(revision) = revision
             && meant == whole
         {
             return Ok((meant, revision));
         }
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         let summary_of = |key: &UserKey| {
             Command::from(command::DeleteUser {
                 key: key.clone(),
@@ -246,7 +245,7 @@ impl Admin {
         check_names(&user_ids)?;
         let reader = self.prefix_reader(&call.target);
         if reader.is_some() {
-            self.ensure_linearizable().await?;
+            self.ensure_linearizable(ReadFor::Change).await?;
         }
         let mut by_owner = BTreeMap::<UserOwner, Vec<String>>::new();
         for name in &user_ids {
@@ -278,10 +277,14 @@ impl Admin {
         twins: Twins,
     ) -> Result<BatchDeleteUsersResponse, AdminError> {
         if twins == Twins::Included {
-            self.ensure_linearizable().await?;
+            self.ensure_linearizable(ReadFor::Change).await?;
         }
         // Two names can become the same stored name.
-        let user_ids: BTreeSet<_> = self.stored_names(&owner, user_ids).await?.into_iter().collect();
+        let user_ids: BTreeSet<_> = self
+            .stored_names(&owner, user_ids, ReadFor::Change)
+            .await?
+            .into_iter()
+            .collect();
         let finder = TwinFinder::new(self, &owner, twins);
         let mut batch = BatchWithTwins::new(&owner);
         let mut only_twins = 0;

@@ -6,6 +6,7 @@ use portcullis_store::VersionedObject;
 
 use crate::admin::access::{Call, op};
 use crate::admin::chains::list::authenticator_key;
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
 use crate::admin::services::Admin;
 use crate::audit::{AuditEvent, AuditFilter};
@@ -19,7 +20,7 @@ impl Admin {
         compare_to: Option<u64>,
     ) -> Result<Vec<ObjectVersion>, AdminError> {
         let object = chain_part(&call.target, part)?;
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         self.versions(call.role, &object, compare_to)
     }
 
@@ -29,7 +30,7 @@ impl Admin {
         call: &Call<op::GetSettings>,
         compare_to: Option<u64>,
     ) -> Result<Vec<ObjectVersion>, AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         self.versions(call.role, &VersionedObject::Settings, compare_to)
     }
 
@@ -39,7 +40,7 @@ impl Admin {
         call: &Call<op::ListChanges>,
         filter: &AuditFilter,
     ) -> Result<Vec<AuditEvent>, AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Response).await?;
         Ok(self.changes(call.role, filter))
     }
 }

@@ -7,7 +7,7 @@ use portcullis_store::{AuthenticatorChange, Command, Role, VersionContent, Versi
 
 use super::list::chain_part;
 use crate::admin::access::{Call, op};
-use crate::admin::context::handle::WriteOptions;
+use crate::admin::context::handle::{ReadFor, WriteOptions};
 use crate::admin::error::AdminError;
 use crate::admin::safeguards::Consequence;
 use crate::admin::services::Admin;
@@ -49,7 +49,7 @@ impl Admin {
         call: &Call<op::UpdateSignIn>,
         revision: u64,
     ) -> Result<RestoreResponse, AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         let version = self.store.version(Some(&VersionedObject::SignIn), revision);
         let Some(VersionContent::SignIn(old)) = version.and_then(|version| version.content) else {
             return Err(AdminError::not_found("version", &revision.to_string()));
@@ -81,7 +81,7 @@ impl Admin {
         object: VersionedObject,
         revision: u64,
     ) -> Result<RestoreResponse, AdminError> {
-        self.ensure_linearizable().await?;
+        self.ensure_linearizable(ReadFor::Change).await?;
         let PlannedRestore {
             command,
             options,
