@@ -180,7 +180,7 @@ impl AuthenticatorDetails {
                 @let [status, about] = self.head_parts(&session.context.app);
                 (status) " "
                 span {
-                    (about) " · changed by " (session.admin().event_by(&record.updated_by).actor) " "
+                    (about) " · changed by " (session.admin().history.event_by(&record.updated_by).actor) " "
                     (format::ago(session.now(), record.updated_at))
                 }
             })

@@ -108,7 +108,10 @@ pub(crate) fn of_user(session: &Session, owner: &UserOwner, user_id: &str) -> Ma
     let user_revision = admin.local_user(owner, user_id).map_or(0, |user| user.revision);
     let mut rows = Vec::new();
     let mut import = None;
-    for event in admin.changes_containing(&call, &[user_id, ChangeAction::ImportedUsers.text()]) {
+    for event in admin
+        .history
+        .changes_containing(&call, &[user_id, ChangeAction::ImportedUsers.text()])
+    {
         if ChangeAction::ImportedUsers.is(&event.action) {
             if import.is_none() && event.revision <= user_revision && can_include(&event, owner) {
                 import = Some(event);
@@ -192,7 +195,7 @@ pub(crate) fn of_group(session: &Session, chain: &str, namespace: &str, name: &s
     };
     let group = GroupName { chain, namespace, name };
     let texts = [name];
-    let mut events = session.admin().changes_containing(&call, &texts).peekable();
+    let mut events = session.admin().history.changes_containing(&call, &texts).peekable();
     let mut rows = Vec::new();
     while rows.len() < MAX_ROWS
         && let Some(event) = events.next()

@@ -93,7 +93,7 @@ fn accounts(session: &Session, why_disabled: Option<&str>) -> Markup {
                 td.muted data-label="Password changed" {
                     @if !account.lacks_password { (format::ago(session.now(), account.password_changed_at)) }
                 }
-                td.muted data-label="Created by" { (admin.event_by(&account.created_by).actor) }
+                td.muted data-label="Created by" { (admin.history.event_by(&account.created_by).actor) }
                 td {
                     @if account.name != session.operator.account.name {
                         div.actions { (link_unless(&urls::account(&account.name, "/delete"), "Delete…", why_disabled)) }

@@ -90,8 +90,8 @@ fn creator(session: &Session, key: &OperatorRecord, accounts: &[Arc<AccountRecor
         .colleague_behind(key)
         .filter(|colleague| colleague.account != maker);
     html! {
-        (admin.event_by(&key.created_by).actor)
-        @if let Some(rotation) = &key.rotation { ", rotated by " (admin.event_by(&rotation.to).actor) }
+        (admin.history.event_by(&key.created_by).actor)
+        @if let Some(rotation) = &key.rotation { ", rotated by " (admin.history.event_by(&rotation.to).actor) }
         @if let Some(colleague) = colleague { ", a key of " (colleague.account) }
         @if let Some(former) = admin.former_holder(key, accounts) {
             " " (pill(Tone::Warn, if former.departure == Departure::LowerRole { "No admin" } else { "Gone" }))

@@ -28,7 +28,7 @@ pub(crate) async fn record(State(app): State<Arc<AppState>>, request: Request, n
             .unwrap_or_default(),
         interface: "dashboard".to_owned(),
         ..session
-            .map(|session| admin.event_by(&session.account.name))
+            .map(|session| admin.history.event_by(&session.account.name))
             .unwrap_or_default()
     };
 

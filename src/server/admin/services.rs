@@ -21,50 +21,54 @@ use super::denials::logins::RecentDenials;
 use super::denials::topics::RecentTopics;
 use super::diagnosis::login_test::MAX_LOGIN_TESTS;
 use super::directory::algorithms::CachedAlgorithm;
+use super::history::service::HistoryService;
 use super::imports::export::MAX_EXPORTS;
 use super::imports::jobs::ImportJobs;
+use super::key_holders::service::KeyHolderService;
 use super::nodes::first_admin::FirstAdmin;
 use super::sign_in::rate_limit::RateLimit;
 use super::sign_in::single_sign_on::ProviderLimits;
 use crate::audit::AuditLog;
 use crate::login::LoginCaches;
 
-/// All administrative operations. Cheap to clone.
+/// All administrative operations.
 #[derive(Clone)]
 pub struct Admin {
+    pub history: Arc<HistoryService>,
+    pub key_holders: Arc<KeyHolderService>,
     pub(crate) cluster: Cluster,
     pub(crate) store: Store,
     pub(crate) hasher: Hasher,
     pub(crate) clock: Arc<dyn Clock>,
-    /// Imports that run on this node.
-    pub(crate) imports: Arc<ImportJobs>,
-    pub(crate) bulk_changes: Arc<BulkJobs>,
-    /// One permit for each export that may run at once.
-    pub(crate) exports: Arc<Semaphore>,
-    pub(crate) guesses: Arc<GuessLimiter>,
-    pub(crate) login_test_limit: Arc<RateLimit>,
-    pub(crate) provider_limits: Arc<ProviderLimits>,
-    /// Sessions that are being renewed.
-    pub(crate) renewals: Arc<Mutex<HashSet<SecretHash>>>,
-    pub(crate) first_admin: Arc<FirstAdmin>,
     pub audit: Arc<AuditLog>,
-    /// Ids of API keys that were used for the first time today.
-    pub(crate) used_keys: Arc<RwLock<BTreeSet<String>>>,
-    /// The database that was used last, with its algorithm. So a series of writes parses the settings once.
-    pub(crate) last_algorithm: Arc<ArcSwapOption<CachedAlgorithm>>,
-    pub(crate) recent_denials: Arc<Mutex<RecentDenials>>,
-    pub(crate) recent_topics: Arc<Mutex<RecentTopics>>,
-    pub(crate) peak_rates: Arc<PeakRates>,
-    pub(super) dashboard_url: Arc<str>,
-    /// The longest time for a decision that a broker or proxy asks for. `None` without adapters.
-    pub(crate) adapter_timeout: Option<Duration>,
+    pub(crate) guesses: Arc<GuessLimiter>,
     /// The authenticators that run on this node.
     pub(crate) reconciler: Arc<Reconciler>,
     pub(crate) login_caches: Arc<LoginCaches>,
+    pub(crate) dashboard_url: Arc<str>,
+    /// The longest time for a decision that a broker or proxy asks for. `None` without adapters.
+    pub(crate) adapter_timeout: Option<Duration>,
+    pub(crate) peak_rates: Arc<PeakRates>,
+    pub(crate) recent_denials: Arc<Mutex<RecentDenials>>,
+    pub(crate) recent_topics: Arc<Mutex<RecentTopics>>,
+    /// The database that was used last, with its algorithm. So a series of writes parses the settings once.
+    pub(crate) last_algorithm: Arc<ArcSwapOption<CachedAlgorithm>>,
+    pub(crate) site_contacts: Arc<ContactBook>,
+    pub(crate) site_feed: Arc<SiteFeed>,
     /// Why this node, as the leader, cannot use the section `site` of its configuration.
     pub(crate) site_settings_error: Arc<Mutex<Option<String>>>,
-    pub(crate) site_feed: Arc<SiteFeed>,
-    pub(crate) site_contacts: Arc<ContactBook>,
+    pub(crate) bulk_changes: Arc<BulkJobs>,
+    /// Imports that run on this node.
+    pub(crate) imports: Arc<ImportJobs>,
+    /// One permit for each export that may run at once.
+    pub(crate) exports: Arc<Semaphore>,
+    /// Ids of API keys that were used for the first time today.
+    pub(crate) used_keys: Arc<RwLock<BTreeSet<String>>>,
+    /// Sessions that are being renewed.
+    pub(crate) renewals: Arc<Mutex<HashSet<SecretHash>>>,
+    pub(crate) provider_limits: Arc<ProviderLimits>,
+    pub(crate) first_admin: Arc<FirstAdmin>,
+    pub(crate) login_test_limit: Arc<RateLimit>,
 }
 
 /// The parts of a node that [`Admin`] works with.
@@ -79,7 +83,7 @@ pub struct AdminParts {
     pub guesses: Arc<GuessLimiter>,
     pub site_contacts: Arc<ContactBook>,
     pub first_admin: FirstAdmin,
-    /// See [`Admin::dashboard_url`].
+    /// See [`AdminContext::dashboard_url`].
     pub dashboard_url: String,
     /// The longest time for a decision that a broker or proxy asks for. `None` without adapters.
     pub adapter_timeout: Option<Duration>,
@@ -89,48 +93,36 @@ pub struct AdminParts {
 
 impl Admin {
     pub fn new(parts: AdminParts) -> Self {
-        let AdminParts {
-            cluster,
-            store,
-            hasher,
-            clock,
-            imports,
-            bulk_changes,
-            audit,
-            guesses,
-            site_contacts,
-            first_admin,
-            dashboard_url,
-            adapter_timeout,
-            reconciler,
-            login_caches,
-        } = parts;
+        let history = Arc::new(HistoryService::new(parts.store.clone()));
+        let key_holders = Arc::new(KeyHolderService::new(parts.store.clone()));
         Self {
-            cluster,
-            store,
-            hasher,
-            recent_denials: Arc::new(Mutex::new(RecentDenials::new(clock.now()))),
-            recent_topics: Arc::new(Mutex::new(RecentTopics::new(clock.now()))),
-            clock,
-            imports,
-            bulk_changes,
-            exports: Arc::new(Semaphore::new(MAX_EXPORTS)),
-            guesses,
-            login_test_limit: Arc::new(RateLimit::new(MAX_LOGIN_TESTS)),
-            provider_limits: Arc::default(),
-            renewals: Arc::default(),
             peak_rates: Arc::default(),
-            audit,
-            used_keys: Arc::default(),
+            recent_denials: Arc::new(Mutex::new(RecentDenials::new(parts.clock.now()))),
+            recent_topics: Arc::new(Mutex::new(RecentTopics::new(parts.clock.now()))),
             last_algorithm: Arc::default(),
-            first_admin: Arc::new(first_admin),
-            dashboard_url: dashboard_url.into(),
-            adapter_timeout,
-            reconciler,
-            login_caches,
-            site_settings_error: Arc::default(),
             site_feed: Arc::default(),
-            site_contacts,
+            site_settings_error: Arc::default(),
+            exports: Arc::new(Semaphore::new(MAX_EXPORTS)),
+            used_keys: Arc::default(),
+            renewals: Arc::default(),
+            provider_limits: Arc::default(),
+            login_test_limit: Arc::new(RateLimit::new(MAX_LOGIN_TESTS)),
+            cluster: parts.cluster,
+            store: parts.store,
+            hasher: parts.hasher,
+            clock: parts.clock,
+            audit: parts.audit,
+            guesses: parts.guesses,
+            reconciler: parts.reconciler,
+            login_caches: parts.login_caches,
+            dashboard_url: parts.dashboard_url.into(),
+            adapter_timeout: parts.adapter_timeout,
+            site_contacts: parts.site_contacts,
+            bulk_changes: parts.bulk_changes,
+            imports: parts.imports,
+            first_admin: Arc::new(parts.first_admin),
+            history,
+            key_holders,
         }
     }
 }

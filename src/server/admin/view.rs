@@ -58,9 +58,9 @@ impl Deref for ClusterView {
 
 /// Reads that are the same for every role. The methods of [`Admin`] with these names describe them.
 macro_rules! same_for_all {
-    ($($name:ident($($argument:ident: $kind:ty),*) $(-> $result:ty)?;)+) => {$(
+    ($($([$service:ident])? $name:ident($($argument:ident: $kind:ty),*) $(-> $result:ty)?;)+) => {$(
         pub fn $name(&self, $($argument: $kind),*) $(-> $result)? {
-            self.admin.$name($($argument),*)
+            self.admin$(.$service)?.$name($($argument),*)
         }
     )+};
 }
@@ -210,11 +210,11 @@ impl ClusterView {
         collect_denials();
 
         denials_known_since() -> Timestamp;
-        setting_changes() -> impl Iterator<Item = ObjectEdit>;
-        changed_nothing(revision: u64) -> bool;
-        changed_objects(revision: u64) -> Vec<VersionedObject>;
+        [history] setting_changes() -> impl Iterator<Item = ObjectEdit>;
+        [history] changed_nothing(revision: u64) -> bool;
+        [history] changed_objects(revision: u64) -> Vec<VersionedObject>;
         author_name(by: &str) -> String;
-        colleague_behind(key: &OperatorRecord) -> Option<Colleague>;
+        [key_holders] colleague_behind(key: &OperatorRecord) -> Option<Colleague>;
         former_holder(key: &OperatorRecord, accounts: &[Arc<AccountRecord>]) -> Option<FormerAdmin>;
     }
 
@@ -343,12 +343,12 @@ impl ClusterView {
 
     /// All recorded changes without their differences, newest first.
     pub fn change_events(&self) -> impl Iterator<Item = AuditEvent> {
-        self.admin.change_events(self.caller.role)
+        self.admin.history.change_events(self.caller.role)
     }
 
     /// What a change did to its object, as a viewer sees it.
     pub fn differences_at(&self, revision: u64) -> Vec<Difference> {
-        self.admin.differences_at(revision, Role::Viewer)
+        self.admin.history.differences_at(revision, Role::Viewer)
     }
 
     /// The versions of an object, newest first, with their differences from `compare_to` or the version before.
@@ -357,7 +357,7 @@ impl ClusterView {
         object: &VersionedObject,
         compare_to: Option<u64>,
     ) -> Result<Vec<ObjectVersion>, AdminError> {
-        self.admin.versions(self.caller.role, object, compare_to)
+        self.admin.history.versions(self.caller.role, object, compare_to)
     }
 
     /// Empty unless the caller may list API keys.

@@ -86,7 +86,7 @@ pub(super) fn read_each<T>(
 
 fn message(admin: &Admin, ban: Ban) -> pb::Ban {
     pb::Ban {
-        created_by: admin.event_by(&ban.created_by).actor,
+        created_by: admin.history.event_by(&ban.created_by).actor,
         ..without_author(ban)
     }
 }

@@ -199,7 +199,7 @@ pub(super) fn role_from(sent: i32) -> Result<Role, Violation> {
 
 /// The name of the API key that a record has as its author. It is empty for an account, and for a key that was deleted.
 pub(super) fn key_name(admin: &Admin, author: &str) -> String {
-    let event = admin.event_by(author);
+    let event = admin.history.event_by(author);
     if event.key_id.is_empty() {
         return String::new();
     }

@@ -56,7 +56,7 @@ impl Guard {
         let headers = request.headers();
         let address = client_address(request.extensions());
         let find_caller = |key: &str| self.admin.authenticate_request(key, request.extensions());
-        let name = |id: &str| self.admin.event_by(id).actor;
+        let name = |id: &str| self.admin.history.event_by(id).actor;
         let policy = admin::Policy::of_method(method(path));
         // Our own client moves to another node at once, so a node that stops need not wait for it.
         if path.starts_with("/grpc.health.") && !has_agent(headers, CLI_AGENT) && !has_agent(headers, SITE_AGENT) {
@@ -95,7 +95,7 @@ impl Guard {
             interface: interface_of(&request).to_owned(),
             ..actor
                 .as_ref()
-                .map(|caller| self.admin.event_by(&caller.id))
+                .map(|caller| self.admin.history.event_by(&caller.id))
                 .unwrap_or_default()
         };
         let call = async {

@@ -276,7 +276,7 @@ fn matches_pattern(method: &str, pattern: &str) -> bool {
 /// The user, operator or node of an event. An API key has its name while it exists.
 pub fn object_name(view: &ClusterView, event: &AuditEvent) -> String {
     if ChangedObject::of(&event.action) == ChangedObject::ApiKey {
-        view.event_by(&event.name).actor
+        view.history.event_by(&event.name).actor
     } else {
         event.name.clone()
     }

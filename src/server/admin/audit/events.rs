@@ -97,7 +97,7 @@ impl Admin {
                 detail: detail.into(),
                 outcome: AuditOutcome::Ok.into(),
                 routine: method == CHECKPOINT,
-                ..self.event_by(Actor::SYSTEM_NAME)
+                ..self.history.event_by(Actor::SYSTEM_NAME)
             });
         };
         let mut hour_began = self.clock.instant();
@@ -139,7 +139,7 @@ impl Admin {
             ),
             outcome: AuditOutcome::Denied.into(),
             reason: "CLONED_NODE".into(),
-            ..self.event_by(Actor::SYSTEM_NAME)
+            ..self.history.event_by(Actor::SYSTEM_NAME)
         }
     }
 }

@@ -224,7 +224,7 @@ impl Admin {
             event.authenticator.clone_from(&key.id);
         });
         match redirected_reference(before, after) {
-            Some(name) if self.role_of(by) != Some(Role::Admin) => Err(AdminError::Forbidden(format!(
+            Some(name) if self.history.role_of(by) != Some(Role::Admin) => Err(AdminError::Forbidden(format!(
                 "only an admin may add `{name}` or change the server that receives it"
             ))),
             _ => Ok(()),

@@ -275,7 +275,7 @@ impl Plan<'_> {
             Some(ChangeStamp::new(old.revision, old.updated_at, &old.updated_by)),
         );
         if new == *old {
-            let may_change = self.admin.role_of(self.call.options.by.name()) == Some(Role::Admin);
+            let may_change = self.admin.history.role_of(self.call.options.by.name()) == Some(Role::Admin);
             if may_change && change != SettingsChange::default() {
                 self.add_match(DeclaredObject::Versioned(object), &last);
             }
@@ -290,8 +290,11 @@ impl Plan<'_> {
         self.admin.require_also(self.call, op::UpdateSettings)?;
         settings::require_version(&new, self.admin.store.cluster_version())?;
         self.warnings.extend(settings::limit_warnings(&new));
-        let before = self.admin.values(&VersionContent::Settings(old.clone()), Role::Viewer);
-        let after = self.admin.values(&VersionContent::Settings(new), Role::Viewer);
+        let before = self
+            .admin
+            .history
+            .values(&VersionContent::Settings(old.clone()), Role::Viewer);
+        let after = self.admin.history.values(&VersionContent::Settings(new), Role::Viewer);
         let planned = ObjectChange {
             action: Action::Update,
             name: object_name(&object),

@@ -92,7 +92,11 @@ impl Plan<'_> {
         self.after.retain(|other| other.key != record.key);
         self.after.push(record.clone());
 
-        let values = |record: AuthenticatorRecord| admin.values(&VersionContent::Authenticator(record), Role::Viewer);
+        let values = |record: AuthenticatorRecord| {
+            admin
+                .history
+                .values(&VersionContent::Authenticator(record), Role::Viewer)
+        };
         let Some(old) = old else {
             let differences = field_differences(&Default::default(), &values(without_defaults(&record)));
             let planned = ObjectChange {

@@ -141,7 +141,7 @@ impl Plan<'_> {
     pub(super) fn add(&mut self, change: ObjectChange<'_>, last: &LastChange) {
         let is_known = self.knows(last) || self.request.resolved.contains(&last.revision);
         let conflict = (!is_known).then(|| Conflict {
-            changed_by: self.admin.event_by(&last.by).actor,
+            changed_by: self.admin.history.event_by(&last.by).actor,
             changed_at: Some(timestamp(last.at)),
         });
         self.changes.push(PlannedChange {

@@ -34,7 +34,7 @@ impl Plan<'_> {
             Some(ChangeStamp::new(old.revision, old.updated_at, &old.updated_by)),
         );
         if new == old {
-            if admin.role_of(self.call.options.by.name()) == Some(Role::Admin) {
+            if admin.history.role_of(self.call.options.by.name()) == Some(Role::Admin) {
                 self.add_match(DeclaredObject::Versioned(object), &last);
             }
             return Ok(());
@@ -46,7 +46,7 @@ impl Plan<'_> {
         let warnings = SignInView::of(new.clone()).warnings;
         self.warnings
             .extend(warnings.iter().map(|warning| format!("{name}: {warning}")));
-        let values = |record| admin.values(&VersionContent::SignIn(record), Role::Viewer);
+        let values = |record| admin.history.values(&VersionContent::SignIn(record), Role::Viewer);
         let planned = ObjectChange {
             action: Action::Update,
             name,

@@ -77,7 +77,7 @@ impl Plan<'_> {
             last_match: admin.store.last_match(&object),
         };
         if old_terms == Some(&terms) {
-            if admin.role_of(self.call.options.by.name()) == Some(Role::Admin) {
+            if admin.history.role_of(self.call.options.by.name()) == Some(Role::Admin) {
                 self.add_match(object, &last);
             }
             return Ok(());

@@ -24,7 +24,7 @@ impl Admin {
         check_target(&target, &caller.scope)?;
         self.check_node_for(O::POLICY, Some(&caller))?;
         let seen_by = if O::POLICY.is_for_admins() {
-            self.who_sees_secrets_of(&caller)?
+            self.key_holders.who_sees_secrets_of(&caller)?
         } else {
             SeenBy::NotRecorded
         };
@@ -63,6 +63,6 @@ impl Admin {
 
     fn forbidden(&self, by: &str, is_key: bool, why: AccessError) -> AdminError {
         let kind = if is_key { "API key" } else { "account" };
-        AdminError::Forbidden(format!("the {kind} `{}` {why}", self.event_by(by).actor))
+        AdminError::Forbidden(format!("the {kind} `{}` {why}", self.history.event_by(by).actor))
     }
 }

@@ -110,7 +110,7 @@ impl Admin {
                     event.action = summary.action;
                     event.detail = summary.detail;
                     event.revision = outcome.revision;
-                    event.differences = self.differences_at(outcome.revision, Role::Viewer);
+                    event.differences = self.history.differences_at(outcome.revision, Role::Viewer);
                 }
             });
             result

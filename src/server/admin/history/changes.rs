@@ -13,12 +13,12 @@ use portcullis_store::{
 use serde_json::{Value, json};
 
 use super::differences::{RULE_SEPARATOR, field_differences};
+use super::service::HistoryService;
 use crate::admin::access::{Call, op};
 use crate::admin::configuration::object_name;
 use crate::admin::error::AdminError;
 use crate::admin::grammar::time;
 use crate::admin::hidden_secrets::{hide, schema_of};
-use crate::admin::services::Admin;
 use crate::audit::{AuditEvent, AuditFilter, AuditOutcome, Difference};
 use crate::cluster_settings::compared_values;
 
@@ -36,7 +36,7 @@ pub struct ObjectEdit {
     pub object: VersionedObject,
 }
 
-impl Admin {
+impl HistoryService {
     /// The newest changes, as `role` may see them. Reads memory only.
     pub(crate) fn changes(&self, role: Role, filter: &AuditFilter) -> Vec<AuditEvent> {
         let events = self

@@ -2,3 +2,4 @@
 
 pub(super) mod changes;
 pub(super) mod differences;
+pub(crate) mod service;

@@ -5,9 +5,9 @@ use std::time::Duration;
 use portcullis_model::auth::{Feature, Timestamp};
 use portcullis_store::{Actor, Colleague, KeyHandover, OperatorRecord, SeenBy};
 
+use super::service::KeyHolderService;
 use crate::admin::access::caller::Caller;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 /// The nodes that have created an account and its first key can have clocks that differ by this much.
 const CLOCK_MARGIN: Duration = Duration::from_secs(60);
@@ -21,7 +21,7 @@ pub(in crate::admin) fn handover_at(key: &OperatorRecord, time: Timestamp) -> Ke
     earlier_rotation.unwrap_or_else(|| key.creation())
 }
 
-impl Admin {
+impl KeyHolderService {
     /// Who sees the secrets that a caller makes: the person with the account, or the one who has seen the secret of the call.
     pub(in crate::admin) fn who_sees_secrets_of(&self, caller: &Caller) -> Result<SeenBy, AdminError> {
         let Some(hash) = caller.key_hash() else {

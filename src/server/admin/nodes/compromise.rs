@@ -138,7 +138,7 @@ impl Admin {
             .rev()
             .chain(traces.through_node.into_iter().rev());
         response.changes_to_review = suspicious
-            .map(|change| self.change_event(change, Role::Admin))
+            .map(|change| self.history.change_event(change, Role::Admin))
             .collect();
         Ok(response)
     }

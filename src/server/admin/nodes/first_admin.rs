@@ -145,7 +145,7 @@ impl Admin {
         let event = AuditEvent {
             method: "Operators/Recover".into(),
             interface: "socket".into(),
-            ..self.event_by(Actor::SYSTEM_NAME)
+            ..self.history.event_by(Actor::SYSTEM_NAME)
         };
         let created = self.audit.record_call(AuditClass::Change, event, async {
             let call = Call::system(WholeCluster);

@@ -290,7 +290,7 @@ impl Admin {
             secret_hash,
             previous_until: self.clock.now().plus(overlap),
             expires_at,
-            guessed_seen_by: self.recordable(self.colleague_behind(&old)),
+            guessed_seen_by: self.key_holders.recordable(self.key_holders.colleague_behind(&old)),
         };
         let outcome = self.write(options, command).await?;
         let operator = outcome

@@ -127,7 +127,7 @@ impl Admin {
         if key.certificate.is_some() || key.scope.has_expired(self.clock.now()) {
             return None;
         }
-        self.former_admin(self.colleague_behind(key), key.handover(), accounts)
+        self.former_admin(self.key_holders.colleague_behind(key), key.handover(), accounts)
     }
 
     /// `maker` is the account or the API key that has made a secret. A person can also have had only such a key.
@@ -211,7 +211,7 @@ impl Admin {
 
     fn exposed_previous_secret(&self, key: &OperatorRecord, accounts: &[Arc<AccountRecord>]) -> Option<ExposedSecret> {
         key.end_of_overlap(self.clock.now())?;
-        let colleague = self.colleague_behind_previous(key);
+        let colleague = self.key_holders.colleague_behind_previous(key);
         // Without a record, the secret counts as the first one of the key.
         let to = if key.previous_seen_by == SeenBy::NotRecorded {
             self.former_admin(colleague, key.creation(), accounts)?

@@ -43,7 +43,11 @@ impl Admin {
         if self.require_also(call, op::ListKeys).is_err() {
             return SeenKeys::default();
         }
-        let with_colleague = |key: Arc<OperatorRecord>| self.colleague_behind(&key).map(|colleague| (key, colleague));
+        let with_colleague = |key: Arc<OperatorRecord>| {
+            self.key_holders
+                .colleague_behind(&key)
+                .map(|colleague| (key, colleague))
+        };
         SeenKeys(self.operators().into_iter().filter_map(with_colleague).collect())
     }
 

@@ -96,7 +96,7 @@ impl Admin {
 
     /// Writes the outcome of a sign-in to the log and to its audit event.
     pub(super) fn audit_sign_in(&self, name: &str, browser: &BrowserInfo, error: Option<&SignInError>) {
-        let AuditEvent { actor, role, .. } = self.event_by(name);
+        let AuditEvent { actor, role, .. } = self.history.event_by(name);
         // An unknown name could be a password in the wrong field.
         let account = if role.is_empty() { String::new() } else { actor };
         audit::annotate(|event| match error {

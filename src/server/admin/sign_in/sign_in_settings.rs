@@ -144,7 +144,7 @@ impl Admin {
         compare_to: Option<u64>,
     ) -> Result<Vec<ObjectVersion>, AdminError> {
         self.ensure_linearizable(ReadFor::Response).await?;
-        self.versions(call.role, &VersionedObject::SignIn, compare_to)
+        self.history.versions(call.role, &VersionedObject::SignIn, compare_to)
     }
 
     /// Changes the settings. The provider must pass its test first if it changes or becomes the only way in, unless the

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The public methods of `Admin` that take no call.
+/// The public methods of the services that take no call.
 const WITHOUT_CALL: &[&str] = &[
     // They find or check a caller, or record its call.
     "authenticate authenticate_request authenticate_certificate is_still_valid session call check_node_for",
@@ -42,15 +42,31 @@ fn sources(folder: &str) -> Vec<(PathBuf, String)> {
     found
 }
 
-/// The name and the signature of each method of `Admin` with this visibility.
-fn methods(visibility: &str) -> Vec<(String, String)> {
+struct Method {
+    /// The folder of its service, which is also the name of the fields that hold the service.
+    service: String,
+    name: String,
+    signature: String,
+}
+
+/// The methods of all services that have this visibility.
+fn methods(visibility: &str) -> Vec<Method> {
     let mut found = Vec::new();
-    for (_, text) in FOLDERS.into_iter().flat_map(sources) {
-        for block in text.split("\nimpl Admin {").skip(1) {
-            let block = block.split("\n}").next().unwrap();
-            for item in block.split(&format!("\n    {visibility} ")).skip(1) {
+    for (path, text) in FOLDERS.into_iter().flat_map(sources) {
+        let service = path.parent().unwrap().file_name().unwrap().to_str().unwrap();
+        for block in text.split("\nimpl ").skip(1) {
+            let (kind, body) = block.split_once(" {").unwrap();
+            if !kind.ends_with("Service") && kind != "AdminContext" && kind != "Admin" {
+                continue;
+            }
+            let body = body.split("\n}").next().unwrap();
+            for item in body.split(&format!("\n    {visibility} ")).skip(1) {
                 let signature = item.split('{').next().unwrap().split_once("fn ").unwrap().1;
-                found.push((signature.split(['(', '<']).next().unwrap().into(), signature.into()));
+                found.push(Method {
+                    service: service.to_owned(),
+                    name: signature.split(['(', '<']).next().unwrap().to_owned(),
+                    signature: signature.to_owned(),
+                });
             }
         }
     }
@@ -61,8 +77,8 @@ fn methods(visibility: &str) -> Vec<(String, String)> {
 fn an_interface_reaches_an_operation_only_with_a_call() {
     let unchecked = methods("pub")
         .into_iter()
-        .filter(|(_, signature)| !signature.contains("&Call<") && !signature.contains("&'a Call<"));
-    let unchecked: BTreeSet<_> = unchecked.map(|(name, _)| name).collect();
+        .filter(|method| !method.signature.contains("&Call<") && !method.signature.contains("&'a Call<"));
+    let unchecked: BTreeSet<_> = unchecked.map(|method| method.name).collect();
     let expected: BTreeSet<_> = WITHOUT_CALL
         .iter()
         .flat_map(|names| names.split(' '))
@@ -74,20 +90,19 @@ fn an_interface_reaches_an_operation_only_with_a_call() {
     );
 
     // The compiler keeps other crates from the internal methods, but not the interfaces in this one.
-    let mut internal: Vec<_> = methods("pub(crate)").into_iter().map(|(name, _)| name + "(").collect();
-    internal.extend(["store.", "cluster.", "imports."].map(str::to_owned));
+    let as_called = |method: &Method| format!(".{}.{}(", method.service, method.name);
+    let mut internal: Vec<_> = methods("pub(crate)").iter().map(as_called).collect();
+    assert!(internal.len() > 50);
+    internal.extend([".context.store.", ".context.cluster."].map(str::to_owned));
     let others = sources("").into_iter().filter(|(path, _)| {
         !FOLDERS
             .iter()
             .any(|folder| path.starts_with(Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)))
     });
     for (path, text) in others {
-        let mut code: String = text.split_whitespace().collect();
-        if text.contains(" for Admin {") {
-            code = code.replace("self.", "admin.");
-        }
+        let code: String = text.split_whitespace().collect();
         for name in &internal {
-            assert!(!code.contains(&format!("admin.{name}")), "{path:?} uses `{name}`");
+            assert!(!code.contains(name), "{path:?} uses `{name}`");
         }
     }
 }

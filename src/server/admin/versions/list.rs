@@ -21,7 +21,7 @@ impl Admin {
     ) -> Result<Vec<ObjectVersion>, AdminError> {
         let object = chain_part(&call.target, part)?;
         self.ensure_linearizable(ReadFor::Response).await?;
-        self.versions(call.role, &object, compare_to)
+        self.history.versions(call.role, &object, compare_to)
     }
 
     /// The versions of the cluster settings, in the form of [`Self::list_versions`].
@@ -31,7 +31,7 @@ impl Admin {
         compare_to: Option<u64>,
     ) -> Result<Vec<ObjectVersion>, AdminError> {
         self.ensure_linearizable(ReadFor::Response).await?;
-        self.versions(call.role, &VersionedObject::Settings, compare_to)
+        self.history.versions(call.role, &VersionedObject::Settings, compare_to)
     }
 
     /// The newest changes.
@@ -41,7 +41,7 @@ impl Admin {
         filter: &AuditFilter,
     ) -> Result<Vec<AuditEvent>, AdminError> {
         self.ensure_linearizable(ReadFor::Response).await?;
-        Ok(self.changes(call.role, filter))
+        Ok(self.history.changes(call.role, filter))
     }
 }
 

@@ -104,7 +104,7 @@ impl Admin {
         let content = if revision == 0 {
             None
         } else {
-            self.content(&object, revision)?
+            self.history.content(&object, revision)?
         };
         let replaced = self.version_before_retry(&options, &object);
         let command = match (content, object) {
