@@ -42,7 +42,7 @@ impl Session {
     /// Encrypts a draft for this operator.
     pub(crate) fn seal_draft(&self, draft: &Draft) -> Result<String, PageError> {
         let app = &self.context.app;
-        let keys = app.admin.shared_keys();
+        let keys = app.admin.context.shared_keys();
         let keys = keys.ok_or_else(|| AdminError::Internal("the cluster has no keys yet".to_owned()))?;
         let sealed = seal(draft, &self.operator.account.name, &keys, app.clock.now())?;
         Ok(sealed)
@@ -50,7 +50,7 @@ impl Session {
 
     /// Opens a draft of this operator. `None` if it is invalid or older than 30 minutes.
     pub(crate) fn open_draft(&self, sealed: &str) -> Option<Draft> {
-        let keys = self.admin().shared_keys()?;
+        let keys = self.admin().context.shared_keys()?;
         open(sealed, &self.operator.account.name, &keys, self.now())
     }
 }

@@ -349,7 +349,7 @@ impl Editor {
             None => state.draft.wanted.enabled != Some(false),
         };
         // Changes go on while the audit files refuse tests.
-        if is_enabled && !admin.audit.refuses_calls() {
+        if is_enabled && !admin.context.audit.refuses_calls() {
             self.test(state).await?;
         }
 

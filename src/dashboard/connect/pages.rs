@@ -191,7 +191,7 @@ impl<'a> Guide<'a> {
     /// Gives each user its own topics, if the chain still denies all topics.
     async fn add_first_rule(&self, chain: &str) -> Result<(), AdminError> {
         let admin = self.session.admin();
-        admin.ensure_linearizable(ReadFor::Change).await?;
+        admin.context.ensure_linearizable(ReadFor::Change).await?;
         if !self.denies_all_topics(chain) {
             return Ok(());
         }

@@ -63,7 +63,10 @@ impl ProviderForm {
     }
 
     fn page(&self, session: &Session, errors: &FormErrors) -> Result<Response, PageError> {
-        let sealed = session.admin().seal(TYPED, &session.operator.session_id, self)?;
+        let sealed = session
+            .admin()
+            .context
+            .seal(TYPED, &session.operator.session_id, self)?;
         let values = FormValues {
             settings: &self.settings,
             stored: &self.stored,
@@ -96,6 +99,7 @@ pub(crate) async fn test(session: Session, input: FormData) -> Result<Response, 
     let mut errors = FormErrors::default();
     let mut form = match session
         .admin()
+        .context
         .unseal(TYPED, &session.operator.session_id, input.text("typed"))
     {
         Some(form) => form,

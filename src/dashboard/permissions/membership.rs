@@ -136,7 +136,7 @@ pub(crate) async fn change(
         return Err(PageError::invalid_request(too_many()));
     }
     let place = GroupPlace::read(&input);
-    session.admin().ensure_linearizable(ReadFor::Change).await?;
+    session.admin().context.ensure_linearizable(ReadFor::Change).await?;
     if let [member] = members.as_slice() {
         let user = read_member(&session, &query, member)?;
         let owner = user.key.owner();
@@ -316,7 +316,7 @@ pub(crate) async fn add_members(
     group.namespace = session
         .call(op::ListRuleSets, group.chain())?
         .namespace(&group.namespace)?;
-    if let Err(error) = session.admin().ensure_linearizable(ReadFor::Change).await {
+    if let Err(error) = session.admin().context.ensure_linearizable(ReadFor::Change).await {
         return Ok(members_page(
             &session,
             &group,

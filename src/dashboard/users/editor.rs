@@ -219,7 +219,7 @@ pub(crate) async fn update(
     let admin = session.admin();
     let owner = &key;
     let mut errors = FormErrors::default();
-    if let Err(error) = admin.ensure_linearizable(ReadFor::Change).await {
+    if let Err(error) = admin.context.ensure_linearizable(ReadFor::Change).await {
         errors = FormErrors::from(&error);
     }
 

@@ -33,14 +33,14 @@ pub(crate) async fn record(State(app): State<Arc<AppState>>, request: Request, n
     };
 
     let call = async {
-        let response = match admin.require_audit(class) {
+        let response = match admin.context.require_audit(class) {
             Ok(()) => next.run(request).await,
             Err(error) => PageError::from(error).into_response(),
         };
         audit::annotate(|event| set_outcome(event, class, response.status()));
         response
     };
-    admin.audit.record_call(class, event, call).await
+    admin.context.audit.record_call(class, event, call).await
 }
 
 fn audit_class(method: &Method, path: &str) -> AuditClass {

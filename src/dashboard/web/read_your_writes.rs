@@ -26,13 +26,13 @@ pub(crate) async fn wait_for_last_write(State(app): State<Arc<AppState>>, reques
     if let Some(revision) = revision
         && !is_asset
     {
-        app.admin.catch_up(revision, MAX_WAIT).await;
+        app.admin.context.catch_up(revision, MAX_WAIT).await;
     }
 
     let is_write = changes_data(request.method(), request.uri().path());
     let mut response = next.run(request).await;
     if is_write {
-        let revision = app.admin.revision().to_string();
+        let revision = app.admin.context.revision().to_string();
         let cookie = cookies::host_only(COOKIE, revision, Some(COOKIE_LIFETIME));
         cookies::set(response.headers_mut(), cookie);
     }

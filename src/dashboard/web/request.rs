@@ -78,7 +78,7 @@ impl RequestContext {
     pub(crate) fn dashboard_url(&self) -> String {
         match &self.origin {
             Some(origin) if self.app.settings.url.is_empty() => origin.clone(),
-            _ => self.app.admin.dashboard_url().to_owned(),
+            _ => self.app.admin.context.dashboard_url().to_owned(),
         }
     }
 }
@@ -174,7 +174,7 @@ impl Session {
 
     /// The checked call of an operation, for a form that shows the error itself.
     pub(crate) fn form_call<O: Operation>(&self, operation: O, target: O::Target) -> Result<Call<O>, AdminError> {
-        self.view.call(operation, self.operator.caller(), target)
+        self.view.context.call(operation, self.operator.caller(), target)
     }
 
     /// Refuses a page that only leads to an operation which this account may not call.

@@ -66,6 +66,7 @@ pub use self::configuration::{DeclaredChain, DeclaredState, DumpedChain};
 pub use self::context::auditing::{audit_authenticator, audit_object};
 pub use self::context::handle::{NodeResult, ReadFor};
 pub use self::context::sealing::Seal;
+pub use self::context::shared::AdminContext;
 pub use self::denials::logins::{ClusterDenial, DenialFilter, DenialList, denial_id};
 pub use self::denials::topics::{ClusterTopicDenial, TopicDenialFilter, TopicDenialList};
 pub use self::diagnosis::backends::check_backends;

@@ -17,6 +17,7 @@ use super::bulk::jobs::BulkJobs;
 use super::centre::contacts::ContactBook;
 use super::centre::waiting::SiteFeed;
 use super::chains::peaks::PeakRates;
+use super::context::shared::AdminContext;
 use super::denials::logins::RecentDenials;
 use super::denials::topics::RecentTopics;
 use super::diagnosis::login_test::MAX_LOGIN_TESTS;
@@ -36,16 +37,7 @@ use crate::login::LoginCaches;
 pub struct Admin {
     pub history: Arc<HistoryService>,
     pub key_holders: Arc<KeyHolderService>,
-    pub(crate) cluster: Cluster,
-    pub(crate) store: Store,
-    pub(crate) hasher: Hasher,
-    pub(crate) clock: Arc<dyn Clock>,
-    pub audit: Arc<AuditLog>,
-    pub(crate) guesses: Arc<GuessLimiter>,
-    /// The authenticators that run on this node.
-    pub(crate) reconciler: Arc<Reconciler>,
-    pub(crate) login_caches: Arc<LoginCaches>,
-    pub(crate) dashboard_url: Arc<str>,
+    pub context: Arc<AdminContext>,
     /// The longest time for a decision that a broker or proxy asks for. `None` without adapters.
     pub(crate) adapter_timeout: Option<Duration>,
     pub(crate) peak_rates: Arc<PeakRates>,
@@ -95,10 +87,23 @@ impl Admin {
     pub fn new(parts: AdminParts) -> Self {
         let history = Arc::new(HistoryService::new(parts.store.clone()));
         let key_holders = Arc::new(KeyHolderService::new(parts.store.clone()));
+        let context = Arc::new(AdminContext::new(
+            &history,
+            &key_holders,
+            parts.cluster,
+            parts.store,
+            parts.hasher,
+            parts.clock,
+            parts.audit,
+            parts.guesses,
+            parts.reconciler,
+            parts.login_caches,
+            parts.dashboard_url.into(),
+        ));
         Self {
             peak_rates: Arc::default(),
-            recent_denials: Arc::new(Mutex::new(RecentDenials::new(parts.clock.now()))),
-            recent_topics: Arc::new(Mutex::new(RecentTopics::new(parts.clock.now()))),
+            recent_denials: Arc::new(Mutex::new(RecentDenials::new(context.clock.now()))),
+            recent_topics: Arc::new(Mutex::new(RecentTopics::new(context.clock.now()))),
             last_algorithm: Arc::default(),
             site_feed: Arc::default(),
             site_settings_error: Arc::default(),
@@ -107,15 +112,6 @@ impl Admin {
             renewals: Arc::default(),
             provider_limits: Arc::default(),
             login_test_limit: Arc::new(RateLimit::new(MAX_LOGIN_TESTS)),
-            cluster: parts.cluster,
-            store: parts.store,
-            hasher: parts.hasher,
-            clock: parts.clock,
-            audit: parts.audit,
-            guesses: parts.guesses,
-            reconciler: parts.reconciler,
-            login_caches: parts.login_caches,
-            dashboard_url: parts.dashboard_url.into(),
             adapter_timeout: parts.adapter_timeout,
             site_contacts: parts.site_contacts,
             bulk_changes: parts.bulk_changes,
@@ -123,6 +119,7 @@ impl Admin {
             first_admin: Arc::new(parts.first_admin),
             history,
             key_holders,
+            context,
         }
     }
 }

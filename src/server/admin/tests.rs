@@ -201,6 +201,27 @@ impl TestNode {
         made.await.unwrap();
     }
 
+    /// The services on the cluster of this node, but with the store of another one.
+    fn admin_with_store_of(&self, other: &Self) -> Admin {
+        let context = &self.admin.context;
+        Admin::new(super::AdminParts {
+            cluster: self.cluster.clone(),
+            store: other.admin.context.store.clone(),
+            hasher: self.hasher.clone(),
+            clock: context.clock.clone(),
+            imports: Arc::default(),
+            bulk_changes: Arc::default(),
+            audit: context.audit.clone(),
+            guesses: context.guesses.clone(),
+            site_contacts: Arc::default(),
+            first_admin: Default::default(),
+            dashboard_url: String::new(),
+            adapter_timeout: None,
+            reconciler: context.reconciler.clone(),
+            login_caches: context.login_caches.clone(),
+        })
+    }
+
     fn is_open(&self, cookie: &SecretToken) -> bool {
         self.admin.session(cookie.reveal()).is_some()
     }

@@ -68,14 +68,14 @@ macro_rules! same_for_all {
 impl ClusterView {
     /// Fails unless the caller may use [`op::ViewCluster`].
     pub fn new(admin: &Admin, caller: Caller) -> Result<Self, AdminError> {
-        admin.call(op::ViewCluster, caller.clone(), WholeCluster)?;
+        admin.context.call(op::ViewCluster, caller.clone(), WholeCluster)?;
         let admin = admin.clone();
         Ok(Self { admin, caller })
     }
 
     /// The view for the account of a namespace. It has no authenticators, and no users or denials of other namespaces.
     pub fn of_namespace(admin: &Admin, caller: Caller) -> Result<Self, AdminError> {
-        admin.call(op::ListDatabases, caller.clone(), ())?;
+        admin.context.call(op::ListDatabases, caller.clone(), ())?;
         Ok(Self {
             admin: admin.clone(),
             caller,
@@ -83,11 +83,11 @@ impl ClusterView {
     }
 
     pub fn has_bans(&self) -> bool {
-        self.admin.store.has_bans()
+        self.admin.context.store.has_bans()
     }
 
     pub fn has_rule_sets(&self) -> bool {
-        self.admin.store.has_rule_sets()
+        self.admin.context.store.has_rule_sets()
     }
 
     /// A change of many users that the caller may list.
@@ -100,14 +100,14 @@ impl ClusterView {
     /// The users of one namespace, or those without one.
     pub fn count_listed_users(&self, owner: &UserOwner) -> u64 {
         self.within_scope(owner)
-            .map_or(0, |owner| self.admin.store.users_of(&owner))
+            .map_or(0, |owner| self.admin.context.store.users_of(&owner))
     }
 
     /// The users of one namespace, or without one those of the whole authenticator.
     pub fn count_users_of(&self, owner: &UserOwner) -> u64 {
         match owner.namespace() {
             "" => self.admin.count_users(&owner.authenticator()),
-            _ => self.admin.store.users_of(owner),
+            _ => self.admin.context.store.users_of(owner),
         }
     }
 
@@ -115,6 +115,7 @@ impl ClusterView {
     fn within_scope(&self, owner: &UserOwner) -> Result<UserOwner, AdminError> {
         Ok(self
             .admin
+            .context
             .call(op::ListUsers, self.caller.clone(), owner.clone())?
             .target)
     }
@@ -130,6 +131,7 @@ impl ClusterView {
         }
         let call = self
             .admin
+            .context
             .call(op::ListDenials, self.caller.clone(), ChainName(filter.chain.clone()))?;
         Ok(self.admin.list_denials(&call, filter.clone(), size, token)?.page)
     }
@@ -138,6 +140,7 @@ impl ClusterView {
     pub fn latest_topic_denials(&self, limit: i32) -> Result<Vec<ClusterTopicDenial>, AdminError> {
         let call = self
             .admin
+            .context
             .call(op::ListDenials, self.caller.clone(), ChainName(String::new()))?;
         let found = self
             .admin
@@ -148,7 +151,7 @@ impl ClusterView {
     /// At most `limit` denied logins and as many denied topics of a built-in user.
     pub fn denials_of_user(&self, user: &UserKey, limit: usize) -> Result<UserDenials, AdminError> {
         let owner = self.within_scope(&user.owner())?;
-        let store = &self.admin.store;
+        let store = &self.admin.context.store;
         let record = store.authenticator(&owner.authenticator());
         let Some(source) = record.and_then(|record| user_source(&record)) else {
             return Ok(UserDenials::default());
@@ -239,11 +242,11 @@ impl ClusterView {
 
     /// Whether the caller can choose among namespaces.
     pub fn sees_namespaces(&self) -> bool {
-        self.caller.scope.namespace.is_none() && !self.admin.store.namespaces().is_empty()
+        self.caller.scope.namespace.is_none() && !self.admin.context.store.namespaces().is_empty()
     }
 
     pub fn has_namespaces(&self, key: &AuthenticatorKey) -> bool {
-        self.admin.store.has_namespaces(&key.chain, &key.id)
+        self.admin.context.store.has_namespaces(&key.chain, &key.id)
     }
 
     /// Decides about an access of a client after a test of its login. The node that has decided does not say which user it has found.
@@ -254,10 +257,10 @@ impl ClusterView {
         identity: &ClientIdentity,
         access: &Access,
     ) -> Option<Permission> {
-        let reconciler = &self.admin.reconciler;
+        let reconciler = &self.admin.context.reconciler;
         let chain = reconciler.chain(&key.chain);
         let name_proof = chain.link(&key.id).map_or(NameProof::Subject, Link::name_proof);
-        let store = &self.admin.store;
+        let store = &self.admin.context.store;
         let mut identity = identity.clone();
         identity.is_named_by_subject |= name_proof == NameProof::Claim;
         let users = store.authenticator(key).and_then(|record| user_source(&record));
@@ -277,20 +280,20 @@ impl ClusterView {
             users,
             name_proof,
             identity: &identity,
-            revision: self.admin.revision(),
+            revision: self.admin.context.revision(),
             keeps_certificate: true,
         };
         let view = StoreView {
             chains: reconciler.chains(),
             store,
             sent: client,
-            now: self.admin.clock.now(),
+            now: self.admin.context.clock.now(),
         };
         let mut rules = rules_at_login(login, view);
         let call = SourceCall {
             sent: client,
             patience: Patience::of(Waiter::Caller, super::chains::list::DEFAULT_TIMEOUT),
-            clock: &*self.admin.clock,
+            clock: &*self.admin.context.clock,
         };
         rules.ask_sources(access, call).await;
         Some(rules.decide(access, client.names()))
@@ -304,7 +307,7 @@ impl ClusterView {
     /// Whether a login of this client finds a built-in user. `None` if the authenticator stores no users, the client has no name,
     /// or the caller may not see that namespace.
     pub fn has_user_of_client(&self, key: &AuthenticatorKey, client: &Credentials) -> Option<bool> {
-        let store = &self.admin.store;
+        let store = &self.admin.context.store;
         let source = user_source(&store.authenticator(key)?)?;
         let name = source.id_type.pick(client.names());
         if name.is_empty() {

@@ -23,7 +23,7 @@ const CLOCK_TOLERANCE_MS: u64 = 60_000;
 impl Audit for Admin {
     async fn list(&self, request: Request<pb::AuditFilter>) -> RpcResult<pb::AuditEvents> {
         let (caller, filter) = with_caller(request)?;
-        let call = self.call(op::ReadAudit, caller, WholeCluster)?;
+        let call = self.context.call(op::ReadAudit, caller, WholeCluster)?;
         Ok(self.audit_events(&call, &filter).await.into())
     }
 
@@ -31,9 +31,9 @@ impl Audit for Admin {
 
     async fn watch(&self, request: Request<pb::AuditFilter>) -> RpcResult<Self::WatchStream> {
         let (caller, mut filter) = with_caller(request)?;
-        let call = self.call(op::ReadAudit, caller.clone(), WholeCluster)?;
+        let call = self.context.call(op::ReadAudit, caller.clone(), WholeCluster)?;
         // A node that answers only later has no cursor, and must not send all its old events.
-        let Timestamp(now) = self.clock.now();
+        let Timestamp(now) = self.context.clock.now();
         filter.since = Some(timestamp(Timestamp(now.saturating_sub(CLOCK_TOLERANCE_MS))));
         // The first read only moves the cursor behind the events that exist.
         let mut cursor = BTreeMap::new();
@@ -53,14 +53,14 @@ impl Audit for Admin {
 
     async fn verify(&self, request: Request<pb::VerifyAuditRequest>) -> RpcResult<pb::VerifyAuditResponse> {
         let (caller, _) = with_caller(request)?;
-        let call = self.call(op::ReadAudit, caller, WholeCluster)?;
+        let call = self.context.call(op::ReadAudit, caller, WholeCluster)?;
         let nodes = self.verify_audit(&call).await;
         Ok(pb::VerifyAuditResponse { nodes }.into())
     }
 
     async fn list_changes(&self, request: Request<pb::AuditFilter>) -> RpcResult<pb::AuditEvents> {
         let (caller, filter) = with_caller(request)?;
-        let call = self.call(op::ListChanges, caller, WholeCluster)?;
+        let call = self.context.call(op::ListChanges, caller, WholeCluster)?;
         let response = pb::AuditEvents {
             events: self.list_changes(&call, &filter).await?,
             ..Default::default()

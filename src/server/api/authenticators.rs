@@ -28,7 +28,9 @@ const UPDATABLE: [&str; 5] = ["settings", "precondition", "on_failure", "timeout
 impl Authenticators for Admin {
     async fn list(&self, request: Request<pb::ListAuthenticatorsRequest>) -> RpcResult<pb::ListAuthenticatorsResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::ListAuthenticators, caller, ChainName(request.chain))?;
+        let call = self
+            .context
+            .call(op::ListAuthenticators, caller, ChainName(request.chain))?;
         let views = self.list_authenticators(&call).await?;
         let page = ListPage::new(views, request.page_size, &request.page_token)?;
         Ok(list(self, page.items, page.next_page_token).into())
@@ -42,7 +44,9 @@ impl Authenticators for Admin {
 
     async fn create(&self, request: Request<pb::CreateAuthenticatorRequest>) -> RpcResult<pb::Authenticator> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::CreateAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
+        let call = self
+            .context
+            .call(op::CreateAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
         let call = call.request_id(request.request_id);
         let draft = draft(required(request.authenticator, "authenticator").map_err(AdminError::from)?);
         Ok(with_author(self, self.create_authenticator(&call, draft).await?).into())
@@ -50,7 +54,9 @@ impl Authenticators for Admin {
 
     async fn update(&self, request: Request<pb::UpdateAuthenticatorRequest>) -> RpcResult<pb::Authenticator> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::UpdateAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
+        let call = self
+            .context
+            .call(op::UpdateAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
         let call = call
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
@@ -74,7 +80,7 @@ impl Authenticators for Admin {
 
     async fn list_versions(&self, request: Request<pb::ListVersionsRequest>) -> RpcResult<pb::ListVersionsResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(
+        let call = self.context.call(
             op::ListVersions,
             caller,
             named_authenticator(&request.chain, &request.id),
@@ -88,7 +94,7 @@ impl Authenticators for Admin {
         let (caller, request) = with_caller(request)?;
         let key = named_authenticator(&request.chain, &request.id);
         let part = request.part();
-        let call = self.call(op::RestoreVersion, caller, key)?;
+        let call = self.context.call(op::RestoreVersion, caller, key)?;
         let call = call
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
@@ -97,7 +103,9 @@ impl Authenticators for Admin {
 
     async fn get_rules(&self, request: Request<pb::GetRulesRequest>) -> RpcResult<pb::ChainRules> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::GetRules, caller, ChainName(chain_or_global(&request.chain)))?;
+        let call = self
+            .context
+            .call(op::GetRules, caller, ChainName(chain_or_global(&request.chain)))?;
         let rules = self.get_rules(&call).await?;
         let ChainName(chain) = call.target();
         Ok(rules_with_author(self, &rules, chain.clone()).into())
@@ -106,7 +114,9 @@ impl Authenticators for Admin {
     async fn update_rules(&self, request: Request<pb::UpdateRulesRequest>) -> RpcResult<pb::ChainRules> {
         let (caller, request) = with_caller(request)?;
         let chain = request.rules.as_ref().map(|rules| chain_or_global(&rules.chain));
-        let call = self.call(op::UpdateRules, caller, ChainName(chain.unwrap_or_default()))?;
+        let call = self
+            .context
+            .call(op::UpdateRules, caller, ChainName(chain.unwrap_or_default()))?;
         let call = call
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
@@ -131,7 +141,9 @@ impl Authenticators for Admin {
         request: Request<pb::MoveAuthenticatorRequest>,
     ) -> RpcResult<pb::ListAuthenticatorsResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::ReorderChain, caller, ChainName(chain_or_global(&request.chain)))?;
+        let call = self
+            .context
+            .call(op::ReorderChain, caller, ChainName(chain_or_global(&request.chain)))?;
         let call = call.request_id(request.request_id);
         let key = authenticator_key(&request.chain, &request.id)?;
         let position = position(request.position).map_err(AdminError::from)?;
@@ -148,7 +160,9 @@ impl Authenticators for Admin {
         request: Request<pb::ReorderAuthenticatorsRequest>,
     ) -> RpcResult<pb::ListAuthenticatorsResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::ReorderChain, caller, ChainName(chain_or_global(&request.chain)))?;
+        let call = self
+            .context
+            .call(op::ReorderChain, caller, ChainName(chain_or_global(&request.chain)))?;
         let call = call.request_id(request.request_id);
         let chain = self.reorder_authenticators(&call, None, request.ids).await?;
         Ok(list(self, chain, String::new()).into())
@@ -156,7 +170,9 @@ impl Authenticators for Admin {
 
     async fn test(&self, request: Request<pb::TestAuthenticatorRequest>) -> RpcResult<pb::TestAuthenticatorResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::TestAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
+        let call = self
+            .context
+            .call(op::TestAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
         let draft = draft(required(request.authenticator, "authenticator").map_err(AdminError::from)?);
         let nodes = if request.warnings_only {
             self.check_authenticator(draft.clone())?;

@@ -14,8 +14,8 @@ use crate::admin::{AddedBans, Admin, AdminError, BanFilter, ReadFor, WholeCluste
 impl Bans for Admin {
     async fn list(&self, request: Request<pb::ListBansRequest>) -> RpcResult<pb::ListBansResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::ListBans, caller, WholeCluster)?;
-        self.ensure_linearizable(ReadFor::Response).await?;
+        let call = self.context.call(op::ListBans, caller, WholeCluster)?;
+        self.context.ensure_linearizable(ReadFor::Response).await?;
         let filter = BanFilter {
             kind: request.kind(),
             namespace: request.namespace,
@@ -35,6 +35,7 @@ impl Bans for Admin {
     async fn add(&self, request: Request<pb::AddBansRequest>) -> RpcResult<pb::AddBansResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self
+            .context
             .call(op::ChangeBans, caller, WholeCluster)?
             .request_id(request.request_id);
         let bans = read_each(request.bans, |ban| {
@@ -67,6 +68,7 @@ impl Bans for Admin {
     async fn remove(&self, request: Request<pb::RemoveBansRequest>) -> RpcResult<pb::RemoveBansResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self
+            .context
             .call(op::ChangeBans, caller, WholeCluster)?
             .request_id(request.request_id);
         let subjects = read_each(request.bans, |ban| ban_subject(ban.kind(), &ban.value))?;

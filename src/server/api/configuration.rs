@@ -16,7 +16,7 @@ use crate::admin::{
 impl Configuration for Admin {
     async fn dump(&self, request: Request<pb::DumpRequest>) -> RpcResult<pb::DeclaredState> {
         let (caller, _) = with_caller(request)?;
-        let call = self.call(op::DumpConfiguration, caller, WholeCluster)?;
+        let call = self.context.call(op::DumpConfiguration, caller, WholeCluster)?;
         let state = self.dump(&call).await?;
         let response = pb::DeclaredState {
             revision: state.revision,
@@ -31,15 +31,15 @@ impl Configuration for Admin {
 
     async fn preview(&self, request: Request<pb::PreviewRequest>) -> RpcResult<pb::PreviewResponse> {
         let (caller, request) = with_caller(request)?;
-        self.call(op::Preview, caller.clone(), ())?;
+        self.context.call(op::Preview, caller.clone(), ())?;
         let change = required(request.change, "change").map_err(AdminError::from)?;
-        self.ensure_linearizable(ReadFor::Response).await?;
+        self.context.ensure_linearizable(ReadFor::Response).await?;
         Ok(preview::response(self, caller, change)?.into())
     }
 
     async fn apply(&self, request: Request<pb::ApplyRequest>) -> RpcResult<pb::ApplyResponse> {
         let (caller, mut request) = with_caller(request)?;
-        let call = self.call(op::ApplyConfiguration, caller, WholeCluster)?;
+        let call = self.context.call(op::ApplyConfiguration, caller, WholeCluster)?;
         let sent = required(request.state.take(), "state").map_err(AdminError::from)?;
         let (settings, faults) = cluster_settings::change(&sent.settings.unwrap_or_default(), &[]);
         let mut faults: Vec<_> = faults.into_iter().map(|fault| fault.within("settings")).collect();

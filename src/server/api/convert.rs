@@ -64,7 +64,7 @@ pub(super) fn call_by_id<O: Operation<Target = AuthenticatorKey>>(
     chain: &str,
     id: &str,
 ) -> Result<Call<O>, AdminError> {
-    let call = admin.call(operation, caller, named_authenticator(chain, id))?;
+    let call = admin.context.call(operation, caller, named_authenticator(chain, id))?;
     authenticator_key(chain, id)?;
     Ok(call)
 }

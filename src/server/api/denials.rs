@@ -18,7 +18,9 @@ use crate::words;
 impl Denials for Admin {
     async fn list(&self, request: Request<pb::ListDenialsRequest>) -> RpcResult<pb::ListDenialsResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::ListDenials, caller, ChainName(request.chain.clone()))?;
+        let call = self
+            .context
+            .call(op::ListDenials, caller, ChainName(request.chain.clone()))?;
         let wanted = Reason::ALL
             .iter()
             .copied()
@@ -51,7 +53,7 @@ impl Denials for Admin {
         request: Request<pb::ListTopicDenialsRequest>,
     ) -> RpcResult<pb::ListTopicDenialsResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::ListDenials, caller, ChainName(request.chain))?;
+        let call = self.context.call(op::ListDenials, caller, ChainName(request.chain))?;
         let filter = TopicDenialFilter {
             since: optional_timestamp(request.since, "since").map_err(AdminError::from)?,
             until: optional_timestamp(request.until, "until").map_err(AdminError::from)?,
@@ -74,7 +76,7 @@ impl Denials for Admin {
         request: Request<pb::ListLimitedAddressesRequest>,
     ) -> RpcResult<pb::ListLimitedAddressesResponse> {
         let (caller, _) = with_caller(request)?;
-        let call = self.call(op::ListLimitedAddresses, caller, WholeCluster)?;
+        let call = self.context.call(op::ListLimitedAddresses, caller, WholeCluster)?;
         let addresses = self
             .list_limited_addresses(&call)
             .into_iter()
@@ -85,7 +87,7 @@ impl Denials for Admin {
 
     async fn unlock_address(&self, request: Request<pb::UnlockAddressRequest>) -> RpcResult<pb::UnlockAddressResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::UnlockAddress, caller, WholeCluster)?;
+        let call = self.context.call(op::UnlockAddress, caller, WholeCluster)?;
         Ok(self.unlock_address(&call, &request.address).await?.into())
     }
 }

@@ -76,7 +76,9 @@ impl Guard {
         let (checked, actor) = match authorize(path, policy, headers, find_caller, name, knows_key) {
             Ok(caller) if class == AuditClass::Unrecorded && !is_behind => return pass_on(caller, request, next).await,
             Ok(caller) => {
-                let checked = policy.map_or(Ok(()), |policy| self.admin.check_node_for(policy, caller.as_ref()));
+                let checked = policy.map_or(Ok(()), |policy| {
+                    self.admin.context.check_node_for(policy, caller.as_ref())
+                });
                 (checked.map_err(Status::from), caller)
             }
             Err(status) => {
@@ -110,7 +112,7 @@ impl Guard {
             response
         };
         // The call is boxed, so that the future of a login stays small.
-        Box::pin(self.admin.audit.record_call(class, event, call)).await
+        Box::pin(self.admin.context.audit.record_call(class, event, call)).await
     }
 
     async fn pass_on_with_revisions(
@@ -127,7 +129,7 @@ impl Guard {
         let purpose = if is_change { ReadFor::Change } else { ReadFor::Response };
         if has_key
             && is_behind
-            && let Err(error) = Box::pin(self.admin.ensure_linearizable(purpose)).await
+            && let Err(error) = Box::pin(self.admin.context.ensure_linearizable(purpose)).await
         {
             return Status::from(error).into_http();
         }
@@ -177,7 +179,7 @@ impl Guard {
             _ => false,
         };
         if is_noted {
-            let now = self.admin.clock.instant();
+            let now = self.admin.context.clock.instant();
             let address = client_address(request.extensions());
             let key_id = key.and_then(admin::shown_key_id);
             self.log.refused_keys.add(key_id, address, now);

@@ -182,6 +182,7 @@ impl Login for LoginApi {
         let ConnectionEnd(end) = request.extensions().get::<ConnectionEnd>().cloned().unwrap_or_default();
         let (caller, request) = with_caller(request)?;
         self.admin
+            .context
             .require_finalised("revocations need", ReadFor::Response)
             .await?;
         let messages = revocations::watch(Arc::clone(&self.login), &caller, request.after_revision);

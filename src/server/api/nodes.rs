@@ -22,14 +22,14 @@ impl Nodes for Admin {
 
     async fn list_nodes(&self, request: Request<pb::ListNodesRequest>) -> RpcResult<pb::ListNodesResponse> {
         let (caller, _) = with_caller(request)?;
-        let list = self.get_nodes(&self.call(op::ListNodes, caller, WholeCluster)?);
+        let list = self.get_nodes(&self.context.call(op::ListNodes, caller, WholeCluster)?);
         Ok(members(list).into())
     }
 
     async fn get_cluster_status(&self, request: Request<pb::GetClusterStatusRequest>) -> RpcResult<pb::ClusterStatus> {
         let (caller, _) = with_caller(request)?;
         let status = self
-            .get_cluster_status(&self.call(op::Diagnose, caller, WholeCluster)?)
+            .get_cluster_status(&self.context.call(op::Diagnose, caller, WholeCluster)?)
             .await;
         let silent = status.members.nodes.iter().filter(|node| !node.answered);
         let authenticators = status
@@ -52,20 +52,22 @@ impl Nodes for Admin {
 
     async fn get_node_status(&self, request: Request<pb::GetNodeStatusRequest>) -> RpcResult<pb::Node> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::ListNodes, caller, WholeCluster)?;
+        let call = self.context.call(op::ListNodes, caller, WholeCluster)?;
         let member = self.get_node(&call, request.id)?;
         Ok(node(member.status, member.leader_log_index).into())
     }
 
     async fn diagnose(&self, request: Request<pb::DiagnoseRequest>) -> RpcResult<pb::DiagnoseResponse> {
         let (caller, _) = with_caller(request)?;
-        let findings = self.get_findings(&self.call(op::Diagnose, caller, WholeCluster)?).await;
+        let findings = self
+            .get_findings(&self.context.call(op::Diagnose, caller, WholeCluster)?)
+            .await;
         Ok(pb::DiagnoseResponse { findings }.into())
     }
 
     async fn create_join_token(&self, request: Request<pb::CreateJoinTokenRequest>) -> RpcResult<pb::JoinToken> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::CreateJoinToken, caller, WholeCluster)?;
+        let call = self.context.call(op::CreateJoinToken, caller, WholeCluster)?;
         let ttl = optional_duration(request.ttl, "ttl").map_err(AdminError::from)?;
         let usage = if request.learner {
             TokenUse::Learner
@@ -86,20 +88,20 @@ impl Nodes for Admin {
         request: Request<pb::RotateIdentityRequest>,
     ) -> RpcResult<pb::RotateIdentityResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::RotateIdentity, caller, WholeCluster)?;
+        let call = self.context.call(op::RotateIdentity, caller, WholeCluster)?;
         let id = self.rotate_identity(&call, request.id).await?;
         Ok(pb::RotateIdentityResponse { id }.into())
     }
 
     async fn promote_node(&self, request: Request<pb::PromoteNodeRequest>) -> RpcResult<pb::MembershipResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::PromoteNode, caller, WholeCluster)?;
+        let call = self.context.call(op::PromoteNode, caller, WholeCluster)?;
         Ok(self.promote_node(&call, request.id).await?.into())
     }
 
     async fn remove_node(&self, request: Request<pb::RemoveNodeRequest>) -> RpcResult<pb::MembershipResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::RemoveNode, caller, WholeCluster)?;
+        let call = self.context.call(op::RemoveNode, caller, WholeCluster)?;
         if request.compromised {
             return Ok(self.remove_compromised_node(&call, request.id).await?.into());
         }
@@ -111,14 +113,14 @@ impl Nodes for Admin {
         request: Request<pb::TransferLeadershipRequest>,
     ) -> RpcResult<pb::TransferLeadershipResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::TransferLeadership, caller, WholeCluster)?;
+        let call = self.context.call(op::TransferLeadership, caller, WholeCluster)?;
         let leader = self.transfer_leadership(&call, request.to).await?;
         Ok(pb::TransferLeadershipResponse { leader }.into())
     }
 
     async fn take_snapshot(&self, request: Request<pb::TakeSnapshotRequest>) -> RpcResult<pb::TakeSnapshotResponse> {
         let (caller, _) = with_caller(request)?;
-        let call = self.call(op::TakeSnapshot, caller, WholeCluster)?;
+        let call = self.context.call(op::TakeSnapshot, caller, WholeCluster)?;
         Ok(self.take_snapshot(&call).await?.into())
     }
 
@@ -126,14 +128,14 @@ impl Nodes for Admin {
 
     async fn backup(&self, request: Request<pb::BackupRequest>) -> RpcResult<Self::BackupStream> {
         let (caller, _) = with_caller(request)?;
-        let call = self.call(op::Backup, caller.clone(), WholeCluster)?;
+        let call = self.context.call(op::Backup, caller.clone(), WholeCluster)?;
         let messages = while_key_works(self, &caller, self.backup(&call).await?.err_into());
         Ok(messages.boxed().into())
     }
 
     async fn finalise(&self, request: Request<pb::FinaliseRequest>) -> RpcResult<pb::FinaliseResponse> {
         let (caller, _) = with_caller(request)?;
-        let call = self.call(op::Finalise, caller, WholeCluster)?;
+        let call = self.context.call(op::Finalise, caller, WholeCluster)?;
         Ok(self.finalise(&call).await?.into())
     }
 
@@ -142,13 +144,13 @@ impl Nodes for Admin {
         request: Request<pb::RotateRootKeyRequest>,
     ) -> RpcResult<pb::RotateRootKeyResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::RotateRootKey, caller, WholeCluster)?;
+        let call = self.context.call(op::RotateRootKey, caller, WholeCluster)?;
         Ok(self.rotate_root_key(&call, request.compromised).await?.into())
     }
 
     async fn export_root_key(&self, request: Request<pb::ExportRootKeyRequest>) -> RpcResult<pb::RootKey> {
         let (caller, _) = with_caller(request)?;
-        let call = self.call(op::ExportRootKey, caller, WholeCluster)?;
+        let call = self.context.call(op::ExportRootKey, caller, WholeCluster)?;
         Ok(self.export_root_key(&call).await?.into())
     }
 
@@ -157,7 +159,7 @@ impl Nodes for Admin {
         request: Request<pb::ListSettingsVersionsRequest>,
     ) -> RpcResult<pb::ListVersionsResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::GetSettings, caller, WholeCluster)?;
+        let call = self.context.call(op::GetSettings, caller, WholeCluster)?;
         let versions = self
             .list_settings_versions(&call, revision_from(request.compare_to))
             .await?;
@@ -167,6 +169,7 @@ impl Nodes for Admin {
     async fn restore_settings(&self, request: Request<pb::RestoreSettingsRequest>) -> RpcResult<pb::RestoreResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self
+            .context
             .call(op::UpdateSettings, caller, WholeCluster)?
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
@@ -175,13 +178,14 @@ impl Nodes for Admin {
 
     async fn get_settings(&self, request: Request<pb::GetSettingsRequest>) -> RpcResult<pb::ClusterSettings> {
         let (caller, _) = with_caller(request)?;
-        let call = self.call(op::GetSettings, caller, WholeCluster)?;
+        let call = self.context.call(op::GetSettings, caller, WholeCluster)?;
         Ok(cluster_settings::with_author(self, self.get_settings(&call).await?).into())
     }
 
     async fn update_settings(&self, request: Request<pb::UpdateSettingsRequest>) -> RpcResult<pb::ClusterSettings> {
         let (caller, request) = with_caller(request)?;
         let call = self
+            .context
             .call(op::UpdateSettings, caller, WholeCluster)?
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));

@@ -26,7 +26,7 @@ const UPDATABLE: [&str; 2] = ["role", "password"];
 impl Operators for Admin {
     async fn list(&self, request: Request<pb::ListOperatorsRequest>) -> RpcResult<pb::ListOperatorsResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::ListKeys, caller, WholeCluster)?;
+        let call = self.context.call(op::ListKeys, caller, WholeCluster)?;
         let page = ListPage::new(
             self.list_operators(&call).await?,
             request.page_size,
@@ -43,6 +43,7 @@ impl Operators for Admin {
     async fn create(&self, request: Request<pb::CreateOperatorRequest>) -> RpcResult<pb::CreateOperatorResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self
+            .context
             .call(op::CreateKey, caller, WholeCluster)?
             .request_id(request.request_id);
         let role = role_from(request.role).map_err(AdminError::from)?;
@@ -64,6 +65,7 @@ impl Operators for Admin {
     async fn rotate(&self, request: Request<pb::RotateOperatorRequest>) -> RpcResult<pb::CreateOperatorResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self
+            .context
             .call(op::RotateKey, caller, WholeCluster)?
             .request_id(request.request_id);
         let overlap = duration_from(request.overlap.unwrap_or_default(), "overlap").map_err(AdminError::from)?;
@@ -79,6 +81,7 @@ impl Operators for Admin {
     async fn delete(&self, request: Request<pb::DeleteOperatorRequest>) -> RpcResult<pb::DeleteOperatorResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self
+            .context
             .call(op::DeleteKey, caller, WholeCluster)?
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
@@ -87,7 +90,7 @@ impl Operators for Admin {
 
     async fn list_accounts(&self, request: Request<pb::ListAccountsRequest>) -> RpcResult<pb::ListAccountsResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::ListAccounts, caller, WholeCluster)?;
+        let call = self.context.call(op::ListAccounts, caller, WholeCluster)?;
         let accounts = self.list_accounts(&call).await?;
         let seen = self.seen_keys(&call);
         let mut former = seen.of_former_accounts(&accounts);
@@ -111,6 +114,7 @@ impl Operators for Admin {
     async fn create_account(&self, request: Request<pb::CreateAccountRequest>) -> RpcResult<pb::Account> {
         let (caller, request) = with_caller(request)?;
         let call = self
+            .context
             .call(op::CreateAccount, caller, WholeCluster)?
             .request_id(request.request_id);
         let sent = required(request.account, "account").map_err(AdminError::from)?;
@@ -125,6 +129,7 @@ impl Operators for Admin {
     async fn invite_account(&self, request: Request<pb::InviteAccountRequest>) -> RpcResult<pb::InviteAccountResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self
+            .context
             .call(op::InviteAccount, caller, WholeCluster)?
             .request_id(request.request_id);
         let sent = required(request.account, "account").map_err(AdminError::from)?;
@@ -133,7 +138,7 @@ impl Operators for Admin {
         let response = pb::InviteAccountResponse {
             account: Some(account(self, &call, &invitation.account)),
             token: invitation.token.reveal().to_owned(),
-            dashboard_url: self.dashboard_url().to_owned(),
+            dashboard_url: self.context.dashboard_url().to_owned(),
         };
         Ok(response.into())
     }
@@ -141,6 +146,7 @@ impl Operators for Admin {
     async fn update_account(&self, request: Request<pb::UpdateAccountRequest>) -> RpcResult<pb::Account> {
         let (caller, request) = with_caller(request)?;
         let call = self
+            .context
             .call(op::UpdateAccount, caller, WholeCluster)?
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
@@ -159,6 +165,7 @@ impl Operators for Admin {
     async fn reset_second_factor(&self, request: Request<pb::ResetSecondFactorRequest>) -> RpcResult<pb::Account> {
         let (caller, request) = with_caller(request)?;
         let call = self
+            .context
             .call(op::UpdateAccount, caller, WholeCluster)?
             .request_id(request.request_id);
         let updated = self.reset_second_factor(&call, &request.name).await?;
@@ -168,6 +175,7 @@ impl Operators for Admin {
     async fn delete_account(&self, request: Request<pb::DeleteAccountRequest>) -> RpcResult<pb::DeleteAccountResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self
+            .context
             .call(op::DeleteAccount, caller, WholeCluster)?
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
@@ -195,24 +203,25 @@ impl Operators for Admin {
         request: Request<pb::CreateSetupTokenRequest>,
     ) -> RpcResult<pb::CreateSetupTokenResponse> {
         let (caller, _) = with_caller(request)?;
-        let call = self.call(op::CreateSetupToken, caller, WholeCluster)?;
+        let call = self.context.call(op::CreateSetupToken, caller, WholeCluster)?;
         let token = self.create_setup_token(&call).await?;
         let response = pb::CreateSetupTokenResponse {
             setup_token: token.reveal().to_owned(),
-            dashboard_url: self.dashboard_url().to_owned(),
+            dashboard_url: self.context.dashboard_url().to_owned(),
         };
         Ok(response.into())
     }
 
     async fn get_sign_in(&self, request: Request<pb::GetSignInRequest>) -> RpcResult<pb::SignInSettings> {
         let (caller, _) = with_caller(request)?;
-        let call = self.call(op::GetSettings, caller, WholeCluster)?;
+        let call = self.context.call(op::GetSettings, caller, WholeCluster)?;
         Ok(sign_in::message(self, self.get_sign_in(&call).await?).into())
     }
 
     async fn update_sign_in(&self, request: Request<pb::UpdateSignInRequest>) -> RpcResult<pb::SignInSettings> {
         let (caller, request) = with_caller(request)?;
         let call = self
+            .context
             .call(op::UpdateSignIn, caller, WholeCluster)?
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
@@ -225,7 +234,7 @@ impl Operators for Admin {
 
     async fn test_sign_in(&self, request: Request<pb::TestSignInRequest>) -> RpcResult<pb::TestSignInResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::TestSignIn, caller, WholeCluster)?;
+        let call = self.context.call(op::TestSignIn, caller, WholeCluster)?;
         let test = self.test_sign_in(&call, request.provider.map(struct_to_json)).await?;
         let response = pb::TestSignInResponse {
             warnings: test.warnings,
@@ -240,7 +249,7 @@ impl Operators for Admin {
         request: Request<pb::ListSignInVersionsRequest>,
     ) -> RpcResult<pb::ListVersionsResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::GetSettings, caller, WholeCluster)?;
+        let call = self.context.call(op::GetSettings, caller, WholeCluster)?;
         let versions = self
             .list_sign_in_versions(&call, revision_from(request.compare_to))
             .await?;
@@ -250,6 +259,7 @@ impl Operators for Admin {
     async fn restore_sign_in(&self, request: Request<pb::RestoreSignInRequest>) -> RpcResult<pb::RestoreResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self
+            .context
             .call(op::UpdateSignIn, caller, WholeCluster)?
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));

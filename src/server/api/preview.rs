@@ -15,11 +15,15 @@ use crate::admin::{
 pub(super) fn response(admin: &Admin, caller: Caller, change: Change) -> Result<PreviewResponse, AdminError> {
     let consequences = match change {
         Change::CreateAuthenticator(request) => {
-            let call = admin.call(op::CreateAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
+            let call = admin
+                .context
+                .call(op::CreateAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
             admin.preview_creation(&call, draft(required(request.authenticator, "authenticator")?))?
         }
         Change::UpdateAuthenticator(request) => {
-            let call = admin.call(op::UpdateAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
+            let call = admin
+                .context
+                .call(op::UpdateAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
             let sent = required(request.authenticator, "authenticator")?;
             admin.preview_update(&call, patch(sent, &request.update_mask.unwrap_or_default().paths))?
         }
@@ -33,45 +37,49 @@ pub(super) fn response(admin: &Admin, caller: Caller, change: Change) -> Result<
         }
         Change::Restore(request) => {
             let key = named_authenticator(&request.chain, &request.id);
-            let call = admin.call(op::RestoreVersion, caller, key)?;
+            let call = admin.context.call(op::RestoreVersion, caller, key)?;
             admin.preview_restore(&call, request.part(), request.revision)?
         }
         Change::UpdateRules(request) => {
             let sent = required(request.rules, "rules")?;
-            let call = admin.call(op::UpdateRules, caller, ChainName(chain_or_global(&sent.chain)))?;
+            let call = admin
+                .context
+                .call(op::UpdateRules, caller, ChainName(chain_or_global(&sent.chain)))?;
             let paths = request.update_mask.unwrap_or_default().paths;
             admin.preview_rules(&call, rules_patch(sent, &paths)?)
         }
         Change::SetRuleSets(request) => {
-            let call = admin.call(op::SetRuleSets, caller, ChainName(chain_or_global(&request.chain)))?;
+            let call = admin
+                .context
+                .call(op::SetRuleSets, caller, ChainName(chain_or_global(&request.chain)))?;
             let sets = request.sets.into_iter().map(new_set).collect::<Result<_, _>>()?;
             admin.preview_rule_sets(&call, &request.namespace, sets)?
         }
         Change::UpdateSettings(request) => {
-            let call = admin.call(op::UpdateSettings, caller, WholeCluster)?;
+            let call = admin.context.call(op::UpdateSettings, caller, WholeCluster)?;
             let sent = required(request.settings, "settings")?;
             let (change, violations) = cluster_settings::change(&sent, &request.update_mask);
             AdminError::unless_empty(violations)?;
             admin.preview_settings(&call, change)
         }
         Change::RestoreSettings(request) => {
-            let call = admin.call(op::UpdateSettings, caller, WholeCluster)?;
+            let call = admin.context.call(op::UpdateSettings, caller, WholeCluster)?;
             admin.preview_old_settings(&call, request.revision)?
         }
         Change::AddBans(request) => {
-            let call = admin.call(op::ChangeBans, caller, WholeCluster)?;
+            let call = admin.context.call(op::ChangeBans, caller, WholeCluster)?;
             let subjects = read_each(request.bans, |ban| ban_subject(ban.kind(), &ban.value))?;
             admin.preview_bans(&call, &request.namespace, &subjects)?
         }
         Change::DeleteOperator(request) => {
-            let call = admin.call(op::DeleteKey, caller, WholeCluster)?;
+            let call = admin.context.call(op::DeleteKey, caller, WholeCluster)?;
             admin.preview_key_deletion(&call, &request.id)
         }
         Change::DeleteUsers(request) => return deletion(admin, caller, &request, Twins::Untouched),
         Change::DeleteUsersWithTwins(request) => return deletion(admin, caller, &request, Twins::Included),
         Change::ChangeUsers(change) => {
             let owner = named_database(&change.chain, &change.authenticator, &change.namespace);
-            return admin.preview_users(&admin.call(op::UpdateUser, caller, owner)?, &change);
+            return admin.preview_users(&admin.context.call(op::UpdateUser, caller, owner)?, &change);
         }
     };
     Ok(with_warnings(Consequence::sentences(&consequences)))
@@ -84,7 +92,7 @@ fn deletion(
     twins: Twins,
 ) -> Result<PreviewResponse, AdminError> {
     let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
-    let call = admin.call(op::DeleteUsers, caller, owner)?.twins(twins)?;
+    let call = admin.context.call(op::DeleteUsers, caller, owner)?.twins(twins)?;
     admin.preview_user_deletion(&call, &request.user_ids).map(with_warnings)
 }
 

@@ -18,9 +18,11 @@ use crate::admin::{Admin, AdminError, ChainName, CheckedClient, ReadFor, RuleSet
 impl RuleSets for Admin {
     async fn list(&self, request: Request<pb::ListRuleSetsRequest>) -> RpcResult<pb::ListRuleSetsResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::ListRuleSets, caller, ChainName(chain_or_global(&request.chain)))?;
+        let call = self
+            .context
+            .call(op::ListRuleSets, caller, ChainName(chain_or_global(&request.chain)))?;
         let kind = kind_from(request.kind)?;
-        self.ensure_linearizable(ReadFor::Response).await?;
+        self.context.ensure_linearizable(ReadFor::Response).await?;
         let RuleSetList { page, total_size } =
             self.list_rule_sets(&call, &request.namespace, kind, request.page_size, &request.page_token)?;
         let sets = page
@@ -43,9 +45,11 @@ impl RuleSets for Admin {
 
     async fn get(&self, request: Request<pb::GetRuleSetRequest>) -> RpcResult<pb::RuleSet> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::ListRuleSets, caller, ChainName(chain_or_global(&request.chain)))?;
+        let call = self
+            .context
+            .call(op::ListRuleSets, caller, ChainName(chain_or_global(&request.chain)))?;
         let kind = kind_from(request.kind)?;
-        self.ensure_linearizable(ReadFor::Response).await?;
+        self.context.ensure_linearizable(ReadFor::Response).await?;
         let set = self.get_rule_set(&call, &request.namespace, kind, &request.name)?;
         let mut members = 0;
         if kind == RuleSetKind::Group {
@@ -61,7 +65,7 @@ impl RuleSets for Admin {
     async fn check(&self, request: Request<pb::CheckTopicRequest>) -> RpcResult<pb::CheckTopicResponse> {
         let (caller, request) = with_caller(request)?;
         let chain = self.chain_of_listener(&request.listener);
-        let call = self.call(op::ListRuleSets, caller, ChainName(chain))?;
+        let call = self.context.call(op::ListRuleSets, caller, ChainName(chain))?;
         let access = request.access.and_then(access);
         let access = access.ok_or_else(|| AdminError::invalid("access", "needs an action and a topic"))?;
         let client = CheckedClient {
@@ -86,6 +90,7 @@ impl RuleSets for Admin {
     async fn set(&self, request: Request<pb::SetRuleSetsRequest>) -> RpcResult<pb::SetRuleSetsResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self
+            .context
             .call(op::SetRuleSets, caller, ChainName(chain_or_global(&request.chain)))?
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));

@@ -17,7 +17,7 @@ const UPDATABLE: [&str; 5] = ["chain", "namespace", "groups", "secrets_of", "max
 impl Sites for Admin {
     async fn list(&self, request: Request<pb::ListSitesRequest>) -> RpcResult<pb::ListSitesResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::ListSites, caller, WholeCluster)?;
+        let call = self.context.call(op::ListSites, caller, WholeCluster)?;
         let filter = SiteFilter {
             contains: request.contains,
             page_size: request.page_size,
@@ -28,13 +28,13 @@ impl Sites for Admin {
 
     async fn get(&self, request: Request<pb::GetSiteRequest>) -> RpcResult<pb::Site> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::ListSites, caller, WholeCluster)?;
+        let call = self.context.call(op::ListSites, caller, WholeCluster)?;
         Ok(self.get_site(&call, &request.name).await?.into())
     }
 
     async fn create(&self, request: Request<pb::CreateSiteRequest>) -> RpcResult<pb::SiteWithToken> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::ManageSites, caller, WholeCluster)?;
+        let call = self.context.call(op::ManageSites, caller, WholeCluster)?;
         let site = required(request.site, "site").map_err(AdminError::from)?;
         Ok(self.create_site(&call, &site).await?.into())
     }
@@ -42,6 +42,7 @@ impl Sites for Admin {
     async fn update(&self, request: Request<pb::UpdateSiteRequest>) -> RpcResult<pb::Site> {
         let (caller, request) = with_caller(request)?;
         let call = self
+            .context
             .call(op::ManageSites, caller, WholeCluster)?
             .if_revision(revision_from(request.if_revision));
         let site = required(request.site, "site").map_err(AdminError::from)?;
@@ -61,7 +62,7 @@ impl Sites for Admin {
 
     async fn rotate(&self, request: Request<pb::RotateSiteRequest>) -> RpcResult<pb::SiteWithToken> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::ManageSites, caller, WholeCluster)?;
+        let call = self.context.call(op::ManageSites, caller, WholeCluster)?;
         let overlap = optional_duration(request.overlap, "overlap").map_err(AdminError::from)?;
         Ok(self
             .rotate_site(&call, &request.name, overlap.unwrap_or_default())
@@ -72,6 +73,7 @@ impl Sites for Admin {
     async fn delete(&self, request: Request<pb::DeleteSiteRequest>) -> RpcResult<pb::DeleteSiteResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self
+            .context
             .call(op::DeleteSite, caller, WholeCluster)?
             .if_revision(revision_from(request.if_revision));
         Ok(self.delete_site(&call, &request.name).await?.into())
@@ -79,33 +81,33 @@ impl Sites for Admin {
 
     async fn accept_restore(&self, request: Request<pb::AcceptRestoreRequest>) -> RpcResult<pb::AcceptRestoreResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::ManageSites, caller, WholeCluster)?;
+        let call = self.context.call(op::ManageSites, caller, WholeCluster)?;
         let revision = Self::accept_restore(self, &call, non_empty(request.name)).await?;
         Ok(pb::AcceptRestoreResponse { revision }.into())
     }
 
     async fn forget_machine(&self, request: Request<pb::ForgetMachineRequest>) -> RpcResult<pb::ForgetMachineResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::ManageSites, caller, WholeCluster)?;
+        let call = self.context.call(op::ManageSites, caller, WholeCluster)?;
         let revision = Self::forget_machine(self, &call, &request.name, &request.machine).await?;
         Ok(pb::ForgetMachineResponse { revision }.into())
     }
 
     async fn follow(&self, request: Request<pb::FollowRequest>) -> RpcResult<pb::SiteCopy> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::FollowCentre, caller, WholeCluster)?;
+        let call = self.context.call(op::FollowCentre, caller, WholeCluster)?;
         Ok(self.follow_centre(&call, &request).await?.into())
     }
 
     async fn unfollow(&self, request: Request<pb::UnfollowRequest>) -> RpcResult<pb::UnfollowResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::FollowCentre, caller, WholeCluster)?;
+        let call = self.context.call(op::FollowCentre, caller, WholeCluster)?;
         Ok(self.unfollow_centre(&call, request.lift_limits).await?.into())
     }
 
     async fn get_copy(&self, request: Request<pb::GetCopyRequest>) -> RpcResult<pb::SiteCopy> {
         let (caller, _) = with_caller(request)?;
-        let call = self.call(op::GetCopy, caller, WholeCluster)?;
+        let call = self.context.call(op::GetCopy, caller, WholeCluster)?;
         Ok(Self::get_copy(self, &call)?.into())
     }
 

@@ -19,6 +19,7 @@ pub(super) async fn update(
     let (caller, request) = with_caller(request)?;
     let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
     let call = admin
+        .context
         .call(op::UpdateUser, caller, owner)?
         .twins(twins)?
         .request_id(request.request_id);
@@ -40,6 +41,7 @@ pub(super) async fn rotate(
         Keep::Used => Some(KeptPassword::Used),
     };
     let call = admin
+        .context
         .call(op::RotateUser, caller, owner)?
         .twins(twins)?
         .request_id(request.request_id);
@@ -64,6 +66,7 @@ pub(super) async fn delete(
     let (caller, request) = with_caller(request)?;
     let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
     let call = admin
+        .context
         .call(op::DeleteUsers, caller, owner)?
         .twins(twins)?
         .request_id(request.request_id);

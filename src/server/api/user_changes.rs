@@ -15,7 +15,9 @@ pub(super) async fn update(
     twins: Twins,
 ) -> RpcResult<pb::User> {
     let (caller, request) = with_caller(request)?;
-    let call = admin.call(op::UpdateUser, caller, database_of(request.user.as_ref()))?;
+    let call = admin
+        .context
+        .call(op::UpdateUser, caller, database_of(request.user.as_ref()))?;
     let call = call
         .twins(twins)?
         .request_id(request.request_id)
@@ -35,6 +37,7 @@ pub(super) async fn rotate(
     let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
     let keep = request.keep();
     let call = admin
+        .context
         .call(op::RotateUser, caller, owner)?
         .twins(twins)?
         .request_id(request.request_id)
@@ -60,6 +63,7 @@ pub(super) async fn delete(
     let (caller, request) = with_caller(request)?;
     let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
     let call = admin
+        .context
         .call(op::DeleteUsers, caller, owner)?
         .twins(twins)?
         .request_id(request.request_id)

@@ -32,7 +32,10 @@ pub(super) async fn import(
         return Err(AdminError::invalid("header", "must be the first message").into());
     };
     let owner = named_database(&header.chain, &header.authenticator, &header.namespace);
-    let call = admin.call(op::ImportUsers, caller.clone(), owner)?.twins(twins)?;
+    let call = admin
+        .context
+        .call(op::ImportUsers, caller.clone(), owner)?
+        .twins(twins)?;
     generated_length(header.generate_passwords, header.generate_length).map_err(AdminError::from)?;
     let has_seed = !header.password_seed.is_empty();
     let options = ImportOptions::from(header);
@@ -93,7 +96,7 @@ pub(super) async fn export(
 ) -> Result<MessageStream<pb::ExportUsersResponse>, AdminError> {
     let owner = user_database(&request.chain, &request.authenticator).in_namespace(&request.namespace);
     let format = file_format(request.format());
-    let call = admin.call(op::ExportUsers, caller.clone(), owner)?;
+    let call = admin.context.call(op::ExportUsers, caller.clone(), owner)?;
     let chunks = admin.export_users(&call, request.prefix, format).await?;
     let chunks = ReceiverStream::new(chunks).map(|chunk| Ok(chunk?));
     Ok(Box::pin(while_key_works(admin, caller, chunks)))
@@ -106,7 +109,7 @@ pub(super) fn template(
     request: &pb::GetImportTemplateRequest,
 ) -> Result<pb::ImportTemplate, AdminError> {
     admin.get_import_template(
-        &admin.call(op::GetImportTemplate, caller, ())?,
+        &admin.context.call(op::GetImportTemplate, caller, ())?,
         file_format(request.format()),
         password_type(request.password_type()),
     )

@@ -36,7 +36,7 @@ impl Users for Admin {
     async fn list(&self, request: Request<pb::ListUsersRequest>) -> RpcResult<pb::ListUsersResponse> {
         let (caller, request) = with_caller(request)?;
         let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
-        let call = self.call(op::ListUsers, caller, owner)?;
+        let call = self.context.call(op::ListUsers, caller, owner)?;
         if request.user_ids.len() > BATCH_USERS {
             return Err(AdminError::invalid("user_ids", format!("must be at most {BATCH_USERS} names")).into());
         }
@@ -72,7 +72,7 @@ impl Users for Admin {
     async fn get(&self, request: Request<pb::GetUserRequest>) -> RpcResult<pb::User> {
         let (caller, request) = with_caller(request)?;
         let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
-        let call = self.call(op::GetUser, caller, owner)?;
+        let call = self.context.call(op::GetUser, caller, owner)?;
         let user = self.get_user(&call, &request.user_id).await?;
         let mut applied_rules = None;
         if request.with_rules {
@@ -90,7 +90,9 @@ impl Users for Admin {
 
     async fn create(&self, request: Request<pb::CreateUserRequest>) -> RpcResult<pb::User> {
         let (caller, mut request) = with_caller(request)?;
-        let call = self.call(op::CreateUser, caller, database_of(request.user.as_ref()))?;
+        let call = self
+            .context
+            .call(op::CreateUser, caller, database_of(request.user.as_ref()))?;
         let call = call.request_id(std::mem::take(&mut request.request_id));
         let draft = draft(request).map_err(AdminError::from)?;
         Ok(message(self.create_user(&call, draft).await?).into())
@@ -117,8 +119,8 @@ impl Users for Admin {
         request: Request<pb::ListNamespacesRequest>,
     ) -> RpcResult<pb::ListNamespacesResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::ListNamespaces, caller, WholeCluster)?;
-        self.ensure_linearizable(ReadFor::Response).await?;
+        let call = self.context.call(op::ListNamespaces, caller, WholeCluster)?;
+        self.context.ensure_linearizable(ReadFor::Response).await?;
         let page = ListPage::new(self.list_namespaces(&call), request.page_size, &request.page_token)?;
         let response = pb::ListNamespacesResponse {
             namespaces: page
@@ -137,6 +139,7 @@ impl Users for Admin {
     ) -> RpcResult<pb::DeleteNamespaceResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self
+            .context
             .call(op::DeleteNamespace, caller, WholeCluster)?
             .request_id(request.request_id);
         let response = self.delete_namespace(&call, &request.name).await?;
@@ -145,7 +148,7 @@ impl Users for Admin {
 
     async fn get_receipt(&self, request: Request<pb::GetReceiptRequest>) -> RpcResult<pb::Receipt> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::GetReceipt, caller, ())?;
+        let call = self.context.call(op::GetReceipt, caller, ())?;
         Ok(self.receipt(&call, &request).await?.into())
     }
 
@@ -161,6 +164,7 @@ impl Users for Admin {
         let (caller, request) = with_caller(request)?;
         let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
         let call = self
+            .context
             .call(op::RestoreUser, caller, owner)?
             .request_id(request.request_id);
         Ok(message(self.restore_last_deleted_user(&call, &request.user_id).await?).into())
@@ -168,7 +172,7 @@ impl Users for Admin {
 
     async fn unlock(&self, request: Request<pb::UnlockUserRequest>) -> RpcResult<pb::UnlockUserResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::UnlockUser, caller, WholeCluster)?;
+        let call = self.context.call(op::UnlockUser, caller, WholeCluster)?;
         let unlocked = self.unlock_user(&call, &request.namespace, &request.user_id).await?;
         let lifted = lock_message(unlocked.lock);
         let warnings = unlocked.warnings;
@@ -237,7 +241,7 @@ impl Users for Admin {
 
     async fn add_to_import(&self, request: Request<pb::AddToImportRequest>) -> RpcResult<pb::AddToImportResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = self.call(op::AddToImport, caller, ())?;
+        let call = self.context.call(op::AddToImport, caller, ())?;
         Ok(Admin::add_to_import(self, &call, request).await?.into())
     }
 

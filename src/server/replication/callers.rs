@@ -38,10 +38,10 @@ impl Admin {
             // A site that still has its previous token must also learn of its deletion.
             let previous = site
                 .previous_key
-                .filter(|(_, until)| site.is_deleted || self.clock.now() < *until);
+                .filter(|(_, until)| site.is_deleted || self.context.clock.now() < *until);
             site.key.iter().any(is_sent) || previous.is_some_and(|(hash, _)| is_sent(&hash))
         };
-        let mut sites = self.store.sites_named(&caller.name).into_iter();
+        let mut sites = self.context.store.sites_named(&caller.name).into_iter();
         let site = sites.find(has_token);
         site.ok_or_else(|| AdminError::Forbidden("the token of the site was replaced".to_owned()))
     }

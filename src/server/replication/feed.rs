@@ -45,7 +45,7 @@ impl Drop for RunningPoll<'_> {
         let mut contact = std::mem::take(&mut self.contact);
         contact.has_ended = true;
         if !contact.has_unfollowed {
-            contact.expected_until = self.admin.clock.now().plus(NEXT_CALL);
+            contact.expected_until = self.admin.context.clock.now().plus(NEXT_CALL);
         }
         self.admin.site_contacts().merge([contact]);
     }
@@ -71,11 +71,11 @@ impl Admin {
     ) -> Result<pb::PollSiteResponse, AdminError> {
         let started = Instant::now();
         // The index can take a while, which must not count as a slow clock.
-        let ahead_ms = clock_ahead_ms(request.time_ms, self.clock.now().0);
+        let ahead_ms = clock_ahead_ms(request.time_ms, self.context.clock.now().0);
         let position = request.position.unwrap_or_default();
         let mut admitted = self.admit_site(caller, position).await?;
         let _call = self.site_feed().begin_call(&admitted.site.name)?;
-        let applied = self.store.applied().index;
+        let applied = self.context.store.applied().index;
         let mut scope = self.scope_of(&admitted).await?;
         if request.is_test {
             let scope = Some(self.scope_state(&admitted, scope));
@@ -114,12 +114,12 @@ impl Admin {
             .site_feed
             .wait_for_change(admitted.site.clone(), admitted.version, scope.digest);
         // The task that wakes sites can have handled a change before this site was among them.
-        let has_missed_change = self.store.site(&admitted.site.name).as_ref() != Some(&admitted.site)
-            || self.store.applied().index != applied && self.scope_of(admitted).await?.digest != scope.digest;
+        let has_missed_change = self.context.store.site(&admitted.site.name).as_ref() != Some(&admitted.site)
+            || self.context.store.applied().index != applied && self.scope_of(admitted).await?.digest != scope.digest;
         if has_missed_change {
             return Ok(());
         }
-        let mut ready = self.cluster.watch_ready();
+        let mut ready = self.context.cluster.watch_ready();
         tokio::select! {
             _ = timeout_at(deadline, changed) => Ok(()),
             // A node that stops must not wait for its polls.
@@ -138,7 +138,7 @@ impl Admin {
         wait: Duration,
         ahead_ms: i64,
     ) -> RunningPoll<'_> {
-        let now = self.clock.now();
+        let now = self.context.clock.now();
         let site = &admitted.site;
         let position = request.position.unwrap_or_default();
         let is_served = admitted.standing == SiteStanding::Served;
@@ -190,9 +190,9 @@ impl Admin {
         if standing != SiteStanding::Served {
             return Err(AdminError::Precondition("the site is not served".to_owned()));
         }
-        let caches = &self.login_caches;
+        let caches = &self.context.login_caches;
         let scope = &site.terms.scope;
-        let today = LastLogin::at(self.clock.now(), false).day;
+        let today = LastLogin::at(self.context.clock.now(), false).day;
         for reported in request.owners {
             let owner = UserOwner::from_stored(&scope.chain, &reported.authenticator).in_namespace(&reported.namespace);
             for login in reported.logins {
@@ -201,6 +201,7 @@ impl Admin {
                     is_old_password: login.is_old_password,
                 };
                 let stored = self
+                    .context
                     .store
                     .connected_user(owner.chain(), owner.stored_id(), &login.user_id);
                 let Some(user) = stored.filter(|user| scope.has_user(&owner, &user.groups)) else {
@@ -226,15 +227,15 @@ impl Admin {
         let mut state = pb::ScopeState {
             standing: admitted.standing.into(),
             epoch: admitted.site.epoch,
-            cluster_version: self.store.cluster_version(),
-            time_ms: self.clock.now().0,
+            cluster_version: self.context.store.cluster_version(),
+            time_ms: self.context.clock.now().0,
             ..pb::ScopeState::default()
         };
         if admitted.standing == SiteStanding::Served {
             state.revision = scope.revision;
             state.digest = scope.digest;
             state.lacks_files = scope.lacks_files;
-            state.last_change = self.change_numbered(self.store.change_count());
+            state.last_change = self.change_numbered(self.context.store.change_count());
             state.records = scope.records;
             state.staleness_ms = millis(admitted.staleness);
             state.chain.clone_from(&admitted.site.terms.scope.chain);
@@ -243,13 +244,13 @@ impl Admin {
     }
 
     fn change_numbered(&self, number: u64) -> Option<pb::LastChange> {
-        let time_ms = self.store.change(number)?.at.0;
+        let time_ms = self.context.store.change(number)?.at.0;
         Some(pb::LastChange { number, time_ms })
     }
 
     /// A change that is too old to be kept counts as present.
     fn lacks_change(&self, change: pb::LastChange) -> bool {
-        change.number > self.store.change_count()
+        change.number > self.context.store.change_count()
             || self.change_numbered(change.number).is_some_and(|own| own != change)
     }
 
@@ -260,22 +261,25 @@ impl Admin {
     ) -> Result<Admitted, AdminError> {
         let is_ahead = |site: &SiteRecord| {
             let has_lost_change = position.last_change.is_some_and(|change| self.lacks_change(change));
-            let has_later_state = position.revision > self.revision() || has_lost_change;
+            let has_later_state = position.revision > self.context.revision() || has_lost_change;
             position.epoch > site.epoch || position.epoch == site.epoch && has_later_state
         };
-        let fresh = self.cluster.before_read(ReadRequirement::default(), Duration::ZERO);
+        let fresh = self
+            .context
+            .cluster
+            .before_read(ReadRequirement::default(), Duration::ZERO);
         let staleness = fresh.await?.staleness.unwrap_or(Duration::MAX);
         let mut site = self.site_of(caller)?;
         // This node lags, or all nodes were put back to an older state. A quorum tells which.
         if is_ahead(&site) {
-            self.ensure_linearizable(ReadFor::Response).await?;
+            self.context.ensure_linearizable(ReadFor::Response).await?;
             site = self.site_of(caller)?;
         }
 
         let was_ahead = position.is_held && position.epoch == site.epoch;
         let standing = if site.is_deleted {
             SiteStanding::Deleted
-        } else if site.cluster_id != self.own_cluster_id() || was_ahead || is_ahead(&site) {
+        } else if site.cluster_id != self.context.own_cluster_id() || was_ahead || is_ahead(&site) {
             SiteStanding::Held
         } else {
             SiteStanding::Served

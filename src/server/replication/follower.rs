@@ -106,11 +106,14 @@ pub(super) struct Follower<'a> {
 impl<'a> Follower<'a> {
     /// Returns only if a write at the site fails.
     pub(super) async fn run(admin: &'a Admin, following: Following, report_interval: Duration) {
-        let mut centre = connection(&following.endpoints, &admin.store.centre_credentials(&following));
+        let mut centre = connection(
+            &following.endpoints,
+            &admin.context.store.centre_credentials(&following),
+        );
         // The sites spread over the nodes of the centre.
         let spread = random_below(centre.endpoints.len() as u64) as usize;
         centre.endpoints.rotate_left(spread);
-        let store = admin.store.clone();
+        let store = admin.context.store.clone();
         let mut follower = Self {
             admin,
             draft: Some(run_blocking(move || CopyDraft::load(&store)).await),
@@ -122,7 +125,7 @@ impl<'a> Follower<'a> {
             is_new_line: true,
             is_outage: false,
             backoff: MIN_BACKOFF,
-            written_at: admin.clock.instant(),
+            written_at: admin.context.clock.instant(),
             logins: LoginReports::new(report_interval),
             report: OwnReport::new(),
             has_own_run: false,
@@ -193,12 +196,19 @@ impl<'a> Follower<'a> {
 
     /// Returns whether a run has begun now. It waits for an answer, so that restarts without the line displace no known run.
     async fn begin_run(&mut self, scope: &SeenScope) -> Result<bool, RoundError> {
-        let version = scope.state.cluster_version.min(self.admin.store.cluster_version());
+        let version = scope
+            .state
+            .cluster_version
+            .min(self.admin.context.store.cluster_version());
         if self.has_own_run || !Feature::UnattendedSites.is_in(version) {
             return Ok(false);
         }
         let id = u32::from_le_bytes(*random_bytes().map_err(RoundError::Write)?);
-        let written = self.admin.write(&WriteOptions::system(), BeginSiteRun(id)).await;
+        let written = self
+            .admin
+            .context
+            .write(&WriteOptions::system(), BeginSiteRun(id))
+            .await;
         written.map_err(RoundError::Write)?;
         self.has_own_run = true;
         self.is_new_line = true;
@@ -211,7 +221,7 @@ impl<'a> Follower<'a> {
             epoch: state.epoch,
             revision: state.centre_revision,
             is_held: state.is_held,
-            cluster_version: self.admin.store.cluster_version(),
+            cluster_version: self.admin.context.store.cluster_version(),
             last_change: state.last_change.map(|change| pb::LastChange {
                 number: change.number,
                 time_ms: change.at.0,
@@ -227,7 +237,7 @@ impl<'a> Follower<'a> {
             self.pending = None;
         }
         let findings = self.report.findings(self.admin).await;
-        let copy = self.admin.store.copied_chain();
+        let copy = self.admin.context.store.copied_chain();
         let max_offline_ms = copy.map_or(0, |copy| copy.max_offline_ms);
         let state = &self.following.state;
         let refusal = self.refused.as_ref().map(|refused| refused.why.clone());
@@ -244,7 +254,7 @@ impl<'a> Follower<'a> {
             findings,
             ..self.admin.poll_of_this_machine()
         };
-        let sent_at = self.admin.clock.instant();
+        let sent_at = self.admin.context.clock.instant();
         let response = line.poll(request).await?;
         self.is_new_line = false;
         Ok(SeenScope {
@@ -328,7 +338,7 @@ impl<'a> Follower<'a> {
 
     /// The state of a copy that is equal to this scope.
     pub(super) fn confirmed(&self, scope: &SeenScope) -> CopyState {
-        let clock = &self.admin.clock;
+        let clock = &self.admin.context.clock;
         let since_answer = clock.instant().since(scope.sent_at).saturating_sub(scope.waited);
         let age_ms = millis(since_answer).saturating_add(scope.state.staleness_ms);
         let answered_at = clock.now().0.saturating_sub(millis(since_answer));
@@ -341,7 +351,7 @@ impl<'a> Follower<'a> {
             centre_revision: scope.state.revision,
             ..CopyState::default()
         };
-        if self.admin.store.has(Feature::UnattendedSites) {
+        if self.admin.context.store.has(Feature::UnattendedSites) {
             state.clock_ahead_ms = ahead_ms;
             state.last_change = scope.state.last_change.map(|change| CentreChange {
                 number: change.number,
@@ -374,8 +384,13 @@ impl<'a> Follower<'a> {
     /// Writes a problem when it begins, and then only as often as the age.
     async fn write_problem(&mut self, why: String, goes_on: bool) -> Result<(), RoundError> {
         let known = self.following.state.problem.as_ref();
-        let since_write = self.admin.clock.instant().since(self.written_at);
-        let limit = self.admin.store.copied_chain().map_or(0, |copy| copy.max_offline_ms);
+        let since_write = self.admin.context.clock.instant().since(self.written_at);
+        let limit = self
+            .admin
+            .context
+            .store
+            .copied_chain()
+            .map_or(0, |copy| copy.max_offline_ms);
         let age_interval = Duration::from_millis(limit / 10).clamp(Duration::from_secs(1), AGE_INTERVAL);
         if goes_on {
             if since_write < age_interval || self.following.state.digest.is_none() && known == Some(&why) {
@@ -413,14 +428,14 @@ impl<'a> Follower<'a> {
         };
         let step = command.step;
         let state = command.state.clone();
-        let written = self.admin.write(&options, command).await;
+        let written = self.admin.context.write(&options, command).await;
         let revision = written.map_err(RoundError::Write)?.revision;
         if self.following.state.problem.is_some() && state.problem.is_none() {
             tracing::info!("centre answers again");
         }
         self.following.revision = revision;
         self.following.state = state;
-        self.written_at = self.admin.clock.instant();
+        self.written_at = self.admin.context.clock.instant();
         if step != CopyStep::Keep {
             self.pending = Some(revision);
             self.report.expect_change();
@@ -433,16 +448,17 @@ impl Admin {
     /// Whether no node of this cluster, and no broker that polls one, still decides without a revision.
     async fn is_in_force_here(&self, revision: u64) -> bool {
         let answers = self
+            .context
             .ask_nodes(None, request::AwaitRevision { revision }, CONFIRM_TIMEOUT)
             .await;
         let silent: Vec<_> = answers.iter().filter(|answer| answer.result.is_err()).collect();
         if silent.is_empty() {
             return true;
         }
-        let silences = self.cluster.silences().await.unwrap_or_default();
+        let silences = self.context.cluster.silences().await.unwrap_or_default();
         silent
             .iter()
-            .all(|answer| self.cluster.time_left(answer.node, &silences).is_zero())
+            .all(|answer| self.context.cluster.time_left(answer.node, &silences).is_zero())
     }
 }
 

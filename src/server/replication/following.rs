@@ -44,8 +44,8 @@ impl Admin {
         ticks.tick().await;
         // Each node counts the age from the moment at which it sees a state.
         let _age = self.age_of_copy();
-        let is_site = self.store.following().is_some() || !settings.centre.is_empty();
-        if !is_site || !self.cluster.is_leader() || self.cluster.ready().is_err() {
+        let is_site = self.context.store.following().is_some() || !settings.centre.is_empty();
+        if !is_site || !self.context.cluster.is_leader() || self.context.cluster.ready().is_err() {
             self.set_settings_error(None);
             return None;
         }
@@ -53,7 +53,7 @@ impl Admin {
             let error = self.follow_configured_centre(settings.clone()).await.err();
             self.set_settings_error(error);
         }
-        self.store.following().as_deref().cloned()
+        self.context.store.following().as_deref().cloned()
     }
 
     /// The files are read each time, so a new token needs no restart.
@@ -62,8 +62,10 @@ impl Admin {
         let follow = async {
             let command = follow_command(&request)?;
             if !self.follows_as(&command) {
-                self.require_feature(Feature::Sites, "following a centre needs").await?;
-                self.write(&WriteOptions::system(), command).await?;
+                self.context
+                    .require_feature(Feature::Sites, "following a centre needs")
+                    .await?;
+                self.context.write(&WriteOptions::system(), command).await?;
             }
             Ok::<_, AdminError>(())
         };

@@ -81,8 +81,10 @@ impl LoginReports {
 
     async fn search(&mut self, admin: &Admin) {
         self.next_search = Instant::now() + self.interval;
-        let Some(copy) = admin.store.copied_chain() else { return };
-        let store = admin.store.clone();
+        let Some(copy) = admin.context.store.copied_chain() else {
+            return;
+        };
+        let store = admin.context.store.clone();
         let hasher = self.hasher.clone();
         let before = std::mem::take(&mut self.reported);
         (self.reported, self.waiting) = run_blocking(move || {

@@ -70,7 +70,7 @@ impl Admin {
         let max_bytes = MAX_PAGE_BYTES.min(request.max_bytes as usize);
         let mut revoked = SentRevocations::default();
         if let Some(after) = request.revoked_after {
-            let store = self.store.clone();
+            let store = self.context.store.clone();
             let scope = admitted.site.terms.scope.clone();
             revoked = run_blocking(move || store.revocations_for_site(&scope, after, max_bytes)).await?;
         }
@@ -109,7 +109,7 @@ impl Admin {
         }
         let admitted = self.admit_site(caller, position).await?;
         if admitted.standing == SiteStanding::Served {
-            let now = self.clock.now();
+            let now = self.context.clock.now();
             let machine = CallingMachine {
                 run: position.run.map(stored_run),
                 cluster_id: None,

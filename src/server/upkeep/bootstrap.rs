@@ -67,13 +67,13 @@ impl Bootstrapper {
     /// Imports all files that are not marked as imported. Returns `false` if one has to be tried again.
     pub(crate) async fn import_all(&mut self) -> bool {
         let mut is_done = true;
-        for record in self.admin.store.authenticators() {
+        for record in self.admin.context.store.authenticators() {
             let Some(bootstrap) = bootstrap_of(&record) else {
                 continue;
             };
             let owner = &record.key;
             let revision = record.revision;
-            if self.admin.store.is_chain_of_site(&owner.chain) {
+            if self.admin.context.store.is_chain_of_site(&owner.chain) {
                 continue;
             }
             if self.invalid.get(owner) == Some(&revision) || self.is_imported(owner, &bootstrap) {
@@ -103,7 +103,7 @@ impl Bootstrapper {
     }
 
     fn is_imported(&self, owner: &AuthenticatorKey, bootstrap: &Bootstrap) -> bool {
-        self.admin.store.is_bootstrapped(owner, &bootstrap.file)
+        self.admin.context.store.is_bootstrapped(owner, &bootstrap.file)
     }
 
     async fn open(&self, bootstrap: &Bootstrap) -> io::Result<File> {
@@ -119,9 +119,9 @@ impl Bootstrapper {
         revision: u64,
         bootstrap: &Bootstrap,
     ) -> Result<bool, AdminError> {
-        self.admin.ensure_linearizable(ReadFor::Change).await?;
+        self.admin.context.ensure_linearizable(ReadFor::Change).await?;
         if self.is_imported(owner, bootstrap)
-            || (!self.admin.cluster.is_leader() && self.another_node_imports(owner, bootstrap).await)
+            || (!self.admin.context.cluster.is_leader() && self.another_node_imports(owner, bootstrap).await)
         {
             return Ok(true);
         }
@@ -156,7 +156,7 @@ impl Bootstrapper {
 
     /// Waits as long as users are added, and returns whether another node has imported the file.
     async fn another_node_imports(&self, owner: &AuthenticatorKey, bootstrap: &Bootstrap) -> bool {
-        let store = &self.admin.store;
+        let store = &self.admin.context.store;
         let mut applied = store.watch_applied();
         loop {
             let users = store.user_count();

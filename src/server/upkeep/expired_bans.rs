@@ -18,16 +18,20 @@ impl Admin {
     pub async fn keep_removing_expired_bans(self) {
         let mut ticks = tokio::time::interval(CHECK_INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut last_search = self.clock.instant();
+        let mut last_search = self.context.clock.instant();
         loop {
             ticks.tick().await;
-            let now = self.clock.now();
-            let is_due = self.clock.instant().since(last_search) >= EXPIRY_INTERVAL;
-            if !is_due || !self.cluster.is_leader() || !self.store.has_bans() || self.clock.is_doubtful() {
+            let now = self.context.clock.now();
+            let is_due = self.context.clock.instant().since(last_search) >= EXPIRY_INTERVAL;
+            if !is_due
+                || !self.context.cluster.is_leader()
+                || !self.context.store.has_bans()
+                || self.context.clock.is_doubtful()
+            {
                 continue;
             }
-            last_search = self.clock.instant();
-            let store = self.store.clone();
+            last_search = self.context.clock.instant();
+            let store = self.context.store.clone();
             let expired = spawn_blocking(move || {
                 let mut expired = Vec::new();
                 store.visit_bans(None, "", |_, ban| {
@@ -47,7 +51,13 @@ impl Admin {
                     bans: bans.to_vec(),
                     only_expired: true,
                 };
-                if self.cluster.write(&WriteOptions::system(), command).await.is_err() {
+                if self
+                    .context
+                    .cluster
+                    .write(&WriteOptions::system(), command)
+                    .await
+                    .is_err()
+                {
                     break;
                 }
                 tracing::info!(count = bans.len(), "expired bans removed");

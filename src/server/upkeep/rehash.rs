@@ -155,13 +155,13 @@ async fn rehash(
         authenticator,
         user_id,
     } = &request.user;
-    let record = admin.store.authenticator(&request.user.owner().authenticator());
+    let record = admin.context.store.authenticator(&request.user.owner().authenticator());
     let algorithm = record.and_then(|record| {
         portcullis_backends::ParsedSettings::stored(&record)
             .password_algorithm()
             .cloned()
     });
-    let (Some(user), Some(algorithm)) = (admin.store.user(chain, authenticator, user_id), algorithm) else {
+    let (Some(user), Some(algorithm)) = (admin.context.store.user(chain, authenticator, user_id), algorithm) else {
         return RehashResult::Kept;
     };
     let is_weaker = StoredHash::parse(user.password.expose()).is_ok_and(|stored| stored.is_weaker_than(&algorithm));
@@ -171,6 +171,7 @@ async fn rehash(
 
     ticks.tick().await;
     let hashed = admin
+        .context
         .hasher
         .hash_in(Lane::Background, &algorithm, request.password.expose());
     let password = match hashed.await {
@@ -192,7 +193,7 @@ async fn rehash(
             password,
         }],
     };
-    let written = admin.cluster.write(&WriteOptions::system(), command).await;
+    let written = admin.context.cluster.write(&WriteOptions::system(), command).await;
     match written {
         Ok(_) => RehashResult::Replaced,
         Err(error) => RehashResult::Dropped {

@@ -9,7 +9,7 @@ use super::twins::Twins;
 use crate::admin::context::handle::WriteOptions;
 use crate::admin::error::AdminError;
 
-/// A call of the operation `O` that the table allows. Only [`Admin::call`] creates one for an operator.
+/// A call of the operation `O` that the table allows. Only `AdminContext::call` creates one for an operator.
 ///
 /// An operation takes its chain or authenticator from the call, so it cannot touch another one than was checked.
 pub struct Call<O: Operation> {

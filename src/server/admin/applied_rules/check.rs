@@ -113,7 +113,7 @@ impl Admin {
             };
             let authenticator = client.authenticator.clone();
             let sent = self.credentials_of(client, call.target.name(), namespace);
-            let reconciler = &self.reconciler;
+            let reconciler = &self.context.reconciler;
             let name = call.target.name();
             let chain = reconciler.chains().named(name).unwrap_or_else(|| {
                 Arc::new(Chain {
@@ -127,7 +127,7 @@ impl Admin {
             let view = self.store_view(&sent, reconciler.chains());
             let mut remembered = None;
             if users.is_empty() {
-                remembered = rules_of_remembered_login(&self.login_caches.memory, &chain, view);
+                remembered = rules_of_remembered_login(&self.context.login_caches.memory, &chain, view);
             }
             let is_remembered = remembered.is_some();
             let assumed = match users.first() {
@@ -155,7 +155,7 @@ impl Admin {
     /// What a tenant may see of the rules of the chain, with its name in them.
     pub fn chain_rules_for_tenant(&self, call: &Call<op::ListRuleSets>) -> ChainRules {
         let namespace = call.scope.namespace.as_deref().unwrap_or_default();
-        let rules = self.store.chain_rules(call.target.name());
+        let rules = self.context.store.chain_rules(call.target.name());
         let applies = |rule: &AclRule| rules.shares_tenant_topics || !rule.trusts_tenants_names();
         let shown = rules
             .acl
@@ -186,7 +186,7 @@ impl Admin {
             is_from_key: true,
         };
         let sent = self.credentials_of(client, chain, namespace);
-        let chain = self.reconciler.chains().named(chain)?;
+        let chain = self.context.reconciler.chains().named(chain)?;
         let user = self.users_with_names(&chain, &sent).into_iter().next()?;
         let login_name = self.assume_user(&user, sent).ok()?.login_name;
         Some((user, login_name))
@@ -195,9 +195,9 @@ impl Admin {
     fn store_view<'a>(&'a self, sent: &'a Credentials, chains: &'a LiveChains) -> StoreView<'a> {
         StoreView {
             chains,
-            store: &self.store,
+            store: &self.context.store,
             sent,
-            now: self.clock.now(),
+            now: self.context.clock.now(),
         }
     }
 
@@ -210,7 +210,7 @@ impl Admin {
             peer_host: client.peer_host,
             namespace,
             // The metrics of a rule source leave out the questions that are traced.
-            trace: LoginTrace::recording(Arc::clone(&self.clock)),
+            trace: LoginTrace::recording(Arc::clone(&self.context.clock)),
             ..Credentials::default()
         }
     }
@@ -222,8 +222,8 @@ impl Admin {
         let found = links.into_iter().filter_map(|link| {
             let users = link.users?;
             let sent_name = users.id_type.pick(sent.names());
-            let name = users.locate(&self.store, &chain.name, &link.id, &sent.namespace, sent_name);
-            name.find(&self.store, &chain.name, &link.id)?;
+            let name = users.locate(&self.context.store, &chain.name, &link.id, &sent.namespace, sent_name);
+            name.find(&self.context.store, &chain.name, &link.id)?;
             Some(UserOwner::from_stored(&chain.name, &name.owner(&link.id)).user(name.user_id))
         });
         found.collect()
@@ -233,7 +233,7 @@ impl Admin {
         let owner = user.owner();
         let authenticator = self.authenticator_record(&owner.authenticator())?;
         let users = user_source(&authenticator).unwrap_or_default();
-        let record = self.store.user(&user.chain, &user.authenticator, &user.user_id);
+        let record = self.context.store.user(&user.chain, &user.authenticator, &user.user_id);
         let record = record.ok_or_else(|| AdminError::not_found("user", &user.user_id))?;
 
         let name = UserName {
@@ -254,7 +254,7 @@ impl Admin {
             sent.username.clone_from(&login_name);
         }
 
-        let reconciler = &self.reconciler;
+        let reconciler = &self.context.reconciler;
         Ok(AssumedClient {
             chain: user.chain.clone(),
             rules: assumed_rules_of_user(user, users, self.store_view(&sent, reconciler.chains())),
@@ -277,7 +277,7 @@ impl Admin {
         let source_call = || SourceCall {
             sent: &client.sent,
             patience: Patience::of(Waiter::Caller, wait),
-            clock: &*self.clock,
+            clock: &*self.context.clock,
         };
         if visibility.chain {
             rules.sources = list_each_source(&rules, source_call()).await;

@@ -22,7 +22,11 @@ pub struct ClientGroup {
 
 impl Admin {
     pub(in crate::admin) fn client_group(&self, chain: &str, namespace: &str, name: &str) -> ClientGroup {
-        let has_rules = |name: &str| self.store.has_rule_set(chain, namespace, RuleSetKind::Group, name);
+        let has_rules = |name: &str| {
+            self.context
+                .store
+                .has_rule_set(chain, namespace, RuleSetKind::Group, name)
+        };
         let mut group = ClientGroup {
             name: name.to_owned(),
             has_rules: has_rules(name),
@@ -53,7 +57,7 @@ impl Admin {
             kind: RuleSetKind::Group,
             name: String::new(),
         };
-        let sets = self.store.rule_sets(&first, MAX_LISTED_GROUPS).sets;
+        let sets = self.context.store.rule_sets(&first, MAX_LISTED_GROUPS).sets;
         let mut names = sets.into_iter().map(|(key, _)| key.name);
         names.find(|other| differs_by_one_slip(name, other))
     }
@@ -77,14 +81,19 @@ impl Admin {
     ) -> Result<BTreeMap<String, u64>, AdminError> {
         let namespace = call.namespace(namespace)?;
         let chain = call.target.name();
-        let lacks_rules = |name: &str| !self.store.has_rule_set(chain, &namespace, RuleSetKind::Group, name);
+        let lacks_rules = |name: &str| {
+            !self
+                .context
+                .store
+                .has_rule_set(chain, &namespace, RuleSetKind::Group, name)
+        };
         let mut groups = BTreeMap::new();
-        for record in self.store.authenticators() {
+        for record in self.context.store.authenticators() {
             if record.key.chain != chain {
                 continue;
             }
             let owner = UserOwner::new(&record.key, &namespace);
-            for (name, members) in self.store.groups_of(&owner, lacks_rules, MAX_LISTED_GROUPS) {
+            for (name, members) in self.context.store.groups_of(&owner, lacks_rules, MAX_LISTED_GROUPS) {
                 *groups.entry(name).or_default() += members;
             }
         }

@@ -41,7 +41,7 @@ impl Admin {
         };
         let mut found = AuditEvents::default();
         let request = request::ReadAudit { query: query.into() };
-        for NodeResult { node, result } in self.ask_nodes(None, request, READ_TIMEOUT).await {
+        for NodeResult { node, result } in self.context.ask_nodes(None, request, READ_TIMEOUT).await {
             match result {
                 Ok((lines, end)) => {
                     found.events.extend(lines.iter().filter_map(|line| parse_event(line)));
@@ -69,6 +69,7 @@ impl Admin {
         let recorded = self.audit_events_after(call, &filter, &mut BTreeMap::new()).await;
         let heads = recorded.events.into_iter().map(|event| event.detail).collect();
         let results = self
+            .context
             .ask_nodes(None, request::VerifyAudit { heads }, VERIFY_TIMEOUT)
             .await;
         let verification = |NodeResult { node, result }| {
@@ -85,13 +86,13 @@ impl Admin {
     /// Records the last MAC of each other node hourly, and when that node stops. The leader also records new members, and
     /// each node the copies of running nodes that it refuses.
     pub async fn audit_other_nodes(self) {
-        self.cluster.caught_up().await;
+        self.context.cluster.caught_up().await;
         let mut ticks = tokio::time::interval(Duration::from_secs(1));
-        let mut before = self.cluster.nodes();
+        let mut before = self.context.cluster.nodes();
         let mut known_clones = Vec::new();
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let record = |method: &str, node: u64, detail: &str| {
-            self.audit.record(AuditEvent {
+            self.context.audit.record(AuditEvent {
                 method: method.into(),
                 name: node.to_string(),
                 detail: detail.into(),
@@ -100,17 +101,17 @@ impl Admin {
                 ..self.history.event_by(Actor::SYSTEM_NAME)
             });
         };
-        let mut hour_began = self.clock.instant();
+        let mut hour_began = self.context.clock.instant();
         loop {
             ticks.tick().await;
-            let nodes = self.cluster.nodes();
-            let is_hour_over = self.clock.instant().since(hour_began) >= CHECKPOINT_INTERVAL;
+            let nodes = self.context.cluster.nodes();
+            let is_hour_over = self.context.clock.instant().since(hour_began) >= CHECKPOINT_INTERVAL;
             if is_hour_over {
-                hour_began = self.clock.instant();
+                hour_began = self.context.clock.instant();
             }
-            for node in nodes.iter().filter(|node| node.id != self.cluster.node_id()) {
+            for node in nodes.iter().filter(|node| node.id != self.context.cluster.node_id()) {
                 let earlier = before.iter().find(|earlier| earlier.id == node.id);
-                if earlier.is_none() && self.cluster.is_leader() {
+                if earlier.is_none() && self.context.cluster.is_leader() {
                     record("Join", node.id, &node.member.peer_address);
                 }
                 if let Some(earlier) = earlier
@@ -119,9 +120,9 @@ impl Admin {
                     record(CHECKPOINT, node.id, head);
                 }
             }
-            let clones = self.cluster.clones();
+            let clones = self.context.cluster.clones();
             for clone in clones.iter().filter(|clone| !known_clones.contains(*clone)) {
-                self.audit.record(self.clone_event(clone));
+                self.context.audit.record(self.clone_event(clone));
             }
             known_clones = clones;
             before = nodes;

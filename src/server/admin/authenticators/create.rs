@@ -120,7 +120,7 @@ impl Admin {
         let chain = record.key.chain.clone();
         let command = command::CreateAuthenticator(Box::new(record));
         let warnings = self.warnings_of(command.clone());
-        let outcome = self.write(options, command).await?;
+        let outcome = self.context.write(options, command).await?;
         self.warn_if_open(options, &chain);
         let mut view = self.authenticator_from_outcome(options, outcome, &settings)?;
         view.warnings.extend(warnings);
@@ -129,14 +129,14 @@ impl Admin {
 
     /// Refuses a setting that a node of the previous release would not obey.
     pub(in crate::admin) fn check_cluster_version(&self, settings: &ParsedSettings) -> Result<(), AdminError> {
-        match settings.newer_than(self.store.cluster_version()) {
+        match settings.newer_than(self.context.store.cluster_version()) {
             Some(setting) => Err(AdminError::invalid(format!("settings.{setting}"), NOT_FINALISED)),
             None => Ok(()),
         }
     }
 
     pub(in crate::admin) fn check_precondition_version(&self, precondition: &str) -> Result<(), AdminError> {
-        if precondition.contains(IN_NETWORK) && !self.store.has(Feature::NetworkTests) {
+        if precondition.contains(IN_NETWORK) && !self.context.store.has(Feature::NetworkTests) {
             return Err(AdminError::invalid(
                 "precondition",
                 format!("has `{IN_NETWORK}`, which {NOT_FINALISED}"),
@@ -182,7 +182,7 @@ impl Admin {
 
     /// `"******"` in the draft stands for the secret that is already stored.
     fn checked_draft(&self, draft: AuthenticatorDraft) -> Result<CheckedDraft, AdminError> {
-        let draft = check_draft(draft, |key| self.store.authenticator(key))?;
+        let draft = check_draft(draft, |key| self.context.store.authenticator(key))?;
         self.check_hash_cost(&draft.settings)?;
         Ok(draft)
     }
@@ -193,9 +193,9 @@ impl Admin {
         by: &str,
         mut draft: AuthenticatorDraft,
     ) -> Result<AuthenticatorRecord, AdminError> {
-        self.require_audit(AuditClass::Sensitive)?;
+        self.context.require_audit(AuditClass::Sensitive)?;
         // The test of a change must try what the update would store.
-        if let Some(stored) = self.store.authenticator(&draft.key()) {
+        if let Some(stored) = self.context.store.authenticator(&draft.key()) {
             ParsedSettings::stored(&stored).update_derived_values(&mut draft.settings);
         }
         let CheckedDraft {
@@ -236,7 +236,7 @@ impl Admin {
         let Some(algorithm) = settings.password_algorithm() else {
             return Ok(());
         };
-        let checked = self.hasher.check(algorithm);
+        let checked = self.context.hasher.check(algorithm);
         checked.map_err(|error| AdminError::invalid("settings.password_hash_algorithm", error.to_string()))
     }
 }

@@ -35,7 +35,7 @@ impl Admin {
         self.catch_up_if_missing(&key, ReadFor::Change).await?;
         self.authenticator_record(&key)?;
         let request = request::ResetMetrics { key };
-        Ok(self.ask_nodes(None, request, RESET_TIMEOUT).await)
+        Ok(self.context.ask_nodes(None, request, RESET_TIMEOUT).await)
     }
 
     /// Empties the cache of an authenticator on all nodes, and cuts off its clients that are no built-in users.
@@ -45,10 +45,10 @@ impl Admin {
         self.catch_up_if_missing(&key, ReadFor::Change).await?;
         self.authenticator_record(&key)?;
         let request = request::PurgeCache { key: key.clone() };
-        let results = self.ask_nodes(None, request, RESET_TIMEOUT).await;
+        let results = self.context.ask_nodes(None, request, RESET_TIMEOUT).await;
         // The logins end after the purge, because a login could otherwise still come from a cache, and count as new.
-        if self.store.has(Feature::Tickets) {
-            self.write(&call.options, command::EndLogins(key)).await?;
+        if self.context.store.has(Feature::Tickets) {
+            self.context.write(&call.options, command::EndLogins(key)).await?;
         }
         Ok(results)
     }
@@ -67,7 +67,7 @@ impl Admin {
         }
         let record = Box::new(self.record_to_test(by, draft)?);
         let request = request::TestAuthenticator { record };
-        Ok(self.ask_nodes(None, request, TEST_TIMEOUT).await)
+        Ok(self.context.ask_nodes(None, request, TEST_TIMEOUT).await)
     }
 }
 

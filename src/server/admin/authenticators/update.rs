@@ -61,7 +61,7 @@ impl Admin {
     ) -> Result<AuthenticatorView, AdminError> {
         let options = &call.options;
         let key = &call.target;
-        self.ensure_linearizable(ReadFor::Change).await?;
+        self.context.ensure_linearizable(ReadFor::Change).await?;
         let before = self.authenticator_record(key)?;
         let stored = ParsedSettings::stored(&before);
         let CheckedPatch {
@@ -71,7 +71,7 @@ impl Admin {
         } = check_patch(&before, &stored, patch)?;
         let is_current = options.if_revision.is_none_or(|revision| revision == before.revision);
         // The store must compare a retry with its first attempt.
-        if is_current && !changes(&before, &change) && self.first_change(options).is_none() {
+        if is_current && !changes(&before, &change) && self.context.first_change(options).is_none() {
             audit_authenticator(key);
             return Ok(self.view_with(before, &stored, Role::Editor));
         }
@@ -95,7 +95,7 @@ impl Admin {
             change,
         };
         let warnings = self.warnings_of(command.clone());
-        let outcome = self.write(options, command).await?;
+        let outcome = self.context.write(options, command).await?;
         self.warn_if_open(options, &key.chain);
         let mut view = self.authenticator_from_outcome(options, outcome, settings.as_ref().unwrap_or(&stored))?;
         view.warnings.extend(weaker_passwords);
@@ -153,8 +153,8 @@ impl Admin {
         options: &WriteOptions,
         command: impl TypedCommand<Reply = Vec<AuthenticatorRecord>>,
     ) -> Result<Vec<AuthenticatorView>, AdminError> {
-        let before = self.store.authenticators();
-        let outcome = self.write(options, command).await?;
+        let before = self.context.store.authenticators();
+        let outcome = self.context.write(options, command).await?;
         let Some(records) = outcome.reply else {
             return Err(already_applied(options, outcome.revision));
         };
@@ -180,7 +180,7 @@ impl Admin {
         let chain = key.chain.clone();
         let command = command::DeleteAuthenticator { key };
         let mut warnings = self.warnings_of(command.clone());
-        let outcome = self.write(options, command).await?;
+        let outcome = self.context.write(options, command).await?;
         warnings.extend(self.warn_if_open(options, &chain));
         let existed = outcome.reply.is_none_or(|deletion| deletion.existed);
         let users_deleted = outcome.reply.map_or(0, |deletion| deletion.users);

@@ -77,8 +77,8 @@ impl Admin {
         let after = name_before(token, &mut violations);
         AdminError::unless_empty(violations)?;
         let namespace = call.namespace(&filter.namespace)?;
-        let store = self.store.clone();
-        let now = self.clock.now();
+        let store = self.context.store.clone();
+        let now = self.context.clock.now();
         let read = spawn_blocking(move || {
             let mut page = ListPage {
                 items: Vec::new(),
@@ -109,18 +109,18 @@ impl Admin {
         let ClientSelector::Username(name) = subject else {
             return false;
         };
-        if !namespace.is_empty() || call.scope.namespace.is_some() || !self.store.has(Feature::SparingBans) {
+        if !namespace.is_empty() || call.scope.namespace.is_some() || !self.context.store.has(Feature::SparingBans) {
             return false;
         }
-        let records = self.store.authenticators();
+        let records = self.context.store.authenticators();
         let has_user = records
             .iter()
-            .any(|record| self.store.has_user(&record.key.chain, &record.key.id, name));
-        has_user && !self.store.namespaces().is_empty()
+            .any(|record| self.context.store.has_user(&record.key.chain, &record.key.id, name));
+        has_user && !self.context.store.namespaces().is_empty()
     }
 
     pub fn records_ban_files(&self) -> bool {
-        self.store.has(Feature::BanFiles)
+        self.context.store.has(Feature::BanFiles)
     }
 
     /// Adds or extends bans. `only_new` refuses bans that exist and have not expired.
@@ -145,7 +145,7 @@ impl Admin {
         file_of: String,
     ) -> Result<AddedBans, AdminError> {
         let namespace = call.namespace(namespace)?;
-        let now = self.clock.now();
+        let now = self.context.clock.now();
         check_count(bans.len())?;
         for ban in &bans {
             check_ban(ban, now)?;
@@ -153,13 +153,13 @@ impl Admin {
         if !namespace.is_empty() && bans.iter().any(|ban| ban.spares_tenants) {
             return Err(AdminError::invalid("spares_tenants", "excludes a namespace"));
         }
-        self.require_finalised("bans need", ReadFor::Change).await?;
+        self.context.require_finalised("bans need", ReadFor::Change).await?;
         let limit = if call.scope.namespace.is_some() {
             MAX_BANS / 2
         } else {
             MAX_BANS
         };
-        if self.store.ban_count() >= limit {
+        if self.context.store.ban_count() >= limit {
             return Err(AdminError::Precondition(format!(
                 "the cluster has {limit} bans: remove some, or ban networks instead"
             )));
@@ -177,10 +177,10 @@ impl Admin {
                 String::new()
             },
         };
-        let revision = self.write(&call.options, command).await?.revision;
+        let revision = self.context.write(&call.options, command).await?.revision;
 
         // The store keeps an earlier ban that lasts longer.
-        let as_stored = |draft: NewBan| match self.store.ban(&namespace, &draft.subject) {
+        let as_stored = |draft: NewBan| match self.context.store.ban(&namespace, &draft.subject) {
             Some(stored) => stored,
             None => Ban {
                 namespace: namespace.clone(),
@@ -217,7 +217,7 @@ impl Admin {
     ) -> Result<RemoveBansResponse, AdminError> {
         let namespace = call.namespace(namespace)?;
         check_count(subjects.len())?;
-        self.require_finalised("bans need", ReadFor::Change).await?;
+        self.context.require_finalised("bans need", ReadFor::Change).await?;
         let bans = subjects
             .into_iter()
             .map(|subject| BanKey {
@@ -229,7 +229,7 @@ impl Admin {
             bans,
             only_expired: false,
         };
-        let outcome = self.write(&call.options, command).await?;
+        let outcome = self.context.write(&call.options, command).await?;
         let removed = outcome
             .reply
             .ok_or_else(|| already_applied(&call.options, outcome.revision))?;

@@ -55,7 +55,7 @@ impl Admin {
             response.namesakes = self.count_namesakes(owner, user_ids.iter());
         }
 
-        let now = self.clock.now();
+        let now = self.context.clock.now();
         let mut check = UserCheck::new(self, owner, scope);
         let mut claim = claim_of_edit(&edit, owner, &mut check);
         let finder = TwinFinder::new(self, owner, *twins);
@@ -108,7 +108,7 @@ impl Admin {
                 user_ids,
                 edit: edit.clone(),
             });
-            response = with_outcome(response, options, self.write(options, command).await?)?;
+            response = with_outcome(response, options, self.context.write(options, command).await?)?;
         }
         response.claim = claim_for(owner, Vec::from_iter(user_ids), claim);
         Ok(with_warnings(response, owner, check))
@@ -120,12 +120,13 @@ impl Admin {
             let why = format!("must be at most {BATCH_USERS} in one request, not {users}");
             return Err(AdminError::invalid("users", why));
         }
-        self.ensure_linearizable(ReadFor::Change).await?;
-        self.require_feature(Feature::BulkChanges, "a change of many users needs")
+        self.context.ensure_linearizable(ReadFor::Change).await?;
+        self.context
+            .require_feature(Feature::BulkChanges, "a change of many users needs")
             .await?;
         self.algorithm_of(owner)?;
         Ok(BatchUsersResponse {
-            revision: self.store.applied().index,
+            revision: self.context.store.applied().index,
             ..BatchUsersResponse::default()
         })
     }
@@ -137,7 +138,11 @@ impl Admin {
         owner: &UserOwner,
         response: &mut BatchUsersResponse,
     ) {
-        let Some(first) = self.first_change(options).filter(|first| first.summary.owner == *owner) else {
+        let Some(first) = self
+            .context
+            .first_change(options)
+            .filter(|first| first.summary.owner == *owner)
+        else {
             return;
         };
         response.changed = first.users.min(response.unchanged);
@@ -152,14 +157,14 @@ impl Admin {
         names: impl Iterator<Item = &'a String> + Clone,
     ) -> BTreeMap<String, u64> {
         let mut counts = BTreeMap::new();
-        for record in self.store.authenticators() {
+        for record in self.context.store.authenticators() {
             let other = UserOwner::new(&record.key, owner.namespace());
             if other.chain() != owner.chain() || other == *owner || user_source(&record).is_none() {
                 continue;
             }
             let users = names
                 .clone()
-                .filter_map(|name| self.store.user(other.chain(), other.stored_id(), name));
+                .filter_map(|name| self.context.store.user(other.chain(), other.stored_id(), name));
             let enabled = users.filter(|user| !user.disabled).count();
             if enabled > 0 {
                 counts.insert(record.key.id, enabled as u64);

@@ -173,7 +173,7 @@ impl BulkTask {
             }
         }
         self.update(|job| job.report.set_state(ImportState::Done));
-        self.admin.cluster.publish_report().await;
+        self.admin.context.cluster.publish_report().await;
     }
 
     fn update(&self, change: impl FnOnce(&mut BulkJob)) {
@@ -191,7 +191,7 @@ impl BulkTask {
                 job.report.error = error.to_string();
             }
         });
-        self.admin.cluster.publish_report().await;
+        self.admin.context.cluster.publish_report().await;
         let order = async { self.may_run.wait_for(|may_run| *may_run).await.is_ok() };
         let _ = timeout(CONTINUES_FOR, order).await;
         // The lock decides between the end of the wait and an order to continue.
@@ -244,8 +244,8 @@ impl Admin {
     ) -> Result<Vec<String>, AdminError> {
         match action {
             BulkAction::Edit(_) => {}
-            BulkAction::Rotate(..) => self.require_also(call, op::RotateUser)?,
-            BulkAction::Delete => self.require_also(call, op::DeleteUsers)?,
+            BulkAction::Rotate(..) => self.context.require_also(call, op::RotateUser)?,
+            BulkAction::Delete => self.context.require_also(call, op::DeleteUsers)?,
         }
         let checked = self.run_batch(&BatchCall::of(call), &[], action).await?;
         Ok(checked.warnings)
@@ -280,13 +280,13 @@ impl Admin {
         };
         tokio::spawn(task.run(change.names));
         // The next request can go to another node.
-        self.cluster.publish_report().await;
+        self.context.cluster.publish_report().await;
         Ok(id)
     }
 
     /// Finds a change on any node, in the reports that this node has in memory.
     pub(crate) fn find_bulk_change(&self, id: &str) -> Option<NodeBulkChange> {
-        self.cluster.nodes().into_iter().find_map(|status| {
+        self.context.cluster.nodes().into_iter().find_map(|status| {
             let report = status.report?.bulk_changes.into_iter().find(|report| report.id == id)?;
             Some(NodeBulkChange {
                 node: status.id,

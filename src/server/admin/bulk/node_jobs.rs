@@ -15,7 +15,7 @@ impl Admin {
         node: u64,
         request: R,
     ) -> Result<R::Response, AdminError> {
-        let mut results = self.ask_nodes(Some(node), request, NODE_TIMEOUT).await;
+        let mut results = self.context.ask_nodes(Some(node), request, NODE_TIMEOUT).await;
         let result = results.pop().map(|result| result.result);
         let result = result.ok_or_else(|| AdminError::not_found("node", &node.to_string()))?;
         result.map_err(|why| {

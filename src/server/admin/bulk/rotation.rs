@@ -64,7 +64,7 @@ impl Admin {
             response.namesakes = self.count_namesakes(owner, passwords.keys());
         }
 
-        let now = self.clock.now();
+        let now = self.context.clock.now();
         let needs_choice = overlap_ms > 0 && rotation.kept.is_none();
         let finder = TwinFinder::new(self, owner, *twins);
         let mut batch = BatchWithTwins::new(owner);
@@ -120,7 +120,7 @@ impl Admin {
                 overlap_ms,
                 kept: rotation.kept,
             });
-            response = with_outcome(response, options, self.write(options, command).await?)?;
+            response = with_outcome(response, options, self.context.write(options, command).await?)?;
         }
 
         let mut check = UserCheck::new(self, owner, scope);
@@ -142,9 +142,16 @@ impl Admin {
         };
         let present = user.password.expose();
         let hash = match ScramRecord::parse(present) {
-            Ok(keys) if algorithm.is_scram() => self.hasher.hash_like(keys, password).await?,
-            _ if self.hasher.is_current_hash(present, algorithm, password).await? => present.to_owned(),
-            _ => self.hasher.hash(algorithm, password).await?,
+            Ok(keys) if algorithm.is_scram() => self.context.hasher.hash_like(keys, password).await?,
+            _ if self
+                .context
+                .hasher
+                .is_current_hash(present, algorithm, password)
+                .await? =>
+            {
+                present.to_owned()
+            }
+            _ => self.context.hasher.hash(algorithm, password).await?,
         };
         Ok(PasswordRecord::new(hash))
     }

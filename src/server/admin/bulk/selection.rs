@@ -37,8 +37,8 @@ impl Admin {
         mut filter: UserListRequest,
     ) -> Result<SelectedUsers, AdminError> {
         filter.owner.clone_from(&call.target);
-        self.ensure_linearizable(ReadFor::Change).await?;
-        let now = self.clock.now();
+        self.context.ensure_linearizable(ReadFor::Change).await?;
+        let now = self.context.clock.now();
         let mut selected = SelectedUsers::default();
         let is_complete = self.visit_users(call.role, &filter, None, |key, user| {
             selected.names.push(key.user_id);

@@ -55,7 +55,11 @@ impl Admin {
                 "the chain `{chain}` has no enabled authenticator, so the site admits no client"
             ));
         }
-        let has_public_files = self.store.site(name).is_none_or(|site| self.gets_public_files(&site));
+        let has_public_files = self
+            .context
+            .store
+            .site(name)
+            .is_none_or(|site| self.gets_public_files(&site));
         warnings.extend(
             limits_with(terms, authenticators, has_public_files)
                 .iter()
@@ -85,11 +89,11 @@ impl Admin {
         let namespace = terms.scope.namespace.as_deref().unwrap_or_default();
         let owners = || chain.iter().map(|record| UserOwner::new(&record.key, namespace));
         let mut warnings = Vec::new();
-        if !namespace.is_empty() && owners().all(|owner| self.store.users_of(&owner) == 0) {
+        if !namespace.is_empty() && owners().all(|owner| self.context.store.users_of(&owner) == 0) {
             warnings.push(format!("the namespace `{namespace}` has no user yet"));
         }
         for group in &terms.scope.groups {
-            if owners().all(|owner| self.store.count_members(&owner, UserSet::Group(group)) == 0) {
+            if owners().all(|owner| self.context.store.count_members(&owner, UserSet::Group(group)) == 0) {
                 warnings.push(format!("the group `{group}` has no member yet"));
             }
         }
@@ -105,11 +109,11 @@ impl Admin {
             (!names.is_empty()).then(|| some_sites(&names))
         };
         let mut sentences = Vec::new();
-        if let Some(sites) = names_of(self.store.deleted_sites()) {
+        if let Some(sites) = names_of(self.context.store.deleted_sites()) {
             sentences.push(format!("This has also deleted {sites}."));
         }
         // A cluster that is not finalised keeps them.
-        if let Some(sites) = names_of(self.store.sites()) {
+        if let Some(sites) = names_of(self.context.store.sites()) {
             sentences.push(format!(
                 "The users of a later tenant with this name would go to {sites}: run `portcullis site delete`."
             ));

@@ -140,11 +140,15 @@ impl Admin {
 
     /// Adds the contacts of all nodes to those of this one. Returns whether each has answered.
     pub(in crate::admin) async fn gather_contacts(&self) -> bool {
-        if !self.store.is_centre() {
+        if !self.context.store.is_centre() {
             return true;
         }
         let mut is_complete = true;
-        for answer in self.ask_nodes(None, request::ReadSiteContacts {}, GATHER_TIMEOUT).await {
+        for answer in self
+            .context
+            .ask_nodes(None, request::ReadSiteContacts {}, GATHER_TIMEOUT)
+            .await
+        {
             match answer.result.ok().and_then(|bytes| SiteContacts::decode(&bytes).ok()) {
                 Some(known) => self.site_contacts.merge(known.contacts),
                 None => is_complete = false,
@@ -155,14 +159,14 @@ impl Admin {
 
     /// Reads the contacts from the data folder, and then keeps gathering and saving them.
     pub async fn keep_site_contacts(self, folder: PathBuf) {
-        self.cluster.caught_up().await;
+        self.context.cluster.caught_up().await;
         let path = folder.join(FILE);
         let admin = self.clone();
         let file = path.clone();
-        run_blocking(move || admin.site_contacts.load(&file, &admin.own_cluster_id())).await;
+        run_blocking(move || admin.site_contacts.load(&file, &admin.context.own_cluster_id())).await;
         loop {
             let started = Instant::now();
-            if self.store.is_centre() {
+            if self.context.store.is_centre() {
                 self.gather_contacts().await;
                 let admin = self.clone();
                 let file = path.clone();
@@ -174,14 +178,14 @@ impl Admin {
     }
 
     fn tidy_and_save_contacts(&self, path: &Path) {
-        let sites = self.store.sites();
+        let sites = self.context.store.sites();
         if sites.is_empty() {
             self.site_feed.drop_index();
         }
-        let all = sites.into_iter().chain(self.store.deleted_sites());
+        let all = sites.into_iter().chain(self.context.store.deleted_sites());
         let known: BTreeMap<_, _> = all.map(|site| (identity(&site), site)).collect();
         // Another node can know a site that this one has not applied yet.
-        let recent = Timestamp(self.clock.now().0.saturating_sub(3_600_000));
+        let recent = Timestamp(self.context.clock.now().0.saturating_sub(3_600_000));
         let book = &self.site_contacts;
         book.contacts.lock().retain(|identity, Machines(machines)| {
             match known.get(identity) {
@@ -190,6 +194,6 @@ impl Admin {
             }
             !machines.is_empty()
         });
-        book.save(path, self.own_cluster_id());
+        book.save(path, self.context.own_cluster_id());
     }
 }

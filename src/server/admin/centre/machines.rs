@@ -73,7 +73,7 @@ impl Admin {
     }
 
     pub(super) fn sort_out_machines(&self, site: &SiteRecord, machines: &mut Vec<SiteContact>) {
-        let now = self.clock.now();
+        let now = self.context.clock.now();
         machines.retain(|contact| {
             let mut gone = site.gone_machines.iter();
             !gone.any(|gone| gone.id == contact.machine() && contact.seen_at <= gone.seen_at)
@@ -97,7 +97,7 @@ impl Admin {
             // A site that has fetched a page can have switched to it.
             _ => contact.seen_at,
         };
-        let latest = confirmed_at.plus(UNKNOWN_CALLS).min(self.clock.now());
+        let latest = confirmed_at.plus(UNKNOWN_CALLS).min(self.context.clock.now());
         self.end_of_copy(site, latest, contact.max_offline_ms)
     }
 
@@ -110,7 +110,7 @@ impl Admin {
     ) -> Timestamp {
         let limit = Duration::from_millis(own_limit_ms).max(site.terms.max_offline());
         let mut end = confirmed_at.plus(limit);
-        if self.store.settings().admit_during_outage {
+        if self.context.store.settings().admit_during_outage {
             end = end.plus(OUTAGE_WINDOW);
         }
         end.min(FOR_GOOD)
@@ -118,7 +118,9 @@ impl Admin {
 
     /// The newest cluster version that all nodes of a site and of this centre know.
     pub(crate) fn version_with_site(&self, of_site: u32) -> u32 {
-        of_site.max(Feature::Sites.version()).min(self.store.cluster_version())
+        of_site
+            .max(Feature::Sites.version())
+            .min(self.context.store.cluster_version())
     }
 }
 

@@ -118,8 +118,8 @@ impl Admin {
         read: impl FnOnce(&mut ScopeIndex) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, AdminError> {
         let mut locked = Arc::clone(&self.site_feed.index).lock_owned().await;
-        let store = self.store.clone();
-        let reconciler = Arc::clone(&self.reconciler);
+        let store = self.context.store.clone();
+        let reconciler = Arc::clone(&self.context.reconciler);
         let result = run_blocking(move || {
             // After an error the index can lack changes, so it is put back only at the end.
             let mut index = match locked.take() {
@@ -136,8 +136,8 @@ impl Admin {
 
     /// This task does nothing while no site waits.
     pub async fn keep_waking_sites(self) {
-        let mut applied = self.store.watch_applied();
-        let mut files = self.reconciler.watch_files();
+        let mut applied = self.context.store.watch_applied();
+        let mut files = self.context.reconciler.watch_files();
         let mut ticks = interval(COMPARE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -164,7 +164,7 @@ impl Admin {
         if waiting.is_empty() {
             return;
         }
-        let store = self.store.clone();
+        let store = self.context.store.clone();
         // Dropping a sender wakes its site, also after an error.
         let unchanged = self.with_index(move |index| {
             waiting.retain(|one| {

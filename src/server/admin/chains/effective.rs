@@ -21,22 +21,22 @@ pub enum EffectiveChain {
 impl Admin {
     /// The chain that decides for the clients of a listener.
     pub fn chain_of_listener(&self, listener: &str) -> String {
-        deciding_chain(&self.store.authenticators(), listener).to_owned()
+        deciding_chain(&self.context.store.authenticators(), listener).to_owned()
     }
 
     /// The names of all chains, `global` first.
     pub(crate) fn chains(&self) -> Vec<String> {
-        chain_names(&self.store.authenticators())
+        chain_names(&self.context.store.authenticators())
     }
 
     /// Which authenticators decide for the listener of this name.
     pub(crate) fn effective_chain(&self, chain: &str) -> EffectiveChain {
-        self.effective_chain_of(&self.store.authenticators(), chain)
+        self.effective_chain_of(&self.context.store.authenticators(), chain)
     }
 
     /// Which authenticators would decide if this one was disabled.
     pub(crate) fn effective_chain_if_disabled(&self, key: &AuthenticatorKey) -> EffectiveChain {
-        let mut all = self.store.authenticators();
+        let mut all = self.context.store.authenticators();
         for record in all.iter_mut().filter(|record| record.key == *key) {
             record.enabled = false;
         }
@@ -44,7 +44,7 @@ impl Admin {
     }
 
     fn effective_chain_of(&self, all: &[AuthenticatorRecord], chain: &str) -> EffectiveChain {
-        effective_chain(all, chain, self.store.settings().no_authenticator)
+        effective_chain(all, chain, self.context.store.settings().no_authenticator)
     }
 
     /// The chains that let every client in.
@@ -65,10 +65,10 @@ impl Admin {
 
     /// The chains without an enabled authenticator, if this is what their clients get.
     fn empty_chains(&self, answer: NoAuthenticator) -> Vec<String> {
-        if self.store.settings().no_authenticator != answer {
+        if self.context.store.settings().no_authenticator != answer {
             return Vec::new();
         }
-        let all = self.store.authenticators();
+        let all = self.context.store.authenticators();
         let mut chains = chain_names(&all);
         chains.retain(|chain| deciding_chain(&all, chain) == chain && !has_enabled(&all, chain));
         chains
@@ -77,13 +77,13 @@ impl Admin {
     /// A warning if every client of this listener is allowed.
     pub(crate) fn open_warning(&self, chain: &str) -> Option<String> {
         let is_open = self.effective_chain(chain) == EffectiveChain::Empty(NoAuthenticator::Allow);
-        is_open.then(|| open_chain_warning(deciding_chain(&self.store.authenticators(), chain)))
+        is_open.then(|| open_chain_warning(deciding_chain(&self.context.store.authenticators(), chain)))
     }
 
     /// A warning if no client reaches this rule source.
     pub(crate) fn unused_source_warning(&self, record: &AuthenticatorRecord) -> Option<String> {
         let chain = &record.key.chain;
-        if !record.is_rule_source() || deciding_chain(&self.store.authenticators(), chain) == chain {
+        if !record.is_rule_source() || deciding_chain(&self.context.store.authenticators(), chain) == chain {
             return None;
         }
         Some(format!(

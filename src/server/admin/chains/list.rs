@@ -53,7 +53,7 @@ impl AuthenticatorView {
 impl Admin {
     /// The authenticators of a chain in their order, as `role` may see them. An empty name means all chains.
     pub(crate) fn authenticators(&self, role: Role, chain: &str) -> Vec<AuthenticatorView> {
-        let records = self.store.authenticators().into_iter();
+        let records = self.context.store.authenticators().into_iter();
         let in_chain = records.filter(|record| chain.is_empty() || record.key.chain == chain);
         in_chain.map(|record| self.authenticator_view(record, role)).collect()
     }
@@ -61,13 +61,13 @@ impl Admin {
     /// One authenticator, as `role` may see it.
     pub(crate) fn authenticator(&self, role: Role, key: &AuthenticatorKey) -> Result<AuthenticatorView, AdminError> {
         let mut view = self.authenticator_view(self.authenticator_record(key)?, role);
-        view.authorities = self.reconciler.authorities(key);
+        view.authorities = self.context.reconciler.authorities(key);
         Ok(view)
     }
 
     /// The stored authenticator with its secrets.
     pub(crate) fn authenticator_record(&self, key: &AuthenticatorKey) -> Result<AuthenticatorRecord, AdminError> {
-        let record = self.store.authenticator(key);
+        let record = self.context.store.authenticator(key);
         record.ok_or_else(|| AdminError::not_found("authenticator", &key.id))
     }
 
@@ -124,12 +124,12 @@ impl Admin {
         &self,
         call: &Call<op::ListAuthenticators>,
     ) -> Result<Vec<AuthenticatorView>, AdminError> {
-        self.ensure_linearizable(ReadFor::Response).await?;
+        self.context.ensure_linearizable(ReadFor::Response).await?;
         Ok(self.authenticators(call.role, call.target.name()))
     }
 
     pub async fn get_authenticator(&self, call: &Call<op::GetAuthenticator>) -> Result<AuthenticatorView, AdminError> {
-        self.ensure_linearizable(ReadFor::Response).await?;
+        self.context.ensure_linearizable(ReadFor::Response).await?;
         self.authenticator(call.role, &call.target)
     }
 
@@ -142,7 +142,7 @@ impl Admin {
     }
 
     pub async fn get_rules(&self, call: &Call<op::GetRules>) -> Result<Arc<ChainRules>, AdminError> {
-        self.ensure_linearizable(ReadFor::Response).await?;
+        self.context.ensure_linearizable(ReadFor::Response).await?;
         self.chain_rules(call.target.name())
     }
 
@@ -151,18 +151,18 @@ impl Admin {
         if !self.chains().iter().any(|name| name == chain) {
             return Err(AdminError::not_found("chain", chain));
         }
-        Ok(self.store.chain_rules(chain))
+        Ok(self.context.store.chain_rules(chain))
     }
 
     /// Says which sites get the secrets of an authenticator. They can have been named for a deleted one with the same id.
     pub(crate) fn secrets_at_sites_warning(&self, record: &AuthenticatorRecord) -> Option<String> {
-        if !self.store.is_centre() || !has_secrets(record) {
+        if !self.context.store.is_centre() || !has_secrets(record) {
             return None;
         }
         let gets_them = |site: &SiteRecord| {
             site.terms.scope.chain == record.key.chain && site.terms.secrets_of.contains(&record.key.id)
         };
-        let sites = self.store.sites().into_iter().filter(gets_them);
+        let sites = self.context.store.sites().into_iter().filter(gets_them);
         let names: Vec<_> = sites.map(|site| site.name).collect();
         (!names.is_empty()).then(|| format!("its secrets go to {}", some_sites(&names)))
     }

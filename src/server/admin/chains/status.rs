@@ -53,7 +53,7 @@ impl Admin {
     /// The status of one authenticator, from the latest reports of the nodes. Needs no quorum.
     pub(crate) fn authenticator_status(&self, key: &AuthenticatorKey) -> Result<AuthenticatorStatus, AdminError> {
         self.authenticator_record(key)?;
-        let nodes = self.cluster.nodes();
+        let nodes = self.context.cluster.nodes();
         self.peak_rates.observe(&nodes);
         Ok(self.status_on(&nodes, key))
     }
@@ -66,7 +66,7 @@ impl Admin {
 
     /// The authenticators of a chain in their order, each with its status. An empty name means all chains. Needs no quorum.
     pub(crate) fn chain_status(&self, chain: &str) -> Vec<(AuthenticatorView, AuthenticatorStatus)> {
-        self.chain_status_on(&self.cluster.nodes(), chain)
+        self.chain_status_on(&self.context.cluster.nodes(), chain)
     }
 
     pub(in crate::admin) fn chain_status_on(
@@ -94,8 +94,8 @@ impl Admin {
         key: &AuthenticatorKey,
         purpose: ReadFor,
     ) -> Result<(), AdminError> {
-        if self.store.authenticator(key).is_none() {
-            self.ensure_linearizable(purpose).await?;
+        if self.context.store.authenticator(key).is_none() {
+            self.context.ensure_linearizable(purpose).await?;
         }
         Ok(())
     }

@@ -66,7 +66,7 @@ impl Admin {
         state: DeclaredState,
         request: &ApplyRequest,
     ) -> Result<ApplyResponse, AdminError> {
-        self.ensure_linearizable(ReadFor::Change).await?;
+        self.context.ensure_linearizable(ReadFor::Change).await?;
         if request.resolved.len() > MAX_RESOLVED {
             return Err(AdminError::invalid(
                 "resolved",
@@ -90,7 +90,7 @@ impl Admin {
                 objects: objects.to_vec(),
             };
             // The cluster has the declared state by now, so a failure here is no failure of the call.
-            if let Err(error) = self.cluster.write_once(&call.options, command.into()).await {
+            if let Err(error) = self.context.cluster.write_once(&call.options, command.into()).await {
                 response.warnings.push(format!(
                     "the unchanged objects do not count as applied yet ({error}): apply the files again"
                 ));
@@ -108,7 +108,7 @@ impl Admin {
         response: &ApplyResponse,
         request: &ApplyRequest,
     ) -> Result<u64, AdminError> {
-        self.require_finalised("`apply` needs", ReadFor::Change).await?;
+        self.context.require_finalised("`apply` needs", ReadFor::Change).await?;
         check_changes(response, request)?;
         let objects = response.changes.iter().map(|change| change.object.clone()).collect();
         let command = command::ApplyConfiguration {
@@ -116,9 +116,9 @@ impl Admin {
             deletes_users: request.delete_users,
             objects,
         };
-        let names = command.recorded_names(self.store.cluster_version());
+        let names = command.recorded_names(self.context.store.cluster_version());
         audit::annotate(|event| event.objects = names);
-        let revision = self.write(&call.options, command).await?.revision;
+        let revision = self.context.write(&call.options, command).await?.revision;
         for chain in &response.open_chains {
             self.warn_if_open(&call.options, chain);
         }
@@ -133,7 +133,7 @@ impl Admin {
             // No dump of this cluster can have written a later revision.
             return state.revision > self.configuration_revision();
         }
-        state.cluster_id != self.own_cluster_id() || state.revision > self.store.applied().index
+        state.cluster_id != self.context.own_cluster_id() || state.revision > self.context.store.applied().index
     }
 
     /// Declares each chain that only the cluster has as empty, so that it is pruned.
@@ -162,7 +162,7 @@ impl Admin {
             ));
         }
 
-        let old_settings = self.store.settings();
+        let old_settings = self.context.store.settings();
         let mut warnings = Vec::new();
         let mut dumped_at = Some(state.revision).filter(|revision| *revision > 0);
         if self.has_foreign_revision(&state) {
@@ -183,9 +183,12 @@ impl Admin {
             matches: Vec::new(),
             violations: state.faults,
             warnings,
-            after: self.store.authenticators(),
+            after: self.context.store.authenticators(),
         };
-        plan.settings(&old_settings, state.settings.for_version(self.store.cluster_version()))?;
+        plan.settings(
+            &old_settings,
+            state.settings.for_version(self.context.store.cluster_version()),
+        )?;
         let sign_in = plan.sign_in(state.sign_in);
         plan.checked("sign_in", sign_in)?;
 
@@ -287,8 +290,8 @@ impl Plan<'_> {
         {
             return Ok(());
         }
-        self.admin.require_also(self.call, op::UpdateSettings)?;
-        settings::require_version(&new, self.admin.store.cluster_version())?;
+        self.admin.context.require_also(self.call, op::UpdateSettings)?;
+        settings::require_version(&new, self.admin.context.store.cluster_version())?;
         self.warnings.extend(settings::limit_warnings(&new));
         let before = self
             .admin

@@ -31,7 +31,7 @@ impl Plan<'_> {
             chain.clone_into(&mut draft.chain);
             let mut old = None;
             let checked = check_draft(draft, |key| {
-                old = self.admin.store.authenticator(key);
+                old = self.admin.context.store.authenticator(key);
                 old.clone()
             });
             let Some(checked) = self.checked(&path, checked)? else {
@@ -135,7 +135,7 @@ impl Plan<'_> {
     /// Deletes the authenticators that are to be pruned. Others that are not declared keep their places.
     pub(super) fn order(&mut self, chain: &str, declared: &[String]) {
         let mut present = Vec::new();
-        let stored = self.admin.store.authenticators();
+        let stored = self.admin.context.store.authenticators();
         for old in stored.into_iter().filter(|record| record.key.chain == chain) {
             if self.prunes(&old.key.chain) && !declared.contains(&old.key.id) {
                 self.delete(old);
@@ -172,7 +172,7 @@ impl Plan<'_> {
     fn delete(&mut self, old: AuthenticatorRecord) {
         let object = VersionedObject::Authenticator(old.key.clone());
         let last = self.last_change(&object, Some(stamp_of(&old)));
-        let users = self.admin.store.all_users_of(&old.key);
+        let users = self.admin.context.store.all_users_of(&old.key);
         self.after.retain(|other| other.key != old.key);
         let planned = ObjectChange {
             action: Action::Delete,

@@ -39,29 +39,30 @@ pub struct DumpedState {
 impl Admin {
     /// Every caller gets what a viewer may see, because dumps go into Git.
     pub async fn dump(&self, _: &Call<op::DumpConfiguration>) -> Result<DumpedState, AdminError> {
-        self.ensure_linearizable(ReadFor::Response).await?;
+        self.context.ensure_linearizable(ReadFor::Response).await?;
         // What changes while the dump is read counts as later.
-        let seen = self.store.applied().index;
-        let records = self.store.authenticators();
+        let seen = self.context.store.applied().index;
+        let records = self.context.store.authenticators();
         let dump = |name: String| DumpedChain {
-            names_tenant_topics: self.store.has(Feature::TenantTopics) && !self.store.namespaces().is_empty(),
+            names_tenant_topics: self.context.store.has(Feature::TenantTopics)
+                && !self.context.store.namespaces().is_empty(),
             authenticators: records
                 .iter()
                 .filter(|record| record.key.chain == name)
                 .map(|record| self.authenticator_view(without_defaults(record), Role::Viewer))
                 .collect(),
-            rules: self.store.chain_rules(&name),
+            rules: self.context.store.chain_rules(&name),
             rule_sets: self.declarable_sets(&name),
             name,
         };
         let chains: Vec<_> = self.chains().into_iter().map(dump).collect();
         let settings = self.settings();
-        let sites = self.store.sites();
+        let sites = self.context.store.sites();
         Ok(DumpedState {
             revision: self.configuration_revision().min(seen).max(1),
-            cluster_id: self.own_cluster_id(),
+            cluster_id: self.context.own_cluster_id(),
             settings,
-            sign_in: Some(SignInView::of(self.store.sign_in())).filter(|view| view.revision > 0),
+            sign_in: Some(SignInView::of(self.context.store.sign_in())).filter(|view| view.revision > 0),
             chains,
             sites: sites
                 .iter()
@@ -72,14 +73,22 @@ impl Admin {
 
     /// The revision of the last change or deletion of anything that can be declared. It is at least 1.
     pub(super) fn configuration_revision(&self) -> u64 {
-        let mut revisions = vec![self.store.settings().revision, self.store.last_rule_set_deletion()];
-        revisions.push(self.store.sign_in().revision);
-        revisions.extend(self.store.version_revisions());
-        let sites = self.store.sites().into_iter().chain(self.store.deleted_sites());
+        let mut revisions = vec![
+            self.context.store.settings().revision,
+            self.context.store.last_rule_set_deletion(),
+        ];
+        revisions.push(self.context.store.sign_in().revision);
+        revisions.extend(self.context.store.version_revisions());
+        let sites = self
+            .context
+            .store
+            .sites()
+            .into_iter()
+            .chain(self.context.store.deleted_sites());
         revisions.extend(sites.map(|site| site.revision));
-        revisions.extend(self.store.authenticators().iter().map(|record| record.revision));
+        revisions.extend(self.context.store.authenticators().iter().map(|record| record.revision));
         for chain in self.chains() {
-            revisions.push(self.store.chain_rules(&chain).revision);
+            revisions.push(self.context.store.chain_rules(&chain).revision);
             revisions.extend(self.declarable_sets(&chain).iter().map(|(_, set)| set.revision));
         }
         revisions.into_iter().fold(1, u64::max)
@@ -88,9 +97,9 @@ impl Admin {
     /// The sets of groups and namespaces. Those of names are data, as users are.
     pub(super) fn declarable_sets(&self, chain: &str) -> Vec<(RuleSetKey, RuleSet)> {
         let is_declarable = |table: &RuleSetKey| table.chain == chain && table.kind.is_declarable();
-        let tables = self.store.rule_set_tables().into_iter().filter(is_declarable);
+        let tables = self.context.store.rule_set_tables().into_iter().filter(is_declarable);
         tables
-            .flat_map(|table| self.store.rule_sets(&table, usize::MAX).sets)
+            .flat_map(|table| self.context.store.rule_sets(&table, usize::MAX).sets)
             .collect()
     }
 }

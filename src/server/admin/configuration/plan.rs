@@ -82,7 +82,7 @@ impl LastChange {
 impl Plan<'_> {
     /// `recorded` is what the object itself says. Its versions also know of its deletion, but old ones are dropped.
     pub(super) fn last_change(&self, object: &VersionedObject, recorded: Option<ChangeStamp>) -> LastChange {
-        let store = &self.admin.store;
+        let store = &self.admin.context.store;
         let of_newest_version = || {
             let version = store.versions(object).into_iter().next()?;
             Some(ChangeStamp::new(version.revision, version.at, &version.by))
@@ -123,7 +123,7 @@ impl Plan<'_> {
     pub(super) fn add_match(&mut self, object: DeclaredObject, last: &LastChange) {
         let has_conflict = !self.knows(last);
         let revision = last.revision;
-        if self.admin.store.cluster_version() >= RecordMatches::VERSION {
+        if self.admin.context.store.cluster_version() >= RecordMatches::VERSION {
             let is_first_apply = self.dumped_at.is_none() && !last.is_managed();
             if has_conflict || is_first_apply {
                 self.matches.push(MatchedObject { object, revision });

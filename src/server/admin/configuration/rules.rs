@@ -26,7 +26,7 @@ impl Plan<'_> {
             return;
         }
         let mut patch = declared.unwrap_or_default();
-        let old = self.admin.store.chain_rules(chain);
+        let old = self.admin.context.store.chain_rules(chain);
         let path = format!("{path}.rules");
         if prunes {
             patch.denies_forgotten.get_or_insert_default();
@@ -102,7 +102,7 @@ impl Plan<'_> {
     }
 
     fn rule_set(&mut self, key: RuleSetKey, path: &str, acl: Vec<AclRule>) {
-        let store = &self.admin.store;
+        let store = &self.admin.context.store;
         let old = store.rule_set(&key.chain, &key.namespace, key.kind, &key.name);
         let object = DeclaredObject::RuleSet(key.clone());
         let recorded = old.clone().or_else(|| store.deleted_rule_set(&key)).unwrap_or_default();

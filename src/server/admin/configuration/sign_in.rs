@@ -20,12 +20,12 @@ impl Plan<'_> {
             return Ok(());
         }
         let admin = self.admin;
-        if !admin.store.has(Feature::SignInSettings) {
+        if !admin.context.store.has(Feature::SignInSettings) {
             return Err(AdminError::Precondition(format!(
                 "the sign-in settings need {FINALISED}"
             )));
         }
-        let old = admin.store.sign_in();
+        let old = admin.context.store.sign_in();
         let command = sign_in_command(patch, &old)?;
         let new = command.applied_to(&old);
         let object = VersionedObject::SignIn;
@@ -40,7 +40,7 @@ impl Plan<'_> {
             return Ok(());
         }
 
-        admin.require_also(self.call, op::UpdateSignIn)?;
+        admin.context.require_also(self.call, op::UpdateSignIn)?;
         admin.check_sign_in_change(self.call, &command, &old)?;
         let name = object_name(&object);
         let warnings = SignInView::of(new.clone()).warnings;

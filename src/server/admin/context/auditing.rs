@@ -2,8 +2,8 @@
 
 use portcullis_model::auth::{AuthenticatorKey, UserOwner};
 
+use super::shared::AdminContext;
 use crate::admin::error::{AdminError, UnavailableReason};
-use crate::admin::services::Admin;
 use crate::audit;
 use crate::audit::AuditClass;
 
@@ -21,7 +21,7 @@ pub fn audit_object(owner: &UserOwner, name: &str) {
     });
 }
 
-impl Admin {
+impl AdminContext {
     /// Refuses a sensitive call if its event would be lost.
     pub fn require_audit(&self, class: AuditClass) -> Result<(), AdminError> {
         if class == AuditClass::Sensitive && self.audit.refuses_calls() {

@@ -3,16 +3,16 @@
 use portcullis_store::{Actor, SeenBy};
 
 use super::handle::WriteOptions;
+use super::shared::AdminContext;
 use crate::admin::access::call::{Call, check_target};
 use crate::admin::access::caller::Caller;
 use crate::admin::access::policy::{AccessError, Operation, Policy};
 use crate::admin::access::target::Target;
 use crate::admin::access::twins::Twins;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 use crate::audit;
 
-impl Admin {
+impl AdminContext {
     /// Checks the role of the caller, the target against its scope, and whether this node can take the call now.
     pub fn call<O: Operation>(&self, _: O, caller: Caller, mut target: O::Target) -> Result<Call<O>, AdminError> {
         O::POLICY

@@ -9,8 +9,8 @@ use portcullis_model::auth::{BoxFuture, Feature, KeyRing as _, Secret, SharedKey
 use portcullis_store::{Command, Outcome, Role, TypedCommand, TypedOutcome};
 
 use super::auditing::audit_object;
+use super::shared::AdminContext;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 use crate::audit;
 use crate::audit::AuditOutcome;
 
@@ -39,7 +39,7 @@ pub struct NodeResult<T> {
     pub result: Result<T, String>,
 }
 
-impl Admin {
+impl AdminContext {
     /// The address of this node's dashboard, such as `http://127.0.0.1:7602`. Empty if it has none. The host can be unspecified (0.0.0.0).
     pub fn dashboard_url(&self) -> &str {
         &self.dashboard_url

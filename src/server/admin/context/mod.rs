@@ -5,3 +5,4 @@ mod calls;
 pub(crate) mod handle;
 mod retries;
 pub(super) mod sealing;
+pub(crate) mod shared;

@@ -9,10 +9,10 @@ use portcullis_store::{
     command,
 };
 
+use super::shared::AdminContext;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
-impl Admin {
+impl AdminContext {
     /// The change that this author has already made with this request id, as far as this node has applied it.
     pub(crate) fn first_change(&self, options: &WriteOptions) -> Option<ChangeRecord> {
         if options.request_id.is_empty() {

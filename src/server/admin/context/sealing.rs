@@ -11,8 +11,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
 
+use super::shared::AdminContext;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 /// The header holds the id of the key and the time.
 const HEADER_BYTES: usize = size_of::<u32>() + size_of::<u64>();
@@ -79,7 +79,7 @@ fn associated_data(header: &[u8], owner: &str) -> Vec<u8> {
     [header, owner.as_bytes()].concat()
 }
 
-impl Admin {
+impl AdminContext {
     /// Seals a value as JSON, with the keys and the time of this node.
     pub fn seal(&self, seal: Seal, owner: &str, value: &impl Serialize) -> Result<String, AdminError> {
         let keys = self.shared_keys();

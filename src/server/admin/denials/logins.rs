@@ -272,16 +272,18 @@ impl Admin {
 
     /// Adds the denials in the last report of each node.
     pub(crate) fn collect_denials(&self) {
-        let mut nodes = self.cluster.nodes();
+        let mut nodes = self.context.cluster.nodes();
         // This runs every second, so no peak is missed while no operator looks.
         self.observe_peaks(&nodes);
         nodes.retain(|node| node.answered);
         for node in &nodes {
             let topics = node.denied_topics();
-            self.recent_topics.lock().add_report(node.id, topics, self.clock.now());
+            self.recent_topics
+                .lock()
+                .add_report(node.id, topics, self.context.clock.now());
         }
 
-        self.recent_topics.lock().drop_deleted_tenants(&self.store);
+        self.recent_topics.lock().drop_deleted_tenants(&self.context.store);
         let reported: Vec<_> = nodes.iter().map(|node| (node.id, node.activity().denials)).collect();
         let mut recent = self.recent_denials.lock();
         for (node, denials) in reported {
@@ -289,10 +291,13 @@ impl Admin {
                 recent.add(node, denial);
             }
         }
-        recent
-            .by_id
-            .retain(|_, denial| !self.store.is_of_deleted_tenant(&denial.login.namespace, denial.last_at));
-        recent.drop_old(self.clock.now());
+        recent.by_id.retain(|_, denial| {
+            !self
+                .context
+                .store
+                .is_of_deleted_tenant(&denial.login.namespace, denial.last_at)
+        });
+        recent.drop_old(self.context.clock.now());
     }
 
     pub async fn keep_collecting_denials(self) {

@@ -259,7 +259,7 @@ impl Admin {
             .find(call.scope.namespace.as_deref(), is_wanted);
         let mut list = TopicDenialList::of(rows, size, token)?;
         let started_at = self.recent_topics.lock().started_at;
-        if self.clock.now() < started_at.plus(KEPT) {
+        if self.context.clock.now() < started_at.plus(KEPT) {
             list.known_since = Some(started_at);
         }
         Ok(list)

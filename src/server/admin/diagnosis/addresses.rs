@@ -20,11 +20,11 @@ impl Admin {
     }
 
     fn limited_addresses(&self) -> Vec<LimitedAddress> {
-        let settings = self.store.settings();
+        let settings = self.context.store.settings();
         if settings.guess_limit.address == 0 {
             return Vec::new();
         }
-        let mut addresses = self.guesses.limited_addresses(settings.guess_limit);
+        let mut addresses = self.context.guesses.limited_addresses(settings.guess_limit);
         addresses.retain(|address| {
             !settings
                 .exempt_networks
@@ -54,7 +54,7 @@ impl Admin {
             .iter()
             .any(|limited| limited.network == network);
         let mut warnings = Vec::new();
-        for tag in self.guesses.tags_of_address(network.addr()) {
+        for tag in self.context.guesses.tags_of_address(network.addr()) {
             warnings.extend(self.unlock(tag).await);
         }
         warnings.dedup();

@@ -26,7 +26,7 @@ impl Admin {
             let advice = "Tie users to their client IDs; see docs/client-ids.md.";
             Some(Finding::new(Severity::Warning, "rules", &about, found, advice))
         };
-        let all = self.store.authenticators();
+        let all = self.context.store.authenticators();
         all.iter()
             .filter(|record| record.enabled && !record.is_rule_source())
             .filter_map(finding)
@@ -35,22 +35,22 @@ impl Admin {
 
     /// Whether user names have a separator before which they name their tenant, as they must where tenants share a broker.
     pub(super) fn has_tenants_in_names(&self) -> bool {
-        self.store.authenticators().iter().any(|record| {
+        self.context.store.authenticators().iter().any(|record| {
             let has_separator = user_source(record).is_some_and(|users| users.separator.is_some());
-            has_separator && !self.store.namespaces_of(&record.key).is_empty()
+            has_separator && !self.context.store.namespaces_of(&record.key).is_empty()
         })
     }
 
     /// Finds chains in which a tenant can take the client ID of another, and with it the session.
     pub(super) fn check_shared_client_ids(&self) -> Vec<Finding> {
         let mut namespaces_by_chain = BTreeMap::<String, BTreeSet<String>>::new();
-        for record in self.store.authenticators() {
-            let owners = self.store.namespaces_of(&record.key);
+        for record in self.context.store.authenticators() {
+            let owners = self.context.store.namespaces_of(&record.key);
             let namespaces = namespaces_by_chain.entry(record.key.chain).or_default();
             namespaces.extend(owners.iter().map(|(owner, _)| owner.namespace().to_owned()));
         }
 
-        let keys = self.store.operators();
+        let keys = self.context.store.operators();
         let brokers: Vec<_> = keys.iter().filter(|key| key.role == Role::Client).collect();
         let has_separate_brokers = !brokers.is_empty() && brokers.iter().all(|key| key.scope.namespace.is_some());
         if has_separate_brokers && !self.has_tenants_in_names() {
@@ -58,7 +58,7 @@ impl Admin {
         }
 
         namespaces_by_chain.retain(|chain, namespaces| {
-            namespaces.len() > 1 && self.store.chain_rules(chain).client_id_prefix.is_empty()
+            namespaces.len() > 1 && self.context.store.chain_rules(chain).client_id_prefix.is_empty()
         });
         let finding = |(chain, namespaces): (String, BTreeSet<String>)| {
             let found = format!(
@@ -81,9 +81,9 @@ impl Admin {
                 && !record.is_rule_source()
                 && user_source(record).is_none()
         };
-        let records = self.store.authenticators().into_iter().filter(can_return_rules);
+        let records = self.context.store.authenticators().into_iter().filter(can_return_rules);
         let mut chains: BTreeSet<_> = records.map(|record| record.key.chain).collect();
-        chains.retain(|chain| !self.store.chain_rules(chain).denies_forgotten);
+        chains.retain(|chain| !self.context.store.chain_rules(chain).denies_forgotten);
         let finding = |chain: String| {
             let found = "with RabbitMQ, VerneMQ, go-auth or ExHook, a client that stays connected through a restore loses the deny rules of its token or backend";
             let advice = format!(
@@ -97,17 +97,17 @@ impl Admin {
     /// A rule through which a client of this authenticator gets the topics of another by taking its client ID.
     fn open_rule(&self, record: &AuthenticatorRecord) -> Option<AclRule> {
         let key = &record.key;
-        let names = self.store.sample(&key.chain, &key.id, SAMPLED_USERS);
+        let names = self.context.store.sample(&key.chain, &key.id, SAMPLED_USERS);
         let users = names
             .iter()
-            .filter_map(|name| self.store.user(&key.chain, &key.id, name));
+            .filter_map(|name| self.context.store.user(&key.chain, &key.id, name));
         let free_users: Vec<Arc<UserRecord>> = users
             .filter(|user| user.client_id.is_empty() && !user.is_superuser)
             .collect();
         if record.backend == "built_in_database" && free_users.is_empty() {
             return None;
         }
-        let chain = self.store.chain_rules(&key.chain);
+        let chain = self.context.store.chain_rules(&key.chain);
         let mut rules = chain.acl.iter().chain(free_users.iter().flat_map(|user| &user.acl));
         let rule = rules.find(|rule| trusts_client_id(rule))?;
         if checks_client_id(record) {

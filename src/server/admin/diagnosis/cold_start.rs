@@ -15,7 +15,7 @@ const SAVING_KEY: &str = "hash.cache_saved";
 
 impl Admin {
     pub(super) fn check_cold_start(&self, reports: &[&NodeReport]) -> Option<Finding> {
-        let records = self.store.authenticators();
+        let records = self.context.store.authenticators();
         let databases = records.iter().filter(|record| {
             record.enabled && record.mechanism == "password_based" && record.backend == "built_in_database"
         });
@@ -39,13 +39,13 @@ impl Admin {
 
     fn users_with_slow_hashes(&self, database: &AuthenticatorRecord) -> u64 {
         let key = &database.key;
-        let names = self.store.sample(&key.chain, &key.id, SAMPLED_USERS);
+        let names = self.context.store.sample(&key.chain, &key.id, SAMPLED_USERS);
         let is_slow = |name: &&String| {
-            let user = self.store.user(&key.chain, &key.id, name);
+            let user = self.context.store.user(&key.chain, &key.id, name);
             user.is_some_and(|user| StoredHash::parse(user.password.expose()).is_ok_and(|hash| !hash.is_cheap()))
         };
         let slow = names.iter().filter(is_slow).count() as u64;
-        let all = self.store.all_users_of(key);
+        let all = self.context.store.all_users_of(key);
         // The sample has no users of namespaces. If there are only such, all count as slow.
         all.saturating_mul(slow).checked_div(names.len() as u64).unwrap_or(all)
     }

@@ -29,11 +29,11 @@ impl Admin {
     }
 
     pub(in crate::admin) fn diagnose_nodes(&self, list: &NodeList) -> Vec<Finding> {
-        if let Some(original) = self.cluster.original() {
+        if let Some(original) = self.context.cluster.original() {
             return vec![own_clone_finding(original)];
         }
-        let settings = self.store.settings();
-        let voter_groups = self.cluster.membership().voter_groups;
+        let settings = self.context.store.settings();
+        let voter_groups = self.context.cluster.membership().voter_groups;
         let mut findings = Vec::from(check_quorum_and_leader(list));
         if !list.is_cut_off {
             findings.extend(check_agreement(&list.nodes));
@@ -72,7 +72,7 @@ impl Admin {
         findings.extend(
             reports
                 .iter()
-                .flat_map(|report| check_certificates(report, self.clock.now())),
+                .flat_map(|report| check_certificates(report, self.context.clock.now())),
         );
         findings.extend(self.check_cold_start(&reports));
         findings.extend(self.check_root_key(&reports));
@@ -91,7 +91,7 @@ impl Admin {
             .iter()
             .filter(|node| node.voter || node.answered)
             .map(|node| node.report.as_ref().map_or(0, |report| report.newest_version));
-        if versions.min()? <= self.store.cluster_version() {
+        if versions.min()? <= self.context.store.cluster_version() {
             return None;
         }
         let found = "the upgrade is not finalised";
@@ -100,7 +100,7 @@ impl Admin {
     }
 
     fn check_root_key(&self, reports: &[&NodeReport]) -> Option<Finding> {
-        let keys = self.store.wrapped_keys()?;
+        let keys = self.context.store.wrapped_keys()?;
         // A data folder that is gone says nothing about the place of the key.
         if reports.iter().any(|report| !report.journal_error.is_empty()) {
             return None;
@@ -125,11 +125,11 @@ impl Admin {
         let found = "passwords are off, so only the provider lets people into the dashboard";
         let advice = "`portcullis operator sign-in test` checks the provider.";
         let finding = Finding::new(Severity::Ok, "security", CLUSTER, found, advice);
-        self.store.sign_in().refuses_passwords.then_some(finding)
+        self.context.store.sign_in().refuses_passwords.then_some(finding)
     }
 
     fn check_key_expiry(&self) -> Vec<Finding> {
-        let now = self.clock.now();
+        let now = self.context.clock.now();
         let mut findings = Vec::new();
         for key in self.operators() {
             let found = if key.scope.has_expired(now) {

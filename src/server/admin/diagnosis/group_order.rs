@@ -19,15 +19,20 @@ struct Group {
 
 impl Admin {
     pub(super) fn check_group_order(&self) -> Vec<Finding> {
-        let records = self.store.authenticators().into_iter().filter(gives_unordered_groups);
+        let records = self
+            .context
+            .store
+            .authenticators()
+            .into_iter()
+            .filter(gives_unordered_groups);
         let chains: BTreeSet<_> = records.map(|record| record.key.chain).collect();
-        let mut tables = self.store.rule_set_tables();
+        let mut tables = self.context.store.rule_set_tables();
         tables.retain(|table| table.kind == RuleSetKind::Group && chains.contains(&table.chain));
         tables.iter().filter_map(|table| self.order_finding(table)).collect()
     }
 
     fn order_finding(&self, table: &RuleSetKey) -> Option<Finding> {
-        let sets = self.store.rule_sets(table, COMPARED_GROUPS).sets.into_iter();
+        let sets = self.context.store.rule_sets(table, COMPARED_GROUPS).sets.into_iter();
         let mut groups: Vec<_> = sets
             .map(|(key, set)| Group {
                 name: key.name,

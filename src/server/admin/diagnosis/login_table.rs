@@ -26,7 +26,7 @@ impl Admin {
                 advice,
             ));
         }
-        let caches = &self.login_caches;
+        let caches = &self.context.login_caches;
         for key in self.operators() {
             if caches.memory.table.has_dropped_limits_of(&key.id) {
                 let found = "its clients without a login record are denied, because a full table has dropped a record with deny rules, groups or an expiry";

@@ -47,16 +47,16 @@ impl Admin {
         node: Option<u64>,
     ) -> Result<Vec<NodeLoginTest>, AdminError> {
         if draft.is_some() {
-            self.require_also(call, op::TestAuthenticator)?;
+            self.context.require_also(call, op::TestAuthenticator)?;
         }
         if login.password.is_some() || !login.mechanism.is_empty() || !login.cert_pem.is_empty() {
-            self.require_also(call, op::TestPassword)?;
+            self.context.require_also(call, op::TestPassword)?;
         }
         let operator = call.options.by.name();
         self.admit_test(operator, &login)?;
         login.draft = draft.map(|draft| self.record_to_test(operator, draft)).transpose()?;
         let request = request::TestLogin { login: Box::new(login) };
-        Ok(self.ask_nodes(node, request, TIMEOUT).await)
+        Ok(self.context.ask_nodes(node, request, TIMEOUT).await)
     }
 
     /// Tests a login on this node. It tells a tenant nothing about names outside its namespace, or about other authenticators.
@@ -90,7 +90,8 @@ impl Admin {
         self.admit_test(call.options.by.name(), &login)?;
         let request = request::TestLogin { login: Box::new(login) };
         let tested = self
-            .ask_nodes(Some(self.cluster.node_id()), request, TIMEOUT)
+            .context
+            .ask_nodes(Some(self.context.cluster.node_id()), request, TIMEOUT)
             .await
             .pop();
         let result = tested.and_then(|tested| tested.result.ok());
@@ -122,7 +123,7 @@ impl Admin {
             event.name = without_token(&login.username).into();
         });
 
-        let admitted = self.login_test_limit.begin(operator, self.clock.instant());
+        let admitted = self.login_test_limit.begin(operator, self.context.clock.instant());
         admitted.map_err(|retry_after| AdminError::Unavailable {
             reason: UnavailableReason::Overloaded,
             why: format!("at most {MAX_LOGIN_TESTS} logins can be tested in a minute"),

@@ -39,7 +39,7 @@ impl Admin {
 
     /// Other checks report a service that does not answer.
     async fn warning_of_test(&self, key: &AuthenticatorKey) -> Option<String> {
-        let chain = self.reconciler.chains().named(&key.chain)?;
+        let chain = self.context.reconciler.chains().named(&key.chain)?;
         let provider = match chain.link(&key.id) {
             Some(link) => &link.provider,
             None => &chain.sources.iter().find(|source| source.id == key.id)?.provider,

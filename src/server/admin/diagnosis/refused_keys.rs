@@ -30,9 +30,9 @@ impl Admin {
     }
 
     fn refusal_finding(&self, key_id: Option<&str>, calls: RefusedCalls<'_>) -> Finding {
-        let key = key_id.and_then(|id| self.store.operator(id));
+        let key = key_id.and_then(|id| self.context.store.operator(id));
         let why = match &key {
-            Some(key) if key.scope.has_expired(self.clock.now()) => "the key has expired",
+            Some(key) if key.scope.has_expired(self.context.clock.now()) => "the key has expired",
             Some(_) => "the secret is wrong or rotated, or the key's role or limits forbid the call",
             None if key_id.is_some() => "the key is deleted, or belongs to another cluster",
             None => "the key is missing or not valid",

@@ -26,10 +26,15 @@ pub struct StatusRow {
 impl Admin {
     /// Asks all nodes, and takes less than a second. Needs no quorum.
     pub async fn get_cluster_status(&self, _: &Call<op::Diagnose>) -> ClusterStatus {
-        let nodes = self.cluster.ask_for_status().await;
+        let nodes = self.context.cluster.ask_for_status().await;
         // A voter has just asked the others, which is newer than its last proof of a quorum.
-        let is_voter = self.cluster.membership().voters.contains(&self.cluster.node_id());
-        let members = self.node_list(nodes, !is_voter && self.cluster.has_quorum());
+        let is_voter = self
+            .context
+            .cluster
+            .membership()
+            .voters
+            .contains(&self.context.cluster.node_id());
+        let members = self.node_list(nodes, !is_voter && self.context.cluster.has_quorum());
         let rows = self
             .chain_status_on(&members.nodes, "")
             .into_iter()

@@ -9,7 +9,7 @@ use crate::admin::services::Admin;
 
 impl Admin {
     pub(in crate::admin) fn check_stored_rules(&self) -> Vec<Finding> {
-        let mut places = self.store.authenticators();
+        let mut places = self.context.store.authenticators();
         places.retain(|record| record.is_rule_source() && record.backend == STORED_RULES);
         let mut findings = Vec::new();
         for record in places.iter().filter(|record| !record.enabled) {
@@ -33,24 +33,28 @@ impl Admin {
 
     /// The store does not record where files have come from. But only `apply` loads a move, and scripts reach only `global`.
     fn has_denials_of_older_files(&self) -> bool {
-        let applied_at = self.store.applied_at(&VersionedObject::Rules(GLOBAL_CHAIN.to_owned()));
+        let applied_at = self
+            .context
+            .store
+            .applied_at(&VersionedObject::Rules(GLOBAL_CHAIN.to_owned()));
         let has_denial = self
+            .context
             .store
             .chain_rules(GLOBAL_CHAIN)
             .acl
             .iter()
             .any(|rule| !rule.allows());
         let has_name_rules = || {
-            let mut tables = self.store.rule_set_tables().into_iter();
+            let mut tables = self.context.store.rule_set_tables().into_iter();
             tables.any(|table| table.chain == GLOBAL_CHAIN && !table.kind.is_declarable())
         };
         if applied_at == 0 || !(has_denial || has_name_rules()) {
             return false;
         }
         let texts = [ChangeAction::FinalisedVersion.text()];
-        let mut upgrades = self.store.changes_containing(&texts);
+        let mut upgrades = self.context.store.changes_containing(&texts);
         let is_finalised_since = upgrades
             .any(|change| ChangeAction::FinalisedVersion.is(&change.summary.action) && change.revision > applied_at);
-        is_finalised_since || !self.store.has(Feature::EmqxSources)
+        is_finalised_since || !self.context.store.has(Feature::EmqxSources)
     }
 }

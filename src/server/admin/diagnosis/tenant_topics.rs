@@ -14,21 +14,21 @@ const NAMED_RULES: usize = 20;
 
 impl Admin {
     pub(super) fn check_tenant_topics(&self) -> Vec<Finding> {
-        if self.store.namespaces().is_empty() {
+        if self.context.store.namespaces().is_empty() {
             return Vec::new();
         }
-        let records = self.store.authenticators();
+        let records = self.context.store.authenticators();
         let chains: BTreeSet<_> = records.iter().map(|record| &record.key.chain).collect();
         let mut findings = Vec::new();
         for chain in chains {
-            let stored = self.store.chain_rules(chain);
+            let stored = self.context.store.chain_rules(chain);
             let sources = records
                 .iter()
                 .filter(|record| record.enabled && record.key.chain == *chain);
             let mut rules = stored.acl.clone();
             rules.extend(sources.flat_map(listed_rules));
 
-            let shares = stored.shares_tenant_topics || !self.store.has(Feature::TenantTopics);
+            let shares = stored.shares_tenant_topics || !self.context.store.has(Feature::TenantTopics);
             let trusting = rules
                 .iter()
                 .filter(|rule| rule.trusts_tenants_names())

@@ -9,7 +9,7 @@ use crate::admin::services::Admin;
 
 impl Admin {
     pub fn count_members(&self, call: &Call<op::ListUsers>, set: UserSet<'_>) -> u64 {
-        self.store.count_members(&call.target, set)
+        self.context.store.count_members(&call.target, set)
     }
 
     /// The built-in members of a group, in all databases of the chain.
@@ -18,11 +18,11 @@ impl Admin {
     }
 
     pub(crate) fn members_in_chain(&self, chain: &str, namespace: &str, group: &str) -> u64 {
-        let authenticators = self.store.authenticators();
+        let authenticators = self.context.store.authenticators();
         let of_chain = authenticators.iter().filter(|record| record.key.chain == chain);
         let owners = of_chain.map(|record| UserOwner::new(&record.key, namespace));
         owners
-            .map(|owner| self.store.count_members(&owner, UserSet::Group(group)))
+            .map(|owner| self.context.store.count_members(&owner, UserSet::Group(group)))
             .sum()
     }
 

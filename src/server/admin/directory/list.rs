@@ -166,7 +166,7 @@ impl Admin {
         mut request: UserListRequest,
     ) -> Result<UserList, AdminError> {
         request.owner.clone_from(&call.target);
-        self.ensure_linearizable(ReadFor::Response).await?;
+        self.context.ensure_linearizable(ReadFor::Response).await?;
         if let Some(claimed) = self.claimed_user(&request.owner, &request.prefix) {
             request.owner = claimed.owner();
             request.prefix = claimed.user_id;
@@ -236,10 +236,11 @@ impl Admin {
             return Err(AdminError::Forbidden(why.to_owned()));
         }
         if request.unused_for.is_some() {
-            self.require_finalised("the last login needs", ReadFor::Response)
+            self.context
+                .require_finalised("the last login needs", ReadFor::Response)
                 .await?;
         }
-        let now = self.clock.now();
+        let now = self.context.clock.now();
         let request = request.clone();
         Ok(UserQuery {
             owner: request.owner,
@@ -258,7 +259,7 @@ impl Admin {
     }
 
     pub(in crate::admin) async fn read_users(&self, query: &UserQuery) -> Result<UserPage, AdminError> {
-        let store = self.store.clone();
+        let store = self.context.store.clone();
         let query = query.clone();
         let page = spawn_blocking(move || store.users(&query)).await;
         Ok(page.map_err(|error| AdminError::Internal(format!("a read of the store failed: {error}")))??)
@@ -267,7 +268,7 @@ impl Admin {
     /// Returns a user.
     pub async fn get_user(&self, call: &Call<op::GetUser>, user_id: &str) -> Result<User, AdminError> {
         let key = self.find_user_key(&call.target, user_id, ReadFor::Response).await?;
-        self.ensure_linearizable(ReadFor::Response).await?;
+        self.context.ensure_linearizable(ReadFor::Response).await?;
         Ok(self.stored_user(key)?.seen_by(call.role))
     }
 
@@ -278,7 +279,7 @@ impl Admin {
     }
 
     fn stored_user(&self, key: UserKey) -> Result<User, AdminError> {
-        let record = self.store.user(&key.chain, &key.authenticator, &key.user_id);
+        let record = self.context.store.user(&key.chain, &key.authenticator, &key.user_id);
         let record = record.ok_or_else(|| AdminError::not_found("user", &key.user_id))?;
         Ok(self.user_with_status(key, &record))
     }
@@ -301,7 +302,7 @@ impl Admin {
 
     /// The number of users of an authenticator on this node, with all its namespaces.
     pub(crate) fn count_users(&self, authenticator: &AuthenticatorKey) -> u64 {
-        self.store.all_users_of(authenticator)
+        self.context.store.all_users_of(authenticator)
     }
 
     /// Counts the users of an authenticator in all namespaces.
@@ -310,7 +311,7 @@ impl Admin {
     }
 
     pub(in crate::admin) fn user_record(&self, key: &UserKey) -> Option<Arc<UserRecord>> {
-        self.store.user(&key.chain, &key.authenticator, &key.user_id)
+        self.context.store.user(&key.chain, &key.authenticator, &key.user_id)
     }
 }
 

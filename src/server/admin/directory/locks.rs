@@ -75,21 +75,22 @@ impl Admin {
     /// The lock of a built-in user's own password.
     pub(super) fn own_lock(&self, user: &UserKey) -> NameLock {
         let name = name_of(user.owner().namespace(), &user.user_id);
-        self.guesses
-            .lock_of(&name, UserPresence::Stored, self.store.settings().guess_limit)
+        self.context
+            .guesses
+            .lock_of(&name, UserPresence::Stored, self.context.store.settings().guess_limit)
     }
 
     /// The locks of a user's name at the backends that are asked before its database.
     pub(super) fn lock_at_earlier_backends(&self, user: &UserKey, separator: Option<char>) -> NameLock {
         let owner = user.owner();
-        let limits = self.store.settings().guess_limit;
+        let limits = self.context.store.settings().guess_limit;
         let mut all = NameLock::default();
         for name in names_at_backends(owner.namespace(), &user.user_id, separator.as_slice()) {
-            let lock = self.guesses.lock_of(&name, UserPresence::Remote, limits);
+            let lock = self.context.guesses.lock_of(&name, UserPresence::Remote, limits);
             if !lock.is_locked() {
                 continue;
             }
-            let records = self.store.authenticators();
+            let records = self.context.store.authenticators();
             let chain = records.iter().filter(|record| record.key.chain == user.chain);
             let earlier = chain.take_while(|record| record.key.id != owner.authenticator_id());
             let mut backends = earlier.filter(|record| is_password_backend(record));
@@ -113,7 +114,8 @@ impl Admin {
         if claimed.is_some() {
             // Backends, and databases without the separator, count the whole name.
             tags.insert(
-                self.guesses
+                self.context
+                    .guesses
                     .name_tag(&name_of(&namespace, user_id), UserPresence::Stored),
             );
         }
@@ -126,10 +128,11 @@ impl Admin {
             return Err(AdminError::invalid("user_id", why));
         }
         tags.insert(
-            self.guesses
+            self.context
+                .guesses
                 .name_tag(&name_of(namespace, user_id), UserPresence::Stored),
         );
-        let limits = self.store.settings().guess_limit;
+        let limits = self.context.store.settings().guess_limit;
         let mut warnings = BTreeSet::new();
         let at_backends = self.tags_at_backends(namespace, user_id);
         tags.extend(at_backends.own);
@@ -139,7 +142,7 @@ impl Admin {
             warnings.insert(OUTSIDE_NAMESPACE.to_owned());
         }
 
-        let locks = tags.iter().map(|tag| self.guesses.all_locks_of(*tag, limits));
+        let locks = tags.iter().map(|tag| self.context.guesses.all_locks_of(*tag, limits));
         let lock = locks.fold(NameLock::default(), NameLock::and);
         let unconfirmed = join_all(tags.into_iter().map(|tag| self.unlock(tag))).await;
         warnings.extend(unconfirmed.into_iter().flatten());
@@ -150,7 +153,7 @@ impl Admin {
     }
 
     fn tags_at_backends(&self, namespace: &str, user_id: &str) -> BackendTags {
-        let records = self.store.authenticators();
+        let records = self.context.store.authenticators();
         let separators: Vec<_> = records
             .iter()
             .filter_map(|record| user_source(record)?.separator)
@@ -159,16 +162,19 @@ impl Admin {
             .iter()
             .any(|record| is_password_backend(record) && ignores_namespaces(record));
 
-        let limits = self.store.settings().guess_limit;
+        let limits = self.context.store.settings().guess_limit;
         let is_locked = |tag, name: &LookupName<'_>| {
             if name.namespace == namespace {
-                return self.guesses.all_locks_of(tag, limits).is_locked();
+                return self.context.guesses.all_locks_of(tag, limits).is_locked();
             }
-            self.guesses.lock_of(name, UserPresence::Remote, limits).is_locked()
+            self.context
+                .guesses
+                .lock_of(name, UserPresence::Remote, limits)
+                .is_locked()
         };
         let mut tags = BackendTags::default();
         for name in names_at_backends(namespace, user_id, &separators) {
-            let tag = self.guesses.name_tag(&name, UserPresence::Remote);
+            let tag = self.context.guesses.name_tag(&name, UserPresence::Remote);
             // The logins with a tenant's key count in its namespace, also at a backend that has the users of others.
             if name.namespace == namespace && (namespace.is_empty() || !has_global_backend) {
                 tags.own.push(tag);
@@ -177,10 +183,10 @@ impl Admin {
             }
         }
         if namespace.is_empty() && has_global_backend {
-            for key in self.store.operators() {
+            for key in self.context.store.operators() {
                 let name = name_of(key.scope.namespace.as_deref().unwrap_or_default(), user_id);
-                let tag = self.guesses.name_tag(&name, UserPresence::Remote);
-                if self.guesses.all_locks_of(tag, limits).wrong_passwords > 0 {
+                let tag = self.context.guesses.name_tag(&name, UserPresence::Remote);
+                if self.context.guesses.all_locks_of(tag, limits).wrong_passwords > 0 {
                     tags.shared.push(tag);
                 }
             }
@@ -191,12 +197,13 @@ impl Admin {
     /// Unlocks the name or the address with this tag, and returns the warnings. Asks all nodes, so that the next login need not wait
     /// until they have copied it.
     pub(crate) async fn unlock(&self, tag: u64) -> Vec<String> {
-        self.guesses.unlock(tag);
+        self.context.guesses.unlock(tag);
         let nodes = self
+            .context
             .ask_nodes(None, request::Unlock { name: tag }, UNLOCK_TIMEOUT)
             .await
             .into_iter();
-        let others = nodes.filter(|node| node.node != self.cluster.node_id());
+        let others = nodes.filter(|node| node.node != self.context.cluster.node_id());
         let errors = others.filter_map(|node| node.result.err());
         errors
             .map(|why| format!("{why}. It lifts the lock when it reaches this node again"))

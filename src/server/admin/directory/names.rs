@@ -98,13 +98,17 @@ impl Admin {
         if prepared.iter().all(Option::is_none) {
             return Ok(names);
         }
-        self.ensure_linearizable(purpose).await?;
+        self.context.ensure_linearizable(purpose).await?;
         if !self.algorithm_of(owner).is_ok_and(|algorithm| algorithm.is_scram()) {
             return Ok(names);
         }
         for (name, prepared) in names.iter_mut().zip(prepared) {
             if let Some(prepared) = prepared
-                && self.store.user(owner.chain(), owner.stored_id(), name).is_none()
+                && self
+                    .context
+                    .store
+                    .user(owner.chain(), owner.stored_id(), name)
+                    .is_none()
             {
                 *name = prepared;
             }

@@ -83,13 +83,13 @@ impl PrefixReader {
 impl Admin {
     /// `None` if the authenticator has no separator.
     pub(crate) fn prefix_reader(&self, owner: &UserOwner) -> Option<PrefixReader> {
-        let record = self.store.authenticator(&owner.authenticator())?;
+        let record = self.context.store.authenticator(&owner.authenticator())?;
         // Faster than reading all settings.
         if !record.settings.contains("namespace_separator") {
             return None;
         }
         Some(PrefixReader {
-            store: self.store.clone(),
+            store: self.context.store.clone(),
             owner: owner.clone(),
             separator: user_source(&record)?.separator?,
         })
@@ -105,7 +105,7 @@ impl Admin {
         if !can_have_separator(name) {
             return None;
         }
-        let records = self.store.authenticators();
+        let records = self.context.store.authenticators();
         let mut of_chain = records
             .iter()
             .filter(|record| chain.is_none_or(|chain| chain == record.key.chain));
@@ -132,7 +132,7 @@ impl Admin {
             .prefix_reader_for(owner, name)
             .is_some_and(|reader| name.contains(reader.separator))
         {
-            self.ensure_linearizable(purpose).await?;
+            self.context.ensure_linearizable(purpose).await?;
         }
         Ok(())
     }

@@ -25,10 +25,14 @@ impl<'a> StatusReader<'a> {
     pub(in crate::admin) fn new(admin: &'a Admin, owner: &UserOwner) -> Self {
         Self {
             admin,
-            authenticator: admin.store.authenticator(&owner.authenticator()).unwrap_or_default(),
+            authenticator: admin
+                .context
+                .store
+                .authenticator(&owner.authenticator())
+                .unwrap_or_default(),
             settings: OnceCell::new(),
             source: OnceCell::new(),
-            now: admin.clock.now(),
+            now: admin.context.clock.now(),
         }
     }
 
@@ -94,7 +98,7 @@ impl<'a> StatusReader<'a> {
 
     /// A ban that no client of this user can avoid.
     fn ban_of(&self, user: &User) -> Option<Ban> {
-        let store = &self.admin.store;
+        let store = &self.admin.context.store;
         if !store.has_bans() {
             return None;
         }

@@ -51,7 +51,7 @@ impl<'a> TwinFinder<'a> {
         if twins == Twins::Untouched {
             return finder;
         }
-        let records = admin.store.authenticators();
+        let records = admin.context.store.authenticators();
         for record in records.iter().filter(|record| record.key.chain == owner.chain()) {
             let Some(source) = user_source(record) else {
                 continue;
@@ -70,7 +70,8 @@ impl<'a> TwinFinder<'a> {
 
     /// Finds twins only if a caller with this scope could change them now.
     pub(in crate::admin) fn for_offer(admin: &'a Admin, owner: &UserOwner, scope: &KeyScope) -> Self {
-        let can_change = admin.store.has(Feature::Twins) && ChainName(owner.chain().to_owned()).is_within(scope);
+        let can_change =
+            admin.context.store.has(Feature::Twins) && ChainName(owner.chain().to_owned()).is_within(scope);
         Self::new(admin, owner, Twins::included_if(can_change))
     }
 
@@ -156,9 +157,10 @@ impl Admin {
     pub fn possible_twin_authenticators(&self, call: &Call<op::UpdateUser>) -> Vec<String> {
         let namespace = call.target.namespace();
         let has_users = |owner: &UserOwner| {
-            self.store
+            self.context
+                .store
                 .has_users(owner.chain(), owner.in_namespace(namespace).stored_id())
-                || (namespace.is_empty() && !self.store.namespaces_of(&owner.authenticator()).is_empty())
+                || (namespace.is_empty() && !self.context.store.namespaces_of(&owner.authenticator()).is_empty())
         };
         let others = TwinFinder::for_offer(self, &call.target, &call.scope).others;
         let owners = others.into_iter().map(|other| other.owner).filter(has_users);

@@ -30,10 +30,10 @@ pub(super) struct ImportComparison<'a> {
 impl<'a> ImportComparison<'a> {
     pub(super) fn new(admin: &'a Admin, options: &'a ImportOptions) -> Self {
         Self {
-            store: &admin.store,
+            store: &admin.context.store,
             options,
             twins: TwinFinder::new(admin, &options.owner, options.twins),
-            now: admin.clock.now(),
+            now: admin.context.clock.now(),
             lifted_users: HashSet::new(),
             cleared_users: HashSet::new(),
             hasher: RandomState::new(),

@@ -89,7 +89,7 @@ impl Admin {
     pub fn receive_file(&self, call: &Call<op::ImportUsers>) -> (Arc<IncomingFile>, ImportFile) {
         let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
         let file = Arc::new(IncomingFile {
-            upload: format!("{}-{}", self.cluster.node_id(), uuid::Uuid::new_v4()),
+            upload: format!("{}-{}", self.context.cluster.node_id(), uuid::Uuid::new_v4()),
             by: call.options.by.name().to_owned(),
             chunks: sender,
             received_bytes: watch::Sender::new(0),
@@ -116,7 +116,7 @@ impl Admin {
             offset: piece.offset,
             data: Secret::new(piece.data.clone()),
         };
-        let mut answers = self.ask_nodes(Some(node), request, FORWARD_TIMEOUT).await;
+        let mut answers = self.context.ask_nodes(Some(node), request, FORWARD_TIMEOUT).await;
         match answers.pop().ok_or_else(not_found)?.result {
             Ok(PieceResult::Taken) => Ok(AddToImportResponse { is_taken: true }),
             Ok(PieceResult::TooEarly) => Ok(AddToImportResponse { is_taken: false }),

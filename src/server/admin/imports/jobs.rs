@@ -307,7 +307,8 @@ impl Admin {
             return Err(AdminError::Precondition(why.to_owned()));
         }
         if call.twins == Twins::Included {
-            self.require_feature(Feature::Twins, "an import that changes twins needs")
+            self.context
+                .require_feature(Feature::Twins, "an import that changes twins needs")
                 .await?;
         }
         let id = new_id();
@@ -319,7 +320,7 @@ impl Admin {
             with_twins: call.twins == Twins::Included,
         });
         let request = request::RepeatImport { repetition };
-        let mut results = self.ask_nodes(Some(import.node), request, REPEAT_TIMEOUT).await;
+        let mut results = self.context.ask_nodes(Some(import.node), request, REPEAT_TIMEOUT).await;
         let Some(answer) = results.pop() else {
             return Err(AdminError::Precondition(NOT_KEPT.to_owned()));
         };
@@ -329,7 +330,7 @@ impl Admin {
 
     /// Finds an import on any node, in the reports that this node has in memory.
     pub(crate) fn find_import(&self, id: &str) -> Option<NodeImport> {
-        self.cluster.nodes().into_iter().find_map(|status| {
+        self.context.cluster.nodes().into_iter().find_map(|status| {
             let report = status.report?.imports.into_iter().find(|import| import.id == id)?;
             Some(NodeImport {
                 node: status.id,
@@ -341,7 +342,12 @@ impl Admin {
 
     /// The imports on all nodes whose generated passwords wait for this session.
     pub(crate) fn imports_with_passwords(&self, session: &str) -> Vec<NodeImport> {
-        let reports = self.cluster.nodes().into_iter().filter_map(|status| status.report);
+        let reports = self
+            .context
+            .cluster
+            .nodes()
+            .into_iter()
+            .filter_map(|status| status.report);
         let imports = reports.flat_map(|report| report.imports);
         let waiting = imports.filter(|import| import.passwords_for == session);
         waiting.filter_map(|import| self.find_import(&import.id)).collect()

@@ -71,16 +71,20 @@ impl Admin {
         options: ImportOptions,
         file: ImportFile,
     ) -> Result<ImportMessages, AdminError> {
-        self.ensure_linearizable(ReadFor::Change).await?;
+        self.context.ensure_linearizable(ReadFor::Change).await?;
         if !options.owner.namespace().is_empty() {
-            self.require_finalised("namespaces need", ReadFor::Change).await?;
+            self.context
+                .require_finalised("namespaces need", ReadFor::Change)
+                .await?;
         }
         if options.twins == Twins::Included {
-            self.require_feature(Feature::Twins, "an import that changes twins needs")
+            self.context
+                .require_feature(Feature::Twins, "an import that changes twins needs")
                 .await?;
         }
         if options.generates_passwords {
-            self.require_feature(Feature::MergingImports, "an import that generates passwords needs")
+            self.context
+                .require_feature(Feature::MergingImports, "an import that generates passwords needs")
                 .await?;
         }
         self.start_import(permit, author, options, None, file)
@@ -128,7 +132,7 @@ impl Admin {
                 ..message
             };
         }
-        match self.write(&write_options, last).await {
+        match self.context.write(&write_options, last).await {
             Ok(_) | Err(AdminError::AlreadyExists { .. }) => Ok(total),
             Err(error) => Err(error),
         }
@@ -143,9 +147,9 @@ impl Admin {
         file: ImportFile,
     ) -> Result<ImportMessages, AdminError> {
         audit_object(&options.owner, "");
-        options.is_before_finalising = self.has_first_version();
-        options.cluster_version = self.store.cluster_version();
-        options.merges_on_this_node = options.merges && !self.store.has(Feature::MergingImports);
+        options.is_before_finalising = self.context.has_first_version();
+        options.cluster_version = self.context.store.cluster_version();
+        options.merges_on_this_node = options.merges && !self.context.store.has(Feature::MergingImports);
         options.prefixes = self.prefix_reader(&options.owner);
         let algorithms = Algorithms::new(&options, self.algorithm_of(&options.owner)?)?;
         options.column_choices(&algorithms)?;

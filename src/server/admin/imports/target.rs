@@ -26,7 +26,7 @@ impl ImportTarget {
     /// `namespace` is empty if it is that of the import.
     pub(super) fn stored_user(&self, namespace: &str, user_id: &str) -> Option<Arc<UserRecord>> {
         let owner = self.owner.in_namespace(namespace);
-        self.admin.store.user(owner.chain(), owner.stored_id(), user_id)
+        self.admin.context.store.user(owner.chain(), owner.stored_id(), user_id)
     }
 
     /// Refuses what a tenant could not give to a single user either. Other operators can import every export as it is.

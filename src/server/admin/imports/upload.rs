@@ -68,7 +68,7 @@ impl UploadTask {
             .imports
             .add(self.report.clone(), &self.session, self.options.stop.clone());
         // The next request can go to another node.
-        self.admin.cluster.publish_report().await;
+        self.admin.context.cluster.publish_report().await;
         Ok(messages)
     }
 

@@ -84,7 +84,13 @@ impl MissingPasswords {
         let Some(algorithm) = &self.algorithm else {
             return Ok(hash_generated(generated) == stored);
         };
-        let compared = Handle::current().block_on(target.admin.hasher.is_current_hash(stored, algorithm, generated));
+        let compared = Handle::current().block_on(
+            target
+                .admin
+                .context
+                .hasher
+                .is_current_hash(stored, algorithm, generated),
+        );
         compared.map_err(|error| Violation::new("password", format!("cannot be compared with the stored one: {error}")))
     }
 }

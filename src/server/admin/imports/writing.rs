@@ -149,7 +149,7 @@ impl ImportTask {
                 },
                 _ = ticks.tick() => {
                     report.progress.hashed_passwords = self.hashed.load(Ordering::Relaxed);
-                    if let Some(node) = self.admin.cluster.slow_node() {
+                    if let Some(node) = self.admin.context.cluster.slow_node() {
                         report.warn_of_slow_node(node);
                     }
                     report.send();
@@ -177,16 +177,18 @@ impl ImportTask {
             if self.options.on_conflict == OnConflict::Skip {
                 return;
             }
-            if wanted.password == before.password || self.admin.store.has_upgraded(&key, before, &wanted.password) {
+            if wanted.password == before.password
+                || self.admin.context.store.has_upgraded(&key, before, &wanted.password)
+            {
                 named.remove(UserField::Password);
             }
             wanted = named.merge(&wanted, before);
-            if before.old_password_at(self.admin.clock.now()).is_none() {
+            if before.old_password_at(self.admin.context.clock.now()).is_none() {
                 named.remove(UserField::OldPassword);
             }
         }
         // The row will get a later revision than any stored user has.
-        let wanted = &wanted.into_record(u64::MAX, self.admin.clock.now());
+        let wanted = &wanted.into_record(u64::MAX, self.admin.context.clock.now());
         check.plan_twins(user.twins.iter().map(TwinRow::planned).collect());
         check.review(UserWrite {
             key: &key,
@@ -198,7 +200,7 @@ impl ImportTask {
 
     fn stored_user(&self, namespace: &str, user_id: &str) -> Option<Arc<UserRecord>> {
         let owner = self.options.owner.in_namespace(namespace);
-        self.admin.store.user(owner.chain(), owner.stored_id(), user_id)
+        self.admin.context.store.user(owner.chain(), owner.stored_id(), user_id)
     }
 
     async fn prepare(&self, mut batch: Batch) -> Result<(Batch, Vec<HashedUser>), AdminError> {
@@ -225,7 +227,7 @@ impl ImportTask {
             return Ok(users.into_iter().map(HashedUser::from).collect());
         }
         // Each thread has its next password waiting.
-        let at_once = 2 * self.admin.hasher.max_running();
+        let at_once = 2 * self.admin.context.hasher.max_running();
         let users = stream::iter(users).map(|user| self.hash(user)).buffered(at_once);
         users.try_collect().await
     }
@@ -249,7 +251,7 @@ impl ImportTask {
         }
         if record.password != stored.password {
             let name = self.options.owner.in_namespace(&user.namespace).user(&user.user_id);
-            if self.admin.store.has_upgraded(&name, stored, &record.password) {
+            if self.admin.context.store.has_upgraded(&name, stored, &record.password) {
                 record.password.clone_from(&stored.password);
             }
         }
@@ -308,7 +310,7 @@ impl ImportTask {
         algorithm: &Algorithm,
         user: Option<&UserRecord>,
     ) -> Result<String, HashError> {
-        let hasher = &self.admin.hasher;
+        let hasher = &self.admin.context.hasher;
         if let Some(present) = user.map(|user| user.password.expose())
             && hasher.is_current_hash(present, algorithm, password.expose()).await?
         {
@@ -319,7 +321,7 @@ impl ImportTask {
 
     /// Merges for a cluster that is not finalised. A change of a user between this read and the write of its batch is lost.
     async fn merge_with_stored(&self, users: &mut [HashedUser]) -> Result<(), AdminError> {
-        self.admin.ensure_linearizable(ReadFor::Change).await?;
+        self.admin.context.ensure_linearizable(ReadFor::Change).await?;
         for user in users {
             if let Some(stored) = self.stored_user(&user.namespace, &user.user_id) {
                 user.record = user.stated.merge(&user.record, &stored);
@@ -406,7 +408,7 @@ impl ImportTask {
         // The first attempt can have waited long for a slow member.
         let mut deadline = None;
         let WriteResponse { outcome, first_attempt } = loop {
-            let result = self.admin.cluster.write_once(options, command.clone()).await;
+            let result = self.admin.context.cluster.write_once(options, command.clone()).await;
             let error = match result {
                 Ok(response) => break response,
                 Err(error) => AdminError::from(error),
@@ -418,7 +420,7 @@ impl ImportTask {
             tokio::time::sleep(QUORUM_RETRY).await;
         };
         if let Some(first) = first_attempt {
-            self.admin.check_retry(first, &outcome, command, plain).await?;
+            self.admin.context.check_retry(first, &outcome, command, plain).await?;
         }
         accepted(outcome)
     }

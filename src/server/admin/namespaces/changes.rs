@@ -14,7 +14,8 @@ use crate::admin::services::Admin;
 impl Admin {
     /// The namespaces that the caller may see, with the number of their users, as this node has them.
     pub fn list_namespaces(&self, call: &Call<op::ListNamespaces>) -> Vec<(String, u64)> {
-        self.store
+        self.context
+            .store
             .namespaces()
             .into_iter()
             .filter(|(name, _)| call.scope.allows_namespace(name))
@@ -26,12 +27,16 @@ impl Admin {
         call: &Call<op::DeleteNamespace>,
         name: &str,
     ) -> Result<DeleteNamespaceResponse, AdminError> {
-        self.require_finalised("namespaces need", ReadFor::Change).await?;
+        self.context
+            .require_finalised("namespaces need", ReadFor::Change)
+            .await?;
         let outcome = if self.is_named_only_by_logins(name).await {
-            self.write(&call.options, command::DeleteNamespaceOfTokens(name.to_owned()))
+            self.context
+                .write(&call.options, command::DeleteNamespaceOfTokens(name.to_owned()))
                 .await?
         } else {
-            self.write(&call.options, command::DeleteNamespace(name.to_owned()))
+            self.context
+                .write(&call.options, command::DeleteNamespace(name.to_owned()))
                 .await?
         };
         let counts = outcome
@@ -46,19 +51,19 @@ impl Admin {
 
     /// Whether nothing is stored for a namespace, but the nodes remember a login that is valid in it. A mistyped name has neither.
     async fn is_named_only_by_logins(&self, name: &str) -> bool {
-        if !self.store.has(Feature::NamespacesOfTokens) || self.store.namespaces().contains_key(name) {
+        if !self.context.store.has(Feature::NamespacesOfTokens) || self.context.store.namespaces().contains_key(name) {
             return false;
         }
-        let store = self.store.clone();
+        let store = self.context.store.clone();
         let name = name.to_owned();
-        let caches = self.login_caches.clone();
+        let caches = self.context.login_caches.clone();
         let search = spawn_blocking(move || caches.memory.has_login_in(&name, &store));
         search.await.unwrap_or_default()
     }
 
     /// The authenticators with built-in users, each in the namespace of the caller.
     pub fn list_databases(&self, call: &Call<op::ListDatabases>) -> Vec<(UserOwner, UserKind)> {
-        let records = self.store.authenticators();
+        let records = self.context.store.authenticators();
         let namespace = call.scope.namespace.as_deref().unwrap_or_default();
         let databases = records
             .iter()

@@ -68,16 +68,20 @@ impl Admin {
     ) -> Result<MembershipResponse, AdminError> {
         let options = &call.options;
         check_node_id(id)?;
-        self.ensure_linearizable(ReadFor::Change).await?;
-        if !self.cluster.membership().members.contains_key(&id) && !self.store.is_retired(id) {
+        self.context.ensure_linearizable(ReadFor::Change).await?;
+        if !self.context.cluster.membership().members.contains_key(&id) && !self.context.store.is_retired(id) {
             return Err(AdminError::not_found("node", &id.to_string()));
         }
         // The secret is revoked before the removal, so that the node cannot join again in between.
-        let own = self.cluster.shared_secret_hash();
+        let own = self.context.cluster.shared_secret_hash();
         if let Some(hash) = own {
-            self.write(options, command::RevokeJoinSecret(hash)).await?;
+            self.context.write(options, command::RevokeJoinSecret(hash)).await?;
         }
-        let others = self.cluster.revoke_secrets_of_others(options.by.name(), id).await;
+        let others = self
+            .context
+            .cluster
+            .revoke_secrets_of_others(options.by.name(), id)
+            .await;
         let membership = self.remove_node(call, id).await?;
         let membership = self.end_work_of(call, id, membership).await?;
         // Nodes share one secret, so a member that is down or runs an older release does not matter once a secret is revoked.
@@ -97,10 +101,10 @@ impl Admin {
         node: u64,
         mut response: MembershipResponse,
     ) -> Result<MembershipResponse, AdminError> {
-        self.ensure_linearizable(ReadFor::Change).await?;
-        let changes: Vec<_> = self.store.changes().collect();
+        self.context.ensure_linearizable(ReadFor::Change).await?;
+        let changes: Vec<_> = self.context.store.changes().collect();
         if let Some(oldest) = changes.last()
-            && (changes.len() as u64) < self.store.change_count()
+            && (changes.len() as u64) < self.context.store.change_count()
         {
             let revision = oldest.revision;
             response.warnings.push(format!(
@@ -117,8 +121,9 @@ impl Admin {
                 continue;
             }
             // An earlier attempt can have deleted the key, and then failed.
-            if self.store.operator(&id).is_some() {
-                self.write(&call.options, command::DeleteOperator { id: id.clone() })
+            if self.context.store.operator(&id).is_some() {
+                self.context
+                    .write(&call.options, command::DeleteOperator { id: id.clone() })
                     .await?;
             }
             response.deleted_keys.push(id);

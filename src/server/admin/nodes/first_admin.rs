@@ -85,7 +85,7 @@ fn parse(text: &str) -> io::Result<NewKey> {
 impl Admin {
     /// Makes this node a cluster of one.
     pub async fn init_cluster(&self, init_key: &str) -> Result<InitClusterResponse, AdminError> {
-        if self.store.has_operators() {
+        if self.context.store.has_operators() {
             return Err(AdminError::Precondition("the cluster is already initialised".into()));
         }
         let Some(expected) = &self.first_admin.init_key else {
@@ -108,10 +108,10 @@ impl Admin {
 
     /// Creates the first admin as soon as there is a leader, if this node is the founder of the cluster.
     pub async fn found_cluster(self) {
-        self.cluster.caught_up().await;
+        self.context.cluster.caught_up().await;
         let file = self.first_admin.data_dir.join(FIRST_ADMIN_KEY_FILE);
         let mut ticks = tokio::time::interval(RETRY_INTERVAL);
-        while self.cluster.is_founder() && !self.store.has_operators() {
+        while self.context.cluster.is_founder() && !self.context.store.has_operators() {
             let created = async {
                 let key = match &self.first_admin.key {
                     Some(key) => key.clone(),
@@ -127,18 +127,18 @@ impl Admin {
                 }
                 Err(error) => {
                     tracing::warn!(%error, "first admin not created");
-                    self.cluster.set_first_admin_error(Some(&error.to_string()));
+                    self.context.cluster.set_first_admin_error(Some(&error.to_string()));
                 }
             }
             ticks.tick().await;
         }
-        self.cluster.set_first_admin_error(None);
+        self.context.cluster.set_first_admin_error(None);
     }
 
     /// Creates an admin key without limits, for a caller that has access to the data folder.
     pub async fn recover_admin(&self) -> Result<String, AdminError> {
-        self.cluster.ready()?;
-        if !self.cluster.is_voter() {
+        self.context.cluster.ready()?;
+        if !self.context.cluster.is_voter() {
             let why = "this node is a learner, which gives out no admin key: run this command on a voter";
             return Err(AdminError::Precondition(why.to_owned()));
         }
@@ -147,7 +147,7 @@ impl Admin {
             interface: "socket".into(),
             ..self.history.event_by(Actor::SYSTEM_NAME)
         };
-        let created = self.audit.record_call(AuditClass::Change, event, async {
+        let created = self.context.audit.record_call(AuditClass::Change, event, async {
             let call = Call::system(WholeCluster);
             let created = self
                 .create_operator(&call, RECOVERED_KEY_NAME, Role::Admin, KeyScope::default(), None)
@@ -178,13 +178,13 @@ impl Admin {
             secret_hash,
             setup_token,
         });
-        self.cluster.init(first).await?;
+        self.context.cluster.init(first).await?;
         Ok(InitClusterResponse {
-            cluster_id: self.cluster.cluster_id().unwrap_or_default(),
+            cluster_id: self.context.cluster.cluster_id().unwrap_or_default(),
             api_key: key.reveal().to_owned(),
             setup_token: token.reveal().to_owned(),
-            nodes: self.cluster.membership().voters.into_iter().collect(),
-            dashboard_url: self.dashboard_url().to_owned(),
+            nodes: self.context.cluster.membership().voters.into_iter().collect(),
+            dashboard_url: self.context.dashboard_url().to_owned(),
         })
     }
 }

@@ -41,8 +41,8 @@ impl Admin {
             leader: list.leader,
             voters: list.voters,
             is_cut_off: list.is_cut_off,
-            verdict: self.cluster.verdict(),
-            staleness: self.cluster.freshness().staleness,
+            verdict: self.context.cluster.verdict(),
+            staleness: self.context.cluster.freshness().staleness,
             open_chains: self.open_chains(),
             closed_chains: self.closed_chains(),
             copy: self.check_copy().into_iter().next(),
@@ -51,8 +51,8 @@ impl Admin {
 
     /// The voters that would remain after the removal of a node.
     pub(crate) fn voters_without(&self, node: u64) -> VoterCount {
-        let mut nodes = self.cluster.nodes();
+        let mut nodes = self.context.cluster.nodes();
         nodes.retain(|other| other.id != node);
-        self.cluster.count_voters(&nodes)
+        self.context.cluster.count_voters(&nodes)
     }
 }

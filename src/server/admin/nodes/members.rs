@@ -57,7 +57,7 @@ pub struct MemberStatus {
 impl Admin {
     /// One member, and the end of the leader's log. 0 means this node.
     pub(crate) fn node_status(&self, id: u64) -> Result<MemberStatus, AdminError> {
-        let id = if id == 0 { self.cluster.node_id() } else { id };
+        let id = if id == 0 { self.context.cluster.node_id() } else { id };
         let list = self.list_nodes();
         let status = list.nodes.into_iter().find(|node| node.id == id);
         let status = status.ok_or_else(|| AdminError::not_found("node", &id.to_string()))?;
@@ -79,13 +79,13 @@ impl Admin {
     ) -> Result<JoinToken, AdminError> {
         let by = call.options.by.name();
         let author = if let Some(secret_hash) = call.key_hash {
-            self.ensure_linearizable(ReadFor::Change).await?;
+            self.context.ensure_linearizable(ReadFor::Change).await?;
             TokenAuthor::Key {
                 id: by.to_owned(),
                 secret_hash,
             }
         } else {
-            let account = self.store.account(by);
+            let account = self.context.store.account(by);
             let account = account.ok_or_else(|| AdminError::not_found("account", by))?;
             TokenAuthor::Account {
                 name: account.name.clone(),
@@ -109,8 +109,8 @@ impl Admin {
                 "must be more than zero and at most 24 hours",
             ));
         }
-        let token = self.cluster.create_join_token(author, usage, ttl)?;
-        let peer_address = self.cluster.peer_address().to_owned();
+        let token = self.context.cluster.create_join_token(author, usage, ttl)?;
+        let peer_address = self.context.cluster.peer_address().to_owned();
         tracing::info!(by, ?ttl, "join token created");
         Ok(JoinToken {
             token,
@@ -123,6 +123,7 @@ impl Admin {
     pub async fn rotate_identity(&self, _: &Call<op::RotateIdentity>, id: u64) -> Result<u64, AdminError> {
         let id = self.node_status(id)?.status.id;
         let responses = self
+            .context
             .cluster
             .send_to(Some(id), request::RotateIdentity {}, ROTATION_TIMEOUT)
             .await;
@@ -137,20 +138,20 @@ impl Admin {
     /// Makes a learner a voter.
     pub async fn promote_node(&self, call: &Call<op::PromoteNode>, id: u64) -> Result<MembershipResponse, AdminError> {
         check_node_id(id)?;
-        self.cluster.promote_node(&call.options, id).await?;
+        self.context.cluster.promote_node(&call.options, id).await?;
         Ok(self.membership())
     }
 
     /// Removes a node. Its id is never accepted again.
     pub async fn remove_node(&self, call: &Call<op::RemoveNode>, id: u64) -> Result<MembershipResponse, AdminError> {
         check_node_id(id)?;
-        self.cluster.remove_node(id, call.options.by.name()).await?;
+        self.context.cluster.remove_node(id, call.options.by.name()).await?;
         Ok(self.membership())
     }
 
     /// Moves leadership away from this node. Refused if another node leads by now.
     pub async fn hand_over(&self, call: &Call<op::TransferLeadership>, from: u64) -> Result<u64, AdminError> {
-        match self.cluster.report().leader {
+        match self.context.cluster.report().leader {
             leader if leader == from => self.transfer_leadership(call, 0).await,
             0 => Err(AdminError::Precondition(format!(
                 "node {from} does not lead: the cluster is electing a leader"
@@ -163,12 +164,16 @@ impl Admin {
 
     /// Moves leadership to a node; 0 means the most up-to-date voter. Returns the new leader.
     pub async fn transfer_leadership(&self, _: &Call<op::TransferLeadership>, to: u64) -> Result<u64, AdminError> {
-        Ok(self.cluster.transfer_leadership((to != 0).then_some(to)).await?)
+        Ok(self
+            .context
+            .cluster
+            .transfer_leadership((to != 0).then_some(to))
+            .await?)
     }
 
     /// Takes a snapshot on this node.
     pub async fn take_snapshot(&self, _: &Call<op::TakeSnapshot>) -> Result<TakeSnapshotResponse, AdminError> {
-        let taken = self.cluster.take_snapshot().await?;
+        let taken = self.context.cluster.take_snapshot().await?;
         Ok(TakeSnapshotResponse {
             index: taken.index,
             bytes: taken.bytes,
@@ -178,12 +183,14 @@ impl Admin {
     /// Raises the cluster version to the newest one that a member knows. The leader refuses unless all know it, apart from silent
     /// learners.
     pub async fn finalise(&self, call: &Call<op::Finalise>) -> Result<FinaliseResponse, AdminError> {
-        let reports = self.cluster.nodes().into_iter().filter_map(|node| node.report);
+        let reports = self.context.cluster.nodes().into_iter().filter_map(|node| node.report);
         let newest = reports
             .map(|report| report.newest_version)
             .fold(NEWEST_VERSION, u32::max);
-        self.write(&call.options, command::SetClusterVersion(newest)).await?;
-        let absent = self.cluster.nodes().into_iter().filter(|node| !node.answered);
+        self.context
+            .write(&call.options, command::SetClusterVersion(newest))
+            .await?;
+        let absent = self.context.cluster.nodes().into_iter().filter(|node| !node.answered);
         Ok(FinaliseResponse {
             cluster_version: newest,
             absent_nodes: absent.map(|node| node.id).collect(),
@@ -191,12 +198,12 @@ impl Admin {
     }
 
     fn membership(&self) -> MembershipResponse {
-        let known = self.cluster.membership();
+        let known = self.context.cluster.membership();
         let learners = known.members.keys().filter(|id| !known.voters.contains(id));
         MembershipResponse {
             learners: learners.copied().collect(),
             voters: known.voters.iter().copied().collect(),
-            revision: self.revision(),
+            revision: self.context.revision(),
             ..MembershipResponse::default()
         }
     }

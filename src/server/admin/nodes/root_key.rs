@@ -18,14 +18,19 @@ impl Admin {
         call: &Call<op::RotateRootKey>,
         is_compromised: bool,
     ) -> Result<RotateRootKeyResponse, AdminError> {
-        self.ensure_linearizable(ReadFor::Change).await?;
+        self.context.ensure_linearizable(ReadFor::Change).await?;
         let RootKeyRotation {
             previous_id,
             id,
             absent_nodes,
-        } = self.cluster.rotate_root_key(&call.options, is_compromised).await?;
-        if is_compromised && self.store.has(Feature::Tickets) {
-            self.write(&WriteOptions::system(), command::AnnounceEndOfTickets)
+        } = self
+            .context
+            .cluster
+            .rotate_root_key(&call.options, is_compromised)
+            .await?;
+        if is_compromised && self.context.store.has(Feature::Tickets) {
+            self.context
+                .write(&WriteOptions::system(), command::AnnounceEndOfTickets)
                 .await?;
         }
         let mut secrets_to_change = Vec::new();
@@ -38,7 +43,7 @@ impl Admin {
             if self.accounts().iter().any(|account| account.second_factor.is_some()) {
                 secrets_to_change.push("the second factors of all accounts".to_owned());
             }
-            if self.store.sign_in().provider.is_some() {
+            if self.context.store.sign_in().provider.is_some() {
                 secrets_to_change.push("the client secret for single sign-on".to_owned());
             }
             secrets_to_change.extend(self.secrets_of_authenticators());
@@ -66,9 +71,10 @@ impl Admin {
 
     /// Returns the root key if `root.key` contains it. Other sources decide themselves who may read theirs.
     pub async fn export_root_key(&self, _: &Call<op::ExportRootKey>) -> Result<RootKey, AdminError> {
-        self.ensure_linearizable(ReadFor::Response).await?;
-        let id = self.store.wrapped_keys().unwrap_or_default().root_id;
+        self.context.ensure_linearizable(ReadFor::Response).await?;
+        let id = self.context.store.wrapped_keys().unwrap_or_default().root_id;
         let key = self
+            .context
             .cluster
             .stored_root_key(&id)
             .await

@@ -24,8 +24,12 @@ impl Admin {
     /// The cluster settings.
     pub(crate) fn settings(&self) -> SettingsView {
         SettingsView {
-            settings: self.store.settings(),
-            warnings: [self.open_chain_warnings(), limit_warnings(&self.store.settings())].concat(),
+            settings: self.context.store.settings(),
+            warnings: [
+                self.open_chain_warnings(),
+                limit_warnings(&self.context.store.settings()),
+            ]
+            .concat(),
         }
     }
 
@@ -39,12 +43,12 @@ impl Admin {
         let options = &call.options;
         check(&change, violations)?;
         // Until the cluster is finalised, the limits have their defaults. A program that sends back what it has read must not be refused.
-        if !self.store.has(Feature::GuessLimits) {
+        if !self.context.store.has(Feature::GuessLimits) {
             let defaults = GuessLimit::default();
             change.guess_limit = GuessLimitChange::between(defaults, change.guess_limit.applied_to(defaults));
         }
-        let change = change.for_version(self.store.cluster_version());
-        let outcome = self.write(options, command::UpdateSettings { change }).await?;
+        let change = change.for_version(self.context.store.cluster_version());
+        let outcome = self.context.write(options, command::UpdateSettings { change }).await?;
         let Some(settings) = outcome.reply else {
             return Err(already_applied(options, outcome.revision));
         };

@@ -13,25 +13,25 @@ use crate::admin::services::Admin;
 impl Admin {
     /// All members, from their last reports. Needs no quorum.
     pub(crate) fn list_nodes(&self) -> NodeList {
-        self.node_list(self.cluster.nodes(), self.cluster.has_quorum())
+        self.node_list(self.context.cluster.nodes(), self.context.cluster.has_quorum())
     }
 
     /// With `has_proof` of a quorum, this node is not cut off even if reports are missing, as they are just after its start.
     pub(in crate::admin) fn node_list(&self, mut nodes: Vec<NodeStatus>, has_proof: bool) -> NodeList {
-        let own = self.cluster.node_id();
+        let own = self.context.cluster.node_id();
         let answers = |id: u64| nodes.iter().any(|node| node.id == id && node.answered);
-        let has_quorum = self.cluster.has_quorum();
+        let has_quorum = self.context.cluster.has_quorum();
         let own_report = nodes
             .iter()
             .find(|node| node.id == own)
             .and_then(NodeStatus::recent_report);
         let mut leader = if has_quorum {
-            own_report.map_or_else(|| self.cluster.report().leader, |report| report.leader)
+            own_report.map_or_else(|| self.context.cluster.report().leader, |report| report.leader)
         } else {
             reported_leader(&nodes)
         };
         let hears_leader = leader != own && answers(leader);
-        let hears_majority = self.cluster.membership().has_majority(answers);
+        let hears_majority = self.context.cluster.membership().has_majority(answers);
         let is_in_minority = !(nodes.is_empty() || hears_majority || hears_leader || has_proof);
         let misses_leader = !has_quorum && leader != 0 && !answers(leader);
         if is_in_minority && !misses_leader {
@@ -41,21 +41,21 @@ impl Admin {
         let is_cut_off = is_in_minority || misses_leader;
         remove_former_leaders(&mut nodes, leader);
         if is_cut_off {
-            mark_as_cut_off(&mut nodes, own, &self.cluster.verdict_without_quorum());
+            mark_as_cut_off(&mut nodes, own, &self.context.cluster.verdict_without_quorum());
         }
         NodeList {
-            cluster_id: self.cluster.cluster_id().unwrap_or_default(),
+            cluster_id: self.context.cluster.cluster_id().unwrap_or_default(),
             node: own,
             is_cut_off,
             leader,
             leader_log_index: log_end(&nodes, leader),
-            voters: self.cluster.count_voters(&nodes),
+            voters: self.context.cluster.count_voters(&nodes),
             nodes,
         }
     }
 
     pub async fn get_settings(&self, _: &Call<op::GetSettings>) -> Result<SettingsView, AdminError> {
-        self.ensure_linearizable(ReadFor::Response).await?;
+        self.context.ensure_linearizable(ReadFor::Response).await?;
         Ok(self.settings())
     }
 

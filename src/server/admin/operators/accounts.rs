@@ -32,7 +32,7 @@ pub struct AccountPatch {
 impl Admin {
     /// All accounts, sorted by name.
     pub(crate) fn accounts(&self) -> Vec<Arc<AccountRecord>> {
-        self.store.accounts()
+        self.context.store.accounts()
     }
 
     /// Creates an account. An empty namespace means none.
@@ -57,7 +57,10 @@ impl Admin {
             password: self.hash_account_password(&password).await?,
         };
         let command = command::CreateAccount { account };
-        let outcome = self.write_with_passwords(options, command, &[Some(password)]).await?;
+        let outcome = self
+            .context
+            .write_with_passwords(options, command, &[Some(password)])
+            .await?;
         tracing::info!(account = name, ?role, by = options.by.name(), "account created");
         account_from_outcome(options, outcome)
     }
@@ -94,7 +97,7 @@ impl Admin {
             change,
         };
         let new_password = password.is_some();
-        let outcome = self.write_with_passwords(options, command, &[password]).await?;
+        let outcome = self.context.write_with_passwords(options, command, &[password]).await?;
         if new_password {
             self.unlock_account(name).await;
         }
@@ -119,37 +122,37 @@ impl Admin {
         let command = if key_ids.is_empty() {
             Command::from(command::DeleteAccount { name: name.to_owned() })
         } else {
-            self.require_also(call, op::DeleteKey)?;
+            self.context.require_also(call, op::DeleteKey)?;
             let what = "deleting keys together with an account needs";
-            self.require_feature(Feature::KeyHolders, what).await?;
+            self.context.require_feature(Feature::KeyHolders, what).await?;
             let name = name.to_owned();
             Command::from(command::DeleteAccountAndKeys { name, key_ids })
         };
-        let revision = self.write(options, command).await?.revision;
+        let revision = self.context.write(options, command).await?.revision;
         tracing::info!(account = name, by = options.by.name(), "account deleted");
         Ok(revision)
     }
 
     /// Forgets the wrong passwords of an account on all nodes.
     pub(in crate::admin) async fn unlock_account(&self, name: &str) {
-        let tag = self.guesses.name_tag(&account_name(name), UserPresence::Stored);
+        let tag = self.context.guesses.name_tag(&account_name(name), UserPresence::Stored);
         self.unlock(tag).await;
     }
 
     pub(crate) async fn hash_account_password(&self, password: &Secret) -> Result<PasswordRecord, AdminError> {
-        let hash = self.hasher.hash(&ALGORITHM, password.expose()).await?;
+        let hash = self.context.hasher.hash(&ALGORITHM, password.expose()).await?;
         Ok(PasswordRecord::new(hash))
     }
 
     /// All API keys, sorted by id.
     pub async fn list_operators(&self, _: &Call<op::ListKeys>) -> Result<Vec<Arc<OperatorRecord>>, AdminError> {
-        self.ensure_linearizable(ReadFor::Response).await?;
+        self.context.ensure_linearizable(ReadFor::Response).await?;
         Ok(self.operators())
     }
 
     /// All accounts, sorted by name.
     pub async fn list_accounts(&self, _: &Call<op::ListAccounts>) -> Result<Vec<Arc<AccountRecord>>, AdminError> {
-        self.ensure_linearizable(ReadFor::Response).await?;
+        self.context.ensure_linearizable(ReadFor::Response).await?;
         Ok(self.accounts())
     }
 }

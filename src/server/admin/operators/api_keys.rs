@@ -104,6 +104,7 @@ impl Admin {
 
     fn holder_of_key(&self, id: &str, hash: SecretHash, address: IpAddr) -> Option<Caller> {
         let operator = self
+            .context
             .store
             .operator(id)
             .filter(|operator| self.has_secret(operator, hash))?;
@@ -112,7 +113,7 @@ impl Admin {
 
     /// The operator whose client certificate has this SHA-256, if it works now and from this address.
     pub fn authenticate_certificate(&self, fingerprint: [u8; 32], address: IpAddr) -> Option<Caller> {
-        let operator = self.store.operator_with_certificate(fingerprint)?;
+        let operator = self.context.store.operator_with_certificate(fingerprint)?;
         self.caller(&operator, operator.secret_hash, address)
     }
 
@@ -121,14 +122,14 @@ impl Admin {
         let CallerKind::ApiKey { secret_hash } = caller.kind else {
             return false;
         };
-        self.store.operator(&caller.id).is_some_and(|operator| {
-            self.has_secret(&operator, secret_hash) && !operator.scope.has_expired(self.clock.now())
+        self.context.store.operator(&caller.id).is_some_and(|operator| {
+            self.has_secret(&operator, secret_hash) && !operator.scope.has_expired(self.context.clock.now())
         })
     }
 
     fn has_secret(&self, operator: &OperatorRecord, hash: SecretHash) -> bool {
         if let Some((previous, until)) = operator.previous_secret
-            && self.clock.now() < until
+            && self.context.clock.now() < until
             && verify_slices_are_equal(&previous, &hash).is_ok()
         {
             return true;
@@ -137,7 +138,7 @@ impl Admin {
     }
 
     fn caller(&self, operator: &OperatorRecord, secret_hash: SecretHash, address: IpAddr) -> Option<Caller> {
-        let now = self.clock.now();
+        let now = self.context.clock.now();
         if operator.scope.has_expired(now) || !operator.scope.allows_address(address) {
             return None;
         }
@@ -184,7 +185,7 @@ impl Admin {
             return;
         }
         let command = command::RecordKeyUse(ids.clone());
-        if self.write(&WriteOptions::system(), command).await.is_ok() {
+        if self.context.write(&WriteOptions::system(), command).await.is_ok() {
             self.used_keys.write().retain(|id| !ids.contains(id));
         }
     }
@@ -192,21 +193,22 @@ impl Admin {
     /// When a new key of this author expires unless the request says otherwise: in a year, or with the author's key.
     pub fn default_expiry<O: Operation>(&self, call: &Call<O>) -> Timestamp {
         let own = self
+            .context
             .store
             .operator(call.options.by.name())
             .and_then(|author| author.scope.expires_at);
-        let in_a_year = self.clock.now().plus(DEFAULT_LIFETIME);
+        let in_a_year = self.context.clock.now().plus(DEFAULT_LIFETIME);
         own.map_or(in_a_year, |own| own.min(in_a_year))
     }
 
     /// All operators that use an API key, sorted by id.
     pub(crate) fn operators(&self) -> Vec<Arc<OperatorRecord>> {
-        self.store.operators()
+        self.context.store.operators()
     }
 
     /// The name to show for the author of a change.
     pub(crate) fn author_name(&self, by: &str) -> String {
-        match self.store.operator(by) {
+        match self.context.store.operator(by) {
             Some(operator) => format!("{} (key {})", operator.name, operator.id),
             // An account is stored by its name.
             None => by.to_owned(),
@@ -224,7 +226,7 @@ impl Admin {
     ) -> Result<NewOperator, AdminError> {
         let options = &call.options;
         check_name(name)?;
-        check_scope(role, &scope, certificate, self.clock.now())?;
+        check_scope(role, &scope, certificate, self.context.clock.now())?;
         require_scope(&call.scope, &scope)?;
         let NewKey { id, secret_hash, key } = NewKey::generate()?;
         let command = command::CreateOperator(Box::new(OperatorRecord {
@@ -232,7 +234,7 @@ impl Admin {
             certificate,
             ..OperatorRecord::new(&id, name, role, secret_hash)
         }));
-        let outcome = self.write(options, command).await?;
+        let outcome = self.context.write(options, command).await?;
         // The command of a retry has another id, so its reply lacks the operator of the first attempt.
         let is_first = |operator: &Arc<OperatorRecord>| operator.revision == outcome.revision;
         let Some(operator) = outcome
@@ -261,8 +263,9 @@ impl Admin {
         expires_at: Option<Timestamp>,
     ) -> Result<NewOperator, AdminError> {
         let options = &call.options;
-        self.ensure_linearizable(ReadFor::Change).await?;
+        self.context.ensure_linearizable(ReadFor::Change).await?;
         let old = self
+            .context
             .store
             .operator(id)
             .ok_or_else(|| AdminError::not_found("operator", id))?;
@@ -282,17 +285,17 @@ impl Admin {
             expires_at,
             ..old.scope.clone()
         };
-        check_scope(old.role, &scope, None, self.clock.now())?;
+        check_scope(old.role, &scope, None, self.context.clock.now())?;
         require_scope(&call.scope, &scope)?;
         let NewKey { id, secret_hash, key } = NewKey::with_id(id.to_owned())?;
         let command = command::RotateOperator {
             id,
             secret_hash,
-            previous_until: self.clock.now().plus(overlap),
+            previous_until: self.context.clock.now().plus(overlap),
             expires_at,
             guessed_seen_by: self.key_holders.recordable(self.key_holders.colleague_behind(&old)),
         };
-        let outcome = self.write(options, command).await?;
+        let outcome = self.context.write(options, command).await?;
         let operator = outcome
             .reply
             .ok_or_else(|| already_applied(options, outcome.revision))?;
@@ -310,7 +313,7 @@ impl Admin {
         }
         let command = command::DeleteOperator { id: id.into() };
         let warnings = self.warnings_of(command.clone());
-        let revision = self.write(&call.options, command).await?.revision;
+        let revision = self.context.write(&call.options, command).await?.revision;
         Ok(DeleteOperatorResponse { revision, warnings })
     }
 }

@@ -111,7 +111,7 @@ impl Admin {
     /// A sentence with advice for each secret that the owner of this account, present or former, should no longer have.
     pub fn secrets_exposed_to<O: Operation>(&self, call: &Call<O>, account: &str) -> Vec<String> {
         let mut sentences = Vec::new();
-        if self.require_also(call, op::ListKeys).is_err() {
+        if self.context.require_also(call, op::ListKeys).is_err() {
             return sentences;
         }
         for ExposedSecret { to, finding } in self.exposed_secrets() {
@@ -124,7 +124,7 @@ impl Admin {
 
     /// The operator who has seen the present secret of a key, and should no longer have it.
     pub(crate) fn former_holder(&self, key: &OperatorRecord, accounts: &[Arc<AccountRecord>]) -> Option<FormerAdmin> {
-        if key.certificate.is_some() || key.scope.has_expired(self.clock.now()) {
+        if key.certificate.is_some() || key.scope.has_expired(self.context.clock.now()) {
             return None;
         }
         self.former_admin(self.key_holders.colleague_behind(key), key.handover(), accounts)
@@ -142,7 +142,7 @@ impl Admin {
         }
         let is_account = colleague.is_some_and(|colleague| colleague.account == maker.to);
         let is_key = !is_account && !maker.to.is_empty() && maker.to != Actor::SYSTEM_NAME;
-        if is_key && self.store.operator(&maker.to).is_none() {
+        if is_key && self.context.store.operator(&maker.to).is_none() {
             return Some(FormerAdmin::deleted_key(maker.to, None));
         }
         self.former_key(maker)
@@ -150,7 +150,7 @@ impl Admin {
 
     fn former_key(&self, maker: KeyHandover) -> Option<FormerAdmin> {
         let deleted = self.deleted_key_behind(maker.clone())?;
-        let through = self.store.operator(&maker.to).map(|key| key.name.clone());
+        let through = self.context.store.operator(&maker.to).map(|key| key.name.clone());
         Some(FormerAdmin::deleted_key(deleted, through))
     }
 
@@ -210,7 +210,7 @@ impl Admin {
     }
 
     fn exposed_previous_secret(&self, key: &OperatorRecord, accounts: &[Arc<AccountRecord>]) -> Option<ExposedSecret> {
-        key.end_of_overlap(self.clock.now())?;
+        key.end_of_overlap(self.context.clock.now())?;
         let colleague = self.key_holders.colleague_behind_previous(key);
         // Without a record, the secret counts as the first one of the key.
         let to = if key.previous_seen_by == SeenBy::NotRecorded {
@@ -229,9 +229,9 @@ impl Admin {
 
     /// One person can have installed thousands of sites, so each person gets one finding.
     fn exposed_site_tokens(&self, accounts: &[Arc<AccountRecord>], makers: &RecordedMakers) -> Vec<ExposedSecret> {
-        let now = self.clock.now();
+        let now = self.context.clock.now();
         let mut sites_by_admin = BTreeMap::<FormerAdmin, Vec<String>>::new();
-        for site in self.store.sites() {
+        for site in self.context.store.sites() {
             let mut seen_tokens = vec![(&site.key_seen_by, format!("`{}`", site.name))];
             if site.previous_key.is_some_and(|(_, until)| now < until) {
                 seen_tokens.push((&site.previous_key_seen_by, format!("`{}` (previous token)", site.name)));

@@ -40,7 +40,7 @@ impl SeenKeys {
 impl Admin {
     /// The result is empty unless the caller may list keys.
     pub fn seen_keys<O: Operation>(&self, call: &Call<O>) -> SeenKeys {
-        if self.require_also(call, op::ListKeys).is_err() {
+        if self.context.require_also(call, op::ListKeys).is_err() {
             return SeenKeys::default();
         }
         let with_colleague = |key: Arc<OperatorRecord>| {
@@ -54,7 +54,7 @@ impl Admin {
     /// The keys that the owner of an account has seen. If no account has that name, those of the deleted ones that had it.
     pub fn keys_of_account<O: Operation>(&self, call: &Call<O>, name: &str) -> Vec<Arc<OperatorRecord>> {
         let seen = self.seen_keys(call);
-        if let Some(account) = self.store.account(name) {
+        if let Some(account) = self.context.store.account(name) {
             return seen.of_account(&account);
         }
         let mut former = seen.of_former_accounts(&self.accounts());

@@ -62,7 +62,7 @@ impl Admin {
             ChangeAction::RotatedKeyOfSite,
         ];
         let mut makers = RecordedMakers::default();
-        for change in self.store.changes_containing(&actions.map(ChangeAction::text)) {
+        for change in self.context.store.changes_containing(&actions.map(ChangeAction::text)) {
             let summary = change.summary;
             let list = match ChangeAction::of(&summary.action) {
                 Some(ChangeAction::ChangedAccount) if summary.detail.contains("invitation") => continue,
@@ -86,8 +86,8 @@ impl Admin {
     /// Follows the keys that have made each other, and returns the id of the first that is deleted.
     pub(super) fn deleted_key_behind(&self, mut handover: KeyHandover) -> Option<String> {
         for _ in 0..MAX_GUESSED_STEPS {
-            let Some(maker) = self.store.operator(&handover.to) else {
-                let is_key = is_generated_key_id(&handover.to) && self.store.account(&handover.to).is_none();
+            let Some(maker) = self.context.store.operator(&handover.to) else {
+                let is_key = is_generated_key_id(&handover.to) && self.context.store.account(&handover.to).is_none();
                 return is_key.then_some(handover.to);
             };
             handover = handover_at(&maker, handover.at);

@@ -134,7 +134,9 @@ impl Admin {
         call: &Call<op::FollowCentre>,
         request: &pb::FollowRequest,
     ) -> Result<pb::SiteCopy, AdminError> {
-        self.require_feature(Feature::Sites, "following a centre needs").await?;
+        self.context
+            .require_feature(Feature::Sites, "following a centre needs")
+            .await?;
         let command = follow_command(request)?;
         if self.has_configured_centre() && !self.follows_as(&command) {
             return Err(AdminError::Precondition(CONFIGURED.to_owned()));
@@ -153,29 +155,36 @@ impl Admin {
         if !request.replace && self.has_own_chain(&scope.chain) {
             return Err(AdminError::Precondition(own_chain_error(&scope.chain)));
         }
-        self.write(&call.options, command).await?;
+        self.context.write(&call.options, command).await?;
         self.own_copy()
             .ok_or_else(|| AdminError::not_found("centre", "of this cluster"))
     }
 
     pub(crate) fn has_own_chain(&self, chain: &str) -> bool {
         let has_content = self
+            .context
             .store
             .authenticators()
             .iter()
             .any(|record| record.key.chain == chain)
-            || self.store.rule_set_tables().iter().any(|table| table.chain == chain)
-            || !self.store.chain_rules(chain).acl.is_empty();
-        has_content && !self.store.is_copied(chain)
+            || self
+                .context
+                .store
+                .rule_set_tables()
+                .iter()
+                .any(|table| table.chain == chain)
+            || !self.context.store.chain_rules(chain).acl.is_empty();
+        has_content && !self.context.store.is_copied(chain)
     }
 
     pub(super) fn has_configured_centre(&self) -> bool {
-        self.login_caches.copy_age.is_centre_configured()
+        self.context.login_caches.copy_age.is_centre_configured()
     }
 
     pub(crate) fn follows_as(&self, command: &command::Follow) -> bool {
-        self.store.following().is_some_and(|following| {
-            following.endpoints == command.endpoints && self.store.centre_credentials(&following) == command.credentials
+        self.context.store.following().is_some_and(|following| {
+            following.endpoints == command.endpoints
+                && self.context.store.centre_credentials(&following) == command.credentials
         })
     }
 }

@@ -28,7 +28,7 @@ impl Admin {
             .own_copy()
             .ok_or_else(|| AdminError::not_found("centre", "of this cluster"))?;
         // `doctor` has only the warnings that hold with a working line.
-        let others = limits_of_copy(&self.store)
+        let others = limits_of_copy(&self.context.store)
             .into_iter()
             .filter(|limit| limit.cause != LimitCause::Withheld);
         copy.warnings.extend(others.map(|limit| limit.to_string()));
@@ -37,8 +37,8 @@ impl Admin {
 
     /// Fails unless this node answers logins. A site also needs its copy for that. Reads memory only.
     pub fn readiness(&self) -> Result<(), String> {
-        self.cluster.ready().map_err(|error| error.to_string())?;
-        self.cluster.site_copy_error().map_or(Ok(()), Err)
+        self.context.cluster.ready().map_err(|error| error.to_string())?;
+        self.context.cluster.site_copy_error().map_or(Ok(()), Err)
     }
 
     /// Notes why this node, as the leader, cannot use the section `site` of its configuration. A new reason is logged.
@@ -52,15 +52,15 @@ impl Admin {
 
     /// `None` unless this cluster is a site with a copy.
     pub(crate) fn age_of_copy(&self) -> Option<Duration> {
-        let following = self.store.following()?;
-        self.login_caches.copy_age.of(&following, &*self.clock)
+        let following = self.context.store.following()?;
+        self.context.login_caches.copy_age.of(&following, &*self.context.clock)
     }
 
     /// `None` unless this cluster is a site.
     pub(crate) fn own_copy(&self) -> Option<pb::SiteCopy> {
-        let following = self.store.following()?;
+        let following = self.context.store.following()?;
         let state = &following.state;
-        let copy = self.store.copied_chain();
+        let copy = self.context.store.copied_chain();
         let mut site = pb::Site {
             name: following.site.clone(),
             ..pb::Site::default()
@@ -83,7 +83,7 @@ impl Admin {
             centre_revision: state.centre_revision,
             is_deciding: age.zip(limit).is_some_and(|(age, limit)| age <= limit),
             problem: state.problem.clone().unwrap_or_default(),
-            records: self.store.copied_records(),
+            records: self.context.store.copied_records(),
             received_records,
             expected_records,
             is_deleted: state.is_deleted,
@@ -96,7 +96,7 @@ impl Admin {
         if endpoints.iter().any(|endpoint| is_plain_and_remote(endpoint)) {
             warnings.push("the token and the password hashes cross the network without TLS: use `https://`".to_owned());
         }
-        let withheld = limits_of_copy(&self.store)
+        let withheld = limits_of_copy(&self.context.store)
             .into_iter()
             .filter(|limit| limit.cause == LimitCause::Withheld);
         warnings.extend(withheld.map(|limit| limit.to_string()));
@@ -105,7 +105,7 @@ impl Admin {
 
     pub(crate) fn is_withheld(&self, key: &AuthenticatorKey) -> bool {
         let is_withheld = |record: AuthenticatorRecord| record.settings == AuthenticatorRecord::WITHHELD;
-        self.store.is_copied(&key.chain) && self.store.authenticator(key).is_some_and(is_withheld)
+        self.context.store.is_copied(&key.chain) && self.context.store.authenticator(key).is_some_and(is_withheld)
     }
 
     /// The first finding says how old the copy is. Reads memory only.
@@ -126,14 +126,14 @@ impl Admin {
         }
         // While an update is on its way, the centre can have dropped the file on purpose.
         if copy.expected_records == 0
-            && let Some(name) = self.store.file_lost_by_switch()
+            && let Some(name) = self.context.store.file_lost_by_switch()
         {
             let found = format!("the centre lacks a CA, CRL or public key, so the site keeps its last `{name}`");
             let advice = "Run `portcullis doctor` at the centre.";
             findings.push(Finding::new(Severity::Failure, "files", &about, found, advice));
         }
         // Without the line, nothing shows whether the clock was set since.
-        if let Some(following) = self.store.following()
+        if let Some(following) = self.context.store.following()
             && following.state.problem.is_none()
         {
             findings.extend(clock_finding(CHECK, following.state.clock_ahead_ms));
@@ -142,9 +142,9 @@ impl Admin {
     }
 
     pub(in crate::admin) fn own_copy_sample(&self) -> Option<CopyAgeSample> {
-        let limit = self.store.copied_chain().map_or(0, |copy| copy.max_offline_ms);
+        let limit = self.context.store.copied_chain().map_or(0, |copy| copy.max_offline_ms);
         Some(CopyAgeSample {
-            site: self.store.following()?.site.clone(),
+            site: self.context.store.following()?.site.clone(),
             age: self.age_of_copy(),
             max_offline: Duration::from_millis(limit),
         })

@@ -48,22 +48,26 @@ impl Admin {
         if self.has_configured_centre() {
             return Err(AdminError::Precondition(CONFIGURED.to_owned()));
         }
-        self.ensure_linearizable(ReadFor::Change).await?;
-        let limits = self.store.site_limits();
+        self.context.ensure_linearizable(ReadFor::Change).await?;
+        let limits = self.context.store.site_limits();
         let mut response = pb::UnfollowResponse::default();
-        if let Some(following) = self.store.following() {
-            response.revision = self.write(&call.options, command::Unfollow).await?.revision;
+        if let Some(following) = self.context.store.following() {
+            response.revision = self.context.write(&call.options, command::Unfollow).await?.revision;
             if following.state.digest.is_some() && !self.tell_centre(&following, response.revision).await {
                 response.warnings.push(NOT_TOLD.to_owned());
             }
         } else if !lifts_limits || limits.is_none() {
             return Err(AdminError::Precondition("this cluster follows no centre".to_owned()));
         }
-        if lifts_limits && self.store.site_limits().is_some() {
-            response.revision = self.write(&call.options, command::LiftSiteLimits).await?.revision;
+        if lifts_limits && self.context.store.site_limits().is_some() {
+            response.revision = self
+                .context
+                .write(&call.options, command::LiftSiteLimits)
+                .await?
+                .revision;
         }
         // A cluster that is not finalised cannot keep its limits.
-        if self.store.site_limits().is_none() {
+        if self.context.store.site_limits().is_none() {
             for effect in limits.as_deref().map(effects_of_scope).unwrap_or_default() {
                 response.warnings.push(format!("this cluster no longer {effect}"));
             }
@@ -75,8 +79,8 @@ impl Admin {
     /// A file with the same name on the disk can be older than the copied one, so it does not take its place.
     fn frozen_files(&self) -> Vec<String> {
         let mut warnings = Vec::new();
-        for record in self.store.authenticators() {
-            let copied = self.store.copied_files(&record.key);
+        for record in self.context.store.authenticators() {
+            let copied = self.context.store.copied_files(&record.key);
             for SecretReference { name, .. } in named_secrets(&record.settings) {
                 if copied.contains_key(&name) {
                     warnings.push(format!(
@@ -99,14 +103,14 @@ impl Admin {
             has_unfollowed: true,
             ..self.poll_of_this_machine()
         };
-        let credentials = self.store.centre_credentials(following);
+        let credentials = self.context.store.centre_credentials(following);
         let answer =
             tokio::time::timeout(LAST_CALL_TIMEOUT, ask_centre(&following.endpoints, &credentials, poll)).await;
         matches!(answer, Ok(Ok(scope)) if Feature::UnattendedSites.is_in(scope.cluster_version))
     }
 
     pub(crate) fn check_former_site(&self) -> Vec<Finding> {
-        if self.store.following().is_some() {
+        if self.context.store.following().is_some() {
             return Vec::new();
         }
         let finding =
@@ -114,6 +118,7 @@ impl Admin {
         let frozen = self.frozen_files().into_iter();
         let mut findings = Vec::from_iter(frozen.map(|found| finding(Severity::Warning, found, "")));
         for effect in self
+            .context
             .store
             .site_limits()
             .as_deref()
@@ -127,17 +132,17 @@ impl Admin {
     }
 
     pub(crate) fn own_run(&self, revision: u64) -> Option<pb::SiteRun> {
-        let id = self.store.site_runs()?.present;
+        let id = self.context.store.site_runs()?.present;
         Some(pb::SiteRun { id, revision })
     }
 
     /// The fields of a poll that do not concern the copy.
     pub(crate) fn poll_of_this_machine(&self) -> pb::PollSiteRequest {
-        let earlier = self.store.site_runs().unwrap_or_default().earlier.into_iter();
+        let earlier = self.context.store.site_runs().unwrap_or_default().earlier.into_iter();
         pb::PollSiteRequest {
-            cluster_id: self.own_cluster_id(),
+            cluster_id: self.context.own_cluster_id(),
             release: env!("CARGO_PKG_VERSION").to_owned(),
-            time_ms: self.clock.now().0,
+            time_ms: self.context.clock.now().0,
             earlier_runs: earlier
                 .map(|run| pb::SiteRun {
                     id: run.id,

@@ -50,14 +50,16 @@ impl Admin {
         wanted: &GetReceiptRequest,
     ) -> Result<Receipt, AdminError> {
         let mut revision = wanted.revision;
-        self.require_finalised("receipts need", ReadFor::Response).await?;
-        if self.revision() < revision || wanted.claim.is_some() {
-            self.ensure_linearizable(ReadFor::Response).await?;
+        self.context
+            .require_finalised("receipts need", ReadFor::Response)
+            .await?;
+        if self.context.revision() < revision || wanted.claim.is_some() {
+            self.context.ensure_linearizable(ReadFor::Response).await?;
         }
-        if revision == 0 || self.revision() < revision {
+        if revision == 0 || self.context.revision() < revision {
             return Err(AdminError::invalid("revision", "must be that of a change"));
         }
-        if self.store.is_lost_revision(revision) {
+        if self.context.store.is_lost_revision(revision) {
             let why = "was lost when the cluster was restored from a backup: make the change again";
             return Err(AdminError::invalid("revision", why));
         }
@@ -69,13 +71,17 @@ impl Admin {
             receipt.exceptions = self.exceptions_to(call, claim)?;
             receipt.checked = true;
             // All nodes have the same state at a revision. So the claim holds on each that has what this node has just read.
-            revision = self.store.applied().index;
+            revision = self.context.store.applied().index;
         }
         if wanted.only_check {
             return Ok(receipt);
         }
         let mut silent = Vec::new();
-        for answer in self.ask_nodes(None, request::AwaitRevision { revision }, TIMEOUT).await {
+        for answer in self
+            .context
+            .ask_nodes(None, request::AwaitRevision { revision }, TIMEOUT)
+            .await
+        {
             match answer.result {
                 Ok(()) => receipt.confirmed_nodes.push(answer.node),
                 Err(_) => silent.push(answer.node),
@@ -94,22 +100,26 @@ impl Admin {
             return;
         };
         let until = last_poll.plus(OUTAGE_WINDOW);
-        if until > self.clock.now() {
+        if until > self.context.clock.now() {
             receipt.brokers_may_accept_until = Some(timestamp(until));
         }
     }
 
     /// The latest time at which a node that lacks the change can tell a broker to admit devices during an outage.
     fn last_poll_with_outage_window(&self, receipt: &Receipt) -> Option<Timestamp> {
-        let settings = self.store.settings();
+        let settings = self.context.store.settings();
         if settings.admit_during_outage {
             // A silent node still answers the polls of its brokers.
             let of_silent_nodes = receipt.silent_nodes.iter().filter_map(|node| node.may_accept_until);
-            return Some(of_silent_nodes.map(millis).fold(self.clock.now(), Timestamp::max));
+            return Some(
+                of_silent_nodes
+                    .map(millis)
+                    .fold(self.context.clock.now(), Timestamp::max),
+            );
         }
 
         let is_on = |version: &Version| matches!(&version.content, Some(VersionContent::Settings(old)) if old.admit_during_outage);
-        let newest_first = self.store.versions(&VersionedObject::Settings);
+        let newest_first = self.context.store.versions(&VersionedObject::Settings);
         let last_on = newest_first.iter().position(is_on)?;
         let turned_off = newest_first.get(last_on.checked_sub(1)?)?;
         // A node that has missed that change answers polls until it is too stale.
@@ -118,15 +128,15 @@ impl Admin {
 
     /// Adds these members, and the removed nodes that may not know of their removal.
     async fn add_silent_nodes(&self, receipt: &mut Receipt, silent: &[u64]) {
-        let members = self.cluster.membership().members;
-        let mut removals = self.store.unconfirmed_removals();
+        let members = self.context.cluster.membership().members;
+        let mut removals = self.context.store.unconfirmed_removals();
         removals.retain(|(node, _)| !members.contains_key(node));
         if silent.is_empty() && removals.is_empty() {
             return;
         }
-        let known = self.cluster.silences().await;
+        let known = self.context.cluster.silences().await;
         let silences = known.clone().unwrap_or_default();
-        let now = self.clock.now();
+        let now = self.context.clock.now();
         let silent_node = |node, until, is_removed| SilentNode {
             node,
             may_accept_until: Some(timestamp(until)),
@@ -135,7 +145,7 @@ impl Admin {
         };
 
         for &node in silent {
-            match self.cluster.time_left(node, &silences) {
+            match self.context.cluster.time_left(node, &silences) {
                 Duration::ZERO => receipt.stopped_nodes.push(node),
                 left => receipt.silent_nodes.push(silent_node(node, now.plus(left), false)),
             }
@@ -147,7 +157,7 @@ impl Admin {
             } else {
                 removed_at.plus(COMMIT_MARGIN)
             };
-            let end = start.plus(self.cluster.time_left(node, &silences));
+            let end = start.plus(self.context.cluster.time_left(node, &silences));
             if now < end {
                 receipt.silent_nodes.push(silent_node(node, end, true));
             }
@@ -160,8 +170,8 @@ impl Admin {
         if matches!(end, ChangeEnd::Never) {
             return;
         }
-        let now = self.clock.now();
-        for node in self.cluster.nodes() {
+        let now = self.context.clock.now();
+        for node in self.context.cluster.nodes() {
             let correction = node.report.as_ref().map_or(0, |report| report.clock_correction_ms);
             let ahead = node
                 .clock_offset_ms
@@ -190,18 +200,18 @@ impl Admin {
     /// Only bans have an end. Of several, the first end counts.
     pub(in crate::admin) fn end_of_change(&self, revision: u64) -> ChangeEnd {
         let mut bans = Vec::new();
-        for revocation in self.store.revocations_after(revision - 1, 1).revocations {
+        for revocation in self.context.store.revocations_after(revision - 1, 1).revocations {
             if revocation.revision == revision
                 && let Revoked::Ban { namespace, subject } = &revocation.revoked
             {
-                bans.extend(self.store.ban(namespace, subject));
+                bans.extend(self.context.store.ban(namespace, subject));
             }
         }
         if !bans.is_empty() {
             let first_end = bans.iter().filter_map(|ban| ban.until).min();
             return first_end.map_or(ChangeEnd::Never, ChangeEnd::At);
         }
-        let change = self.store.changes().find(|change| change.revision <= revision);
+        let change = self.context.store.changes().find(|change| change.revision <= revision);
         match change {
             Some(change)
                 if change.revision == revision

@@ -52,7 +52,7 @@ impl Admin {
         revision: u64,
         caller: &KeyScope,
     ) -> Result<(), AdminError> {
-        if !self.store.is_centre() {
+        if !self.context.store.is_centre() {
             return Ok(());
         }
         let expected = self.expected_copies(caller).await?;
@@ -83,7 +83,7 @@ impl Admin {
     }
 
     async fn expected_copies(&self, caller: &KeyScope) -> Result<Vec<ExpectedCopy>, AdminError> {
-        let store = self.store.clone();
+        let store = self.context.store.clone();
         let caller = caller.clone();
         self.with_index(move |index| {
             let mut expected = Vec::new();
@@ -109,10 +109,10 @@ impl Admin {
     /// Without `knows_all`, the site can have called a node that does not answer.
     fn outcome_at_site(&self, expected: &ExpectedCopy, change: AwaitedChange, knows_all: bool) -> SiteOutcome {
         let site = &expected.site;
-        let now = self.clock.now();
+        let now = self.context.clock.now();
         let machines = self.machines_of(site);
         let mut outcome = SiteOutcome::default();
-        let has_lost_contacts = site.cluster_id != self.own_cluster_id() || site.epoch != site.created_at.0;
+        let has_lost_contacts = site.cluster_id != self.context.own_cluster_id() || site.epoch != site.created_at.0;
         if machines.is_empty() && site.key.is_some() && (has_lost_contacts || !knows_all) {
             outcome.lacking_until = Some(self.end_after_unknown_call(site, 0)).filter(|end| now < *end);
         }
@@ -149,7 +149,7 @@ impl Admin {
 
     /// Until when a site can admit devices if it has just called a node that does not answer.
     fn end_after_unknown_call(&self, site: &SiteRecord, own_limit_ms: u64) -> Timestamp {
-        let mut confirmed_at = self.clock.now();
+        let mut confirmed_at = self.context.clock.now();
         if site.is_deleted {
             confirmed_at = confirmed_at.min(site.updated_at.plus(UNKNOWN_CALLS));
         }

@@ -55,14 +55,15 @@ impl Admin {
     pub(crate) async fn require_placeholders(&self, acl: &[AclRule]) -> Result<(), AdminError> {
         AdminError::unless_empty(Vec::from_iter(self.check_rule_versions(acl)))?;
         if acl.iter().any(AclRule::needs_version_2) {
-            self.require_finalised("`${namespace}` and `${client_attrs.NAME}` need", ReadFor::Change)
+            self.context
+                .require_finalised("`${namespace}` and `${client_attrs.NAME}` need", ReadFor::Change)
                 .await?;
         }
         Ok(())
     }
 
     pub(crate) fn check_rule_versions(&self, acl: &[AclRule]) -> Option<Violation> {
-        check_for_older_nodes(acl, self.store.cluster_version())
+        check_for_older_nodes(acl, self.context.store.cluster_version())
     }
 
     /// Why the clients of a namespace cannot have this client ID.
@@ -70,7 +71,7 @@ impl Admin {
         if owner.namespace().is_empty() || client_id.is_empty() {
             return None;
         }
-        let records = self.store.authenticators();
+        let records = self.context.store.authenticators();
         let separators = records
             .iter()
             .filter(|record| record.key.chain == owner.chain())
@@ -81,7 +82,7 @@ impl Admin {
                 })
             });
         let tenant = Tenant {
-            store: &self.store,
+            store: &self.context.store,
             chain: owner.chain(),
             namespace: owner.namespace(),
         };
@@ -106,11 +107,11 @@ impl Admin {
         let options = &call.options;
         let chain = call.target.name();
         let mut command = patch.into_command(chain);
-        if !self.store.has(Feature::Tickets) {
+        if !self.context.store.has(Feature::Tickets) {
             command = command.without_unchanged(&ChainRules::default());
         }
 
-        let outcome = self.write(options, command).await?;
+        let outcome = self.context.write(options, command).await?;
         let Some(rules) = outcome.reply else {
             return Err(already_applied(options, outcome.revision));
         };

@@ -48,7 +48,7 @@ impl Admin {
             kind,
             name,
         };
-        let RuleSetPage { mut sets, total } = self.store.rule_sets(&after, size + 1);
+        let RuleSetPage { mut sets, total } = self.context.store.rule_sets(&after, size + 1);
         let has_more = sets.len() > size;
         sets.truncate(size);
         let next_page_token = match sets.last() {
@@ -64,14 +64,14 @@ impl Admin {
 
     /// The first sets for whole namespaces that the caller may see, each behind the name of its namespace.
     pub fn list_namespace_rule_sets(&self, call: &Call<op::ListRuleSets>, limit: usize) -> RuleSetList {
-        let mut keys = self.store.rule_set_tables();
+        let mut keys = self.context.store.rule_set_tables();
         keys.retain(|key| {
             key.kind == RuleSetKind::Namespace
                 && key.chain == call.target.name()
                 && call.scope.allows_namespace(&key.namespace)
         });
         let items = keys.iter().take(limit).filter_map(|key| {
-            let set = self.store.rule_set(&key.chain, &key.namespace, key.kind, "")?;
+            let set = self.context.store.rule_set(&key.chain, &key.namespace, key.kind, "")?;
             Some((key.namespace.clone(), set))
         });
         RuleSetList {
@@ -94,12 +94,12 @@ impl Admin {
         let namespace = call.namespace(namespace)?;
         let chain = call.target.name();
         let meant = self.meant_set(chain, &namespace, kind, name);
-        let set = self.store.rule_set(chain, &meant.namespace, kind, &meant.name);
-        let set = set.or_else(|| self.store.rule_set(chain, &namespace, kind, name));
+        let set = self.context.store.rule_set(chain, &meant.namespace, kind, &meant.name);
+        let set = set.or_else(|| self.context.store.rule_set(chain, &namespace, kind, name));
         let set = set.or_else(|| self.stored_split_set(chain, &namespace, kind, name).map(|(_, set)| set));
         let whole_name = self.stored_whole_name(&call.scope, chain, &namespace, kind, name);
         let set = whole_name
-            .and_then(|whole| self.store.rule_set(chain, "", kind, &whole))
+            .and_then(|whole| self.context.store.rule_set(chain, "", kind, &whole))
             .or(set);
         let shown_name = if kind == RuleSetKind::Namespace {
             &namespace
@@ -119,7 +119,8 @@ impl Admin {
     ) -> Result<SetRuleSetsResponse, AdminError> {
         let namespace = call.namespace(namespace)?;
         AdminError::unless_empty(check_sets(call, &namespace, &sets))?;
-        self.require_finalised("rules of groups, names and namespaces need", ReadFor::Change)
+        self.context
+            .require_finalised("rules of groups, names and namespaces need", ReadFor::Change)
             .await?;
         let chain = call.target.name();
         let only_group = match sets.as_slice() {
@@ -136,7 +137,11 @@ impl Admin {
             self.require_placeholders(&set.acl).await?;
             let mut places = self.places_of(chain, &namespace, &set);
             if let Some(whole) = self.stored_whole_name(&call.scope, chain, &namespace, set.kind, &set.name) {
-                places.retain(|place| self.store.has_rule_set(chain, &place.namespace, set.kind, &place.name));
+                places.retain(|place| {
+                    self.context
+                        .store
+                        .has_rule_set(chain, &place.namespace, set.kind, &place.name)
+                });
                 places.push(SetName::new("", &whole));
             }
             for SetName { namespace, name } in places {
@@ -158,6 +163,7 @@ impl Admin {
             };
             warnings.extend(self.warnings_of(command.clone()));
             revision = self
+                .context
                 .write(&options_of_part(&call.options, part), command)
                 .await?
                 .revision;
@@ -175,7 +181,12 @@ impl Admin {
     fn places_of(&self, chain: &str, namespace: &str, set: &NewRuleSet) -> Vec<SetName> {
         let mut stored = Vec::new();
         if set.acl.is_empty() {
-            if self.store.rule_set(chain, namespace, set.kind, &set.name).is_some() {
+            if self
+                .context
+                .store
+                .rule_set(chain, namespace, set.kind, &set.name)
+                .is_some()
+            {
                 stored.push(SetName::new(namespace, &set.name));
             }
             stored.extend(
@@ -195,8 +206,11 @@ impl Admin {
         if kind == RuleSetKind::Username
             && let Some(user) = self.claimed_user_in(Some(chain), namespace, name)
         {
-            let has_user = self.store.has_user(&user.chain, &user.authenticator, &user.user_id);
-            let is_of_tenant = self.store.has_users(&user.chain, &user.authenticator)
+            let has_user = self
+                .context
+                .store
+                .has_user(&user.chain, &user.authenticator, &user.user_id);
+            let is_of_tenant = self.context.store.has_users(&user.chain, &user.authenticator)
                 && self.stored_split_set(chain, namespace, kind, name).is_some();
             if !namespace.is_empty() || has_user || is_of_tenant {
                 return SetName::new(user.owner().namespace(), &user.user_id);
@@ -217,7 +231,7 @@ impl Admin {
         if kind != RuleSetKind::Username || namespace.is_empty() || scope.namespace.is_some() {
             return None;
         }
-        let running = self.reconciler.chains().named(chain)?;
+        let running = self.context.reconciler.chains().named(chain)?;
         let mut names = running.separators().map(|separator| {
             UserName {
                 namespace,
@@ -225,7 +239,7 @@ impl Admin {
             }
             .whole(separator)
         });
-        names.find(|whole| self.store.has_rule_set(chain, "", kind, whole))
+        names.find(|whole| self.context.store.has_rule_set(chain, "", kind, whole))
     }
 
     /// The set that is stored under the rest of a name, in the namespace with which the name begins.
@@ -241,7 +255,10 @@ impl Admin {
         }
         let user = self.claimed_user_in(Some(chain), namespace, name)?;
         let place = SetName::new(user.owner().namespace(), &user.user_id);
-        let set = self.store.rule_set(chain, &place.namespace, kind, &place.name)?;
+        let set = self
+            .context
+            .store
+            .rule_set(chain, &place.namespace, kind, &place.name)?;
         Some((place, set))
     }
 }

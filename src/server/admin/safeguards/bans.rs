@@ -34,8 +34,9 @@ impl Admin {
     ) -> Result<Vec<Consequence>, AdminError> {
         check_count(subjects.len())?;
         let namespace = call.namespace(namespace)?;
-        let is_known =
-            namespace.is_empty() || call.scope.namespace.is_some() || self.store.namespaces().contains_key(&namespace);
+        let is_known = namespace.is_empty()
+            || call.scope.namespace.is_some()
+            || self.context.store.namespaces().contains_key(&namespace);
         let of_namespace = (!is_known).then_some(BanDoubt::UnknownNamespace);
         let mut found = Vec::new();
         for subject in subjects {
@@ -62,7 +63,7 @@ impl Admin {
     /// Warns of the built-in users that these stored bans seem to name, and that they do not cover.
     pub(in crate::admin) fn missed_users(&self, bans: &[Ban]) -> Vec<UserWarning> {
         let mut databases = Vec::new();
-        for record in self.store.authenticators() {
+        for record in self.context.store.authenticators() {
             if user_source(&record).is_some() {
                 let owner = UserOwner::new(&record.key, "");
                 databases.push((TwinFinder::new(self, &owner, Twins::Included), owner));
@@ -120,7 +121,7 @@ impl Admin {
                 doubted.push((ban, name));
             }
         }
-        let mut deletions = self.store.deleted_users();
+        let mut deletions = self.context.store.deleted_users();
         while !doubted.is_empty()
             && let Some(deleted) = deletions.next()
         {
@@ -142,9 +143,9 @@ impl Admin {
 
     /// Whether each client that can log in has a built-in user with its user name.
     fn needs_user_for_each_login(&self) -> bool {
-        let mut records = self.store.authenticators();
+        let mut records = self.context.store.authenticators();
         records.retain(|record| !record.is_rule_source());
-        let when_empty = self.store.settings().no_authenticator;
+        let when_empty = self.context.store.settings().no_authenticator;
         let needs_user = |source: UserSource| !source.is_optional && source.id_type == NameKind::Username;
         effective_chain(&records, GLOBAL_CHAIN, when_empty) != EffectiveChain::Empty(NoAuthenticator::Allow)
             && records.iter().all(|record| user_source(record).is_some_and(needs_user))
@@ -201,9 +202,9 @@ impl Admin {
     fn has_user_named(&self, kind: NameKind, name: &str, namespace: &str) -> bool {
         let mut namespaces = vec![namespace.to_owned()];
         if namespace.is_empty() {
-            namespaces.extend(self.store.namespaces().into_keys());
+            namespaces.extend(self.context.store.namespaces().into_keys());
         }
-        let mut records = self.store.authenticators();
+        let mut records = self.context.store.authenticators();
         // A ban of a user name also stops a user that is looked up by its client ID.
         records.retain(|record| {
             user_source(record).is_some_and(|source| kind == NameKind::Username || source.id_type == kind)

@@ -46,13 +46,13 @@ pub(in crate::admin) struct UserCheck<'a> {
 
 impl<'a> UserCheck<'a> {
     pub(in crate::admin) fn new(admin: &'a Admin, owner: &UserOwner, scope: &'a KeyScope) -> Self {
-        let records = admin.store.authenticators();
+        let records = admin.context.store.authenticators();
         let finder = TwinFinder::new(admin, owner, Twins::Included);
-        let chain = effective_chain(&records, owner.chain(), admin.store.settings().no_authenticator);
+        let chain = effective_chain(&records, owner.chain(), admin.context.store.settings().no_authenticator);
         Self {
             admin,
             scope,
-            now: admin.clock.now(),
+            now: admin.context.clock.now(),
             source: finder.own_source,
             is_chain_open: chain == EffectiveChain::Empty(NoAuthenticator::Allow),
             finder,

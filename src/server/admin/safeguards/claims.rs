@@ -61,10 +61,10 @@ impl Admin {
         }
         let mut active_bans = Vec::new();
         for ban in &claim.bans {
-            self.require_also(call, op::ListBans)?;
+            self.context.require_also(call, op::ListBans)?;
             let subject = ban_subject(ban.kind(), &ban.value)?;
-            let stored = self.store.ban(&call.namespace(&ban.namespace)?, &subject);
-            if let Some(active) = stored.filter(|stored| stored.is_active(self.clock.now())) {
+            let stored = self.context.store.ban(&call.namespace(&ban.namespace)?, &subject);
+            if let Some(active) = stored.filter(|stored| stored.is_active(self.context.clock.now())) {
                 active_bans.push(active);
             } else {
                 let exception = UserWarning {
@@ -146,7 +146,7 @@ impl UserCheck<'_> {
         };
         sent_names.iter().any(|sent| {
             let found = self.source.locate(
-                &self.admin.store,
+                &self.admin.context.store,
                 &key.chain,
                 owner.authenticator_id(),
                 &requested,
@@ -196,7 +196,7 @@ impl UserCheck<'_> {
             let is_uncertain = record.old_password.hash.is_none()
                 && record.logins_valid_from().revision < rotated_at
                 && user.is_some_and(|user| user.revision != record.revision);
-            if is_uncertain && !self.admin.store.has_ended_overlap(record.revision) {
+            if is_uncertain && !self.admin.context.store.has_ended_overlap(record.revision) {
                 return Some(TwinGap::MayKeepPassword);
             }
         }

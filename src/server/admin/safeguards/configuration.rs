@@ -85,8 +85,8 @@ impl Admin {
     /// What these commands would do together, in the state of this node.
     pub(in crate::admin) fn consequences_of(&self, commands: &[&Command]) -> Vec<Consequence> {
         let before = Chains {
-            records: self.store.authenticators(),
-            when_empty: self.store.settings().no_authenticator,
+            records: self.context.store.authenticators(),
+            when_empty: self.context.store.settings().no_authenticator,
         };
         let mut after = before.clone();
         let mut found = Vec::new();
@@ -119,17 +119,17 @@ impl Admin {
     fn direct_consequence(&self, command: &Command) -> Option<Consequence> {
         match command {
             Command::UpdateChainRules(rules) => {
-                let opens =
-                    rules.allows_no_match == Some(true) && !self.store.chain_rules(&rules.chain).allows_no_match;
+                let opens = rules.allows_no_match == Some(true)
+                    && !self.context.store.chain_rules(&rules.chain).allows_no_match;
                 opens.then(|| Consequence::OpensTopics(rules.chain.clone()))
             }
             Command::EndLogins(ended) => {
-                let record = self.store.authenticator(&ended.0)?;
+                let record = self.context.store.authenticator(&ended.0)?;
                 let logins = self.authenticator_status(&record.key).ok()?.total.success;
                 (logins > 0 && !record.is_rule_source()).then_some(Consequence::EndsLogins { logins })
             }
             Command::DeleteOperator(deleted) => {
-                let key = self.store.operator(&deleted.id)?;
+                let key = self.context.store.operator(&deleted.id)?;
                 (key.role == Role::Client).then_some(Consequence::BrokerLosesKey {
                     last_use: key.last_used_at,
                 })
@@ -180,7 +180,7 @@ impl Admin {
         for set in &command.sets {
             if set.kind != RuleSetKind::Group
                 || !set.acl.is_empty()
-                || !self.store.has_rule_set(chain, namespace, set.kind, &set.name)
+                || !self.context.store.has_rule_set(chain, namespace, set.kind, &set.name)
             {
                 continue;
             }

@@ -52,7 +52,7 @@ impl Admin {
             by_name.entry(comparable(&user.user_id)).or_default().push(user);
         }
         let mut unknown: HashSet<_> = users.iter().collect();
-        let mut deletions = self.store.deleted_users();
+        let mut deletions = self.context.store.deleted_users();
         while !unknown.is_empty()
             && let Some(deleted) = deletions.next()
         {

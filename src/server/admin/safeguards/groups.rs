@@ -93,6 +93,7 @@ impl UserCheck<'_> {
             Some(rules) => rules.to_vec(),
             None => {
                 self.admin
+                    .context
                     .store
                     .rule_set(chain, namespace, kind, name)
                     .unwrap_or_default()
@@ -174,7 +175,7 @@ impl UserCheck<'_> {
         if let Some(earlier) = self.earlier_group(&owner, group, &user.groups) {
             return Some(Override::EarlierGroup(earlier));
         }
-        let chains = self.admin.reconciler.chains();
+        let chains = self.admin.context.reconciler.chains();
         if !chains.skips_stored_rules(&key.chain) && overrides(&self.rules_of_names(key, user, source)) {
             return Some(Override::NameRules);
         }
@@ -207,7 +208,7 @@ impl UserCheck<'_> {
                 kind: RuleSetKind::ClientId,
                 name: String::new(),
             };
-            let sets = self.admin.store.rule_sets(&first, READ_CLIENT_IDS).sets;
+            let sets = self.admin.context.store.rule_sets(&first, READ_CLIENT_IDS).sets;
             let planned = self.planned_rules.into_iter();
             let planned = planned.flat_map(|planned| planned.of_client_ids(owner.namespace()).take(READ_CLIENT_IDS));
             let stored = sets.into_iter().flat_map(|(_, set)| set.acl);

@@ -21,7 +21,7 @@ impl Admin {
         password: Option<&Secret>,
     ) -> bool {
         let mut replaced = vec![&before.password];
-        replaced.extend(before.old_password_at(self.clock.now()));
+        replaced.extend(before.old_password_at(self.context.clock.now()));
         let Some(password) = password else {
             let admits_any_certificate = pinned_certificate(after.password.expose()) == Some("");
             return admits_any_certificate || replaced.contains(&&after.password);
@@ -37,13 +37,13 @@ impl Admin {
     /// A hash that this node cannot verify counts as that of another password.
     async fn is_hash_of(&self, hash: &PasswordRecord, password: &Secret) -> bool {
         if let Ok(keys) = ScramRecord::parse(hash.expose()) {
-            let derived = self.hasher.hash_like(keys, password.expose()).await;
+            let derived = self.context.hasher.hash_like(keys, password.expose()).await;
             return derived.is_ok_and(|derived| derived == hash.expose());
         }
         let Ok(stored) = StoredHash::parse(hash.expose()) else {
             return false;
         };
-        let checked = self.hasher.verify(&stored, password.expose()).await;
+        let checked = self.context.hasher.verify(&stored, password.expose()).await;
         checked.is_ok_and(|checked| checked.is_correct)
     }
 }

@@ -12,12 +12,13 @@ impl Admin {
     /// The first warning about the members of a group, if that group only denies.
     pub(in crate::admin) fn quarantine_warning(&self, group: &RuleSetKey) -> Option<String> {
         let set = self
+            .context
             .store
             .rule_set(&group.chain, &group.namespace, group.kind, &group.name)?;
         if set.acl.iter().any(AclRule::allows) {
             return None;
         }
-        for record in self.store.authenticators() {
+        for record in self.context.store.authenticators() {
             let owner = UserOwner::new(&record.key, &group.namespace);
             if owner.chain() != group.chain {
                 continue;

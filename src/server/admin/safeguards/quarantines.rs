@@ -46,12 +46,12 @@ impl PlannedRules {
 impl Admin {
     /// The first quarantines that have members, in the chains and namespaces that `is_wanted` chooses.
     pub(in crate::admin) fn quarantines(&self, is_wanted: impl Fn(&RuleSetKey) -> bool) -> Vec<RuleSetKey> {
-        let tables = self.store.rule_set_tables();
+        let tables = self.context.store.rule_set_tables();
         let tables = tables
             .iter()
             .filter(|table| table.kind == RuleSetKind::Group && is_wanted(table));
         tables
-            .flat_map(|table| self.store.rule_sets(table, READ_GROUPS).sets)
+            .flat_map(|table| self.context.store.rule_sets(table, READ_GROUPS).sets)
             .filter(|(_, set)| !set.acl.iter().any(AclRule::allows))
             .map(|(group, _)| group)
             .filter(|group| self.members_in_chain(&group.chain, &group.namespace, &group.name) > 0)
@@ -61,7 +61,7 @@ impl Admin {
 
     /// The first members of a group in one database.
     pub(in crate::admin) fn first_members(&self, owner: &UserOwner, group: &str, limit: usize) -> Vec<UserKey> {
-        if self.store.count_members(owner, UserSet::Group(group)) == 0 {
+        if self.context.store.count_members(owner, UserSet::Group(group)) == 0 {
             return Vec::new();
         }
         let query = UserQuery {
@@ -70,7 +70,7 @@ impl Admin {
             limit,
             ..UserQuery::default()
         };
-        let members = self.store.users(&query).into_iter().flat_map(|page| page.users);
+        let members = self.context.store.users(&query).into_iter().flat_map(|page| page.users);
         members.map(|(key, _)| key).collect()
     }
 
@@ -118,7 +118,7 @@ impl Admin {
             has_first_source: planned.has_first_source.map(|_| false),
             ..PlannedRules::default()
         };
-        let mut databases = self.store.authenticators();
+        let mut databases = self.context.store.authenticators();
         databases.retain(|record| record.key.chain == group.chain && user_source(record).is_some());
         for record in databases {
             let owner = UserOwner::new(&record.key, &group.namespace);

@@ -22,7 +22,7 @@ impl Admin {
         }
         let mut limits_by_kind = BTreeMap::new();
         let mut sites_by_limit = BTreeMap::<String, Vec<String>>::new();
-        for site in self.store.sites() {
+        for site in self.context.store.sites() {
             let terms = &site.terms;
             let kind = SiteKind {
                 chain: terms.scope.chain.clone(),

@@ -53,7 +53,8 @@ impl Admin {
             ));
         }
         AdminError::unless_empty(violations)?;
-        self.require_feature(Feature::SignInSettings, "invitations need")
+        self.context
+            .require_feature(Feature::SignInSettings, "invitations need")
             .await?;
         self.require_passwords()?;
 
@@ -63,9 +64,9 @@ impl Admin {
             role,
             namespace: non_empty(call.namespace(namespace)?),
             token_hash,
-            expires_at: self.clock.now().plus(Duration::from_hours(VALID_DAYS * 24)),
+            expires_at: self.context.clock.now().plus(Duration::from_hours(VALID_DAYS * 24)),
         };
-        let account = self.write(options, command).await?.reply;
+        let account = self.context.write(options, command).await?.reply;
         let has_token = |account: &Arc<AccountRecord>| {
             let stored = account.invitation.as_ref();
             stored.is_some_and(|stored| stored.token_hash == token_hash)
@@ -78,13 +79,17 @@ impl Admin {
 
     /// Sets the password of an invited account. `token` can also be the whole link.
     pub async fn accept_invitation(&self, name: &str, token: &str, password: &Secret) -> Result<(), AdminError> {
-        self.ensure_linearizable(ReadFor::Change).await?;
+        self.context.ensure_linearizable(ReadFor::Change).await?;
         self.require_passwords()?;
         let token = token.rsplit(TOKEN_MARK).next().unwrap_or_default().trim();
         let token_hash = token_hash(PREFIX, token).unwrap_or_default();
-        let invitation = self.store.account(name).and_then(|account| account.invitation.clone());
+        let invitation = self
+            .context
+            .store
+            .account(name)
+            .and_then(|account| account.invitation.clone());
         let mut violations = Vec::new();
-        if !invitation.is_some_and(|invitation| invitation.is_open_for(&token_hash, self.clock.now())) {
+        if !invitation.is_some_and(|invitation| invitation.is_open_for(&token_hash, self.context.clock.now())) {
             violations.push(Violation::new("token", InvitationRecord::NOT_OPEN));
         }
         check_password("password", password, &mut violations);
@@ -96,7 +101,7 @@ impl Admin {
             token_hash,
             password: self.hash_account_password(password).await?,
         };
-        self.write(&WriteOptions::by(name), command).await?;
+        self.context.write(&WriteOptions::by(name), command).await?;
         self.unlock_account(name).await;
         tracing::info!(account = name, "invitation accepted");
         Ok(())

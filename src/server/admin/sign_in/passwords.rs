@@ -85,7 +85,7 @@ impl Admin {
 
     /// The store refuses the session too. This check comes first, so that no response shows whether a password is right.
     pub(super) fn require_passwords(&self) -> Result<(), AdminError> {
-        if self.store.sign_in().refuses_passwords {
+        if self.context.store.sign_in().refuses_passwords {
             return Err(AdminError::invalid(
                 "passwords",
                 "are turned off, so people sign in at the provider",
@@ -121,7 +121,7 @@ impl Admin {
             password_revision: account.password_revision,
             session: browser.session(hash),
         };
-        match self.write(&WriteOptions::by(&account.name), command).await {
+        match self.context.write(&WriteOptions::by(&account.name), command).await {
             Ok(_) => Ok(cookie),
             // The account was deleted or got another password just now.
             Err(AdminError::NotFound { .. } | AdminError::RevisionMismatch { .. }) => Err(SignInError::Wrong),
@@ -136,7 +136,7 @@ impl Admin {
             account: session.account.clone(),
             hash: session.hash,
         };
-        match self.write(&WriteOptions::by(&session.account), command).await {
+        match self.context.write(&WriteOptions::by(&session.account), command).await {
             Ok(_) => {}
             Err(AdminError::NotFound { .. }) => return Err(session_ended().into()),
             Err(error) => return Err(error.into()),
@@ -152,7 +152,7 @@ impl Admin {
     /// Whether the password of this session was confirmed in the last five minutes.
     pub fn is_confirmed(&self, cookie: &str) -> bool {
         let session = self.find_session(cookie);
-        session.is_some_and(|session| session.is_confirmed(self.clock.now()))
+        session.is_some_and(|session| session.is_confirmed(self.context.clock.now()))
     }
 
     /// Changes the password of a signed-in account. Its other sessions end.
@@ -175,7 +175,7 @@ impl Admin {
             if_revision: Some(account.revision),
             ..WriteOptions::by(&account.name)
         };
-        self.write(&options, command).await?;
+        self.context.write(&options, command).await?;
         tracing::info!(account = account.name, address = session.address, "password changed");
         Ok(())
     }
@@ -213,7 +213,7 @@ impl Admin {
         browser: &BrowserInfo,
     ) -> GuessReservation<'_> {
         let attempt = Attempt {
-            is_address_exempt: self.store.settings().exempts(&browser.address),
+            is_address_exempt: self.context.store.settings().exempts(&browser.address),
             ..attempt(password, &browser.id, &browser.address)
         };
         self.admit(name, &attempt).await
@@ -221,8 +221,9 @@ impl Admin {
 
     async fn admit(&self, name: &str, attempt: &Attempt<'_>) -> GuessReservation<'_> {
         let names = [LinkName::single(account_name(name))].into_iter();
-        self.guesses
-            .admit(attempt, names, self.store.settings().guess_limit)
+        self.context
+            .guesses
+            .admit(attempt, names, self.context.store.settings().guess_limit)
             .await
     }
 
@@ -256,13 +257,17 @@ impl Admin {
 
     /// `None`: the name or the password is wrong.
     async fn verify_account(&self, name: &str, password: &Secret) -> Result<Option<Arc<AccountRecord>>, AdminError> {
-        self.ensure_linearizable(ReadFor::Change).await?;
-        let account = self.store.account(name).filter(|account| !account.lacks_password);
+        self.context.ensure_linearizable(ReadFor::Change).await?;
+        let account = self
+            .context
+            .store
+            .account(name)
+            .filter(|account| !account.lacks_password);
         let hash = match &account {
             Some(account) => StoredHash::parse(account.password.expose())?,
             None => ALGORITHM.dummy(),
         };
-        let verified = self.hasher.verify(&hash, password.expose()).await?;
+        let verified = self.context.hasher.verify(&hash, password.expose()).await?;
         if !verified.is_correct {
             return Ok(None);
         }

@@ -69,13 +69,13 @@ impl Admin {
     }
 
     async fn test_on_each_node(&self, provider: &OpenIdProvider) -> Vec<NodeResult<Result<ProviderTest, String>>> {
-        let own_id = self.cluster.node_id();
+        let own_id = self.context.cluster.node_id();
         let request = TestProvider {
             settings: stored_text(provider),
         };
-        let members = self.cluster.membership().members;
+        let members = self.context.cluster.membership().members;
         let other_ids = members.keys().filter(|id| **id != own_id);
-        let of_others = other_ids.map(|id| self.ask_nodes(Some(*id), request.clone(), NODE_TIMEOUT));
+        let of_others = other_ids.map(|id| self.context.ask_nodes(Some(*id), request.clone(), NODE_TIMEOUT));
         let (own, others) = join(provider.test(&self.secret_access()), join_all(of_others)).await;
 
         let mut results: Vec<_> = others.into_iter().flatten().collect();

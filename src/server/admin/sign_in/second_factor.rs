@@ -49,13 +49,13 @@ impl Admin {
     /// Continues with the secret in `sealed` if that is valid, or else with a new one. `issuer` is the heading in the app.
     pub fn enrolment(&self, cookie: &str, sealed: &str, issuer: &str) -> Result<Enrolment, AdminError> {
         let session = self.find_session(cookie).ok_or_else(session_ended)?;
-        let secret = match self.unseal(ENROLMENT, &session.id(), sealed) {
+        let secret = match self.context.unseal(ENROLMENT, &session.id(), sealed) {
             Some(secret) => secret,
             None => codes::new_secret()?,
         };
         Ok(Enrolment {
             url: codes::app_url(&secret, issuer, &session.account),
-            sealed: self.seal(ENROLMENT, &session.id(), &secret)?,
+            sealed: self.context.seal(ENROLMENT, &session.id(), &secret)?,
             secret,
         })
     }
@@ -68,15 +68,16 @@ impl Admin {
         code: &str,
     ) -> Result<Vec<SecretToken>, AdminError> {
         let session = self.confirmed_session(cookie)?;
-        self.require_feature(Feature::SignInSettings, "a second factor needs")
+        self.context
+            .require_feature(Feature::SignInSettings, "a second factor needs")
             .await?;
-        let Some(secret) = self.unseal(ENROLMENT, &session.id(), sealed) else {
+        let Some(secret) = self.context.unseal(ENROLMENT, &session.id(), sealed) else {
             return Err(AdminError::invalid(
                 "code",
                 "is for a QR code that has expired. Scan this new one.",
             ));
         };
-        let Some(step) = codes::step_of(&secret, code, self.clock.now())? else {
+        let Some(step) = codes::step_of(&secret, code, self.context.clock.now())? else {
             return Err(AdminError::invalid(
                 "code",
                 "is wrong. Check the time on your phone, and enter the present code.",
@@ -94,7 +95,7 @@ impl Admin {
             step,
             recovery_codes: hashes.collect(),
         };
-        self.write(&WriteOptions::by(&session.account), command).await?;
+        self.context.write(&WriteOptions::by(&session.account), command).await?;
         tracing::info!(
             account = session.account,
             address = session.address,
@@ -106,7 +107,7 @@ impl Admin {
     /// Removes the second factor of a signed-in account. Its other sessions end.
     pub async fn remove_own_second_factor(&self, cookie: &str) -> Result<(), AdminError> {
         let session = self.confirmed_session(cookie)?;
-        if self.store.requires_second_factor() {
+        if self.context.store.requires_second_factor() {
             let why = "this cluster requires a second factor of every account";
             return Err(AdminError::Precondition(why.to_owned()));
         }
@@ -114,7 +115,7 @@ impl Admin {
             account: session.account.clone(),
             kept_session: Some(session.hash),
         };
-        self.write(&WriteOptions::by(&session.account), command).await?;
+        self.context.write(&WriteOptions::by(&session.account), command).await?;
         tracing::info!(
             account = session.account,
             address = session.address,
@@ -130,13 +131,14 @@ impl Admin {
         name: &str,
     ) -> Result<Arc<AccountRecord>, AdminError> {
         let options = &call.options;
-        self.require_feature(Feature::SignInSettings, "a second factor needs")
+        self.context
+            .require_feature(Feature::SignInSettings, "a second factor needs")
             .await?;
         let command = command::RemoveSecondFactor {
             account: name.to_owned(),
             kept_session: None,
         };
-        let outcome = self.write(options, command).await?;
+        let outcome = self.context.write(options, command).await?;
         tracing::info!(account = name, by = options.by.name(), "second factor removed");
         outcome.reply.ok_or_else(|| already_applied(options, outcome.revision))
     }
@@ -144,7 +146,7 @@ impl Admin {
     /// A stolen session alone must not change the second factor.
     fn confirmed_session(&self, cookie: &str) -> Result<Arc<SessionRecord>, AdminError> {
         let session = self.find_session(cookie).ok_or_else(session_ended)?;
-        if !session.is_confirmed(self.clock.now()) {
+        if !session.is_confirmed(self.context.clock.now()) {
             return Err(AdminError::invalid("password", "must be entered again"));
         }
         Ok(session)
@@ -160,7 +162,9 @@ impl Admin {
             account: account.name.clone(),
             password_revision: account.password_revision,
         };
-        self.seal(RIGHT_PASSWORD, &browser.id, &proof).map(SecretToken::new)
+        self.context
+            .seal(RIGHT_PASSWORD, &browser.id, &proof)
+            .map(SecretToken::new)
     }
 
     /// The second step of a sign-in. Opens a session for a code of the app or a recovery code, and returns its cookie.
@@ -171,10 +175,11 @@ impl Admin {
         browser: &BrowserInfo,
     ) -> Result<SecretToken, SignInError> {
         let proof: RightPassword = self
+            .context
             .unseal(RIGHT_PASSWORD, &browser.id, ticket)
             .ok_or(SignInError::Expired)?;
-        self.ensure_linearizable(ReadFor::Change).await?;
-        let account = self.store.account(&proof.account);
+        self.context.ensure_linearizable(ReadFor::Change).await?;
+        let account = self.context.store.account(&proof.account);
         let account = account.filter(|account| account.password_revision == proof.password_revision);
         let account = account.ok_or(SignInError::Expired)?;
 
@@ -201,7 +206,9 @@ impl Admin {
         let options = WriteOptions::by(&account.name);
         let Some(code) = self.right_code(account, code)? else {
             let account = account.name.clone();
-            self.write(&options, command::RecordWrongCode { account }).await?;
+            self.context
+                .write(&options, command::RecordWrongCode { account })
+                .await?;
             return Err(SignInError::Wrong);
         };
         if matches!(code, RightCode::Recovery(_)) {
@@ -214,7 +221,7 @@ impl Admin {
             code,
             session: browser.session(hash),
         };
-        self.write(&options, command).await?;
+        self.context.write(&options, command).await?;
         Ok(cookie)
     }
 
@@ -225,11 +232,15 @@ impl Admin {
         if factor.recovery_codes.contains(&hash) {
             return Ok(Some(RightCode::Recovery(hash)));
         }
-        if factor.is_paused(self.clock.now(), self.store.cluster_version()) {
+        if factor.is_paused(self.context.clock.now(), self.context.store.cluster_version()) {
             return Err(self.too_many_codes(&account.name));
         }
-        let secret = self.store.second_factor_secret(account).ok_or(SignInError::Expired)?;
-        Ok(codes::step_of(&secret, typed, self.clock.now())?.map(RightCode::OfStep))
+        let secret = self
+            .context
+            .store
+            .second_factor_secret(account)
+            .ok_or(SignInError::Expired)?;
+        Ok(codes::step_of(&secret, typed, self.context.clock.now())?.map(RightCode::OfStep))
     }
 
     /// Translates the refusal of a code that other requests have overtaken.
@@ -245,12 +256,13 @@ impl Admin {
 
     fn too_many_codes(&self, account: &str) -> SignInError {
         let factor = self
+            .context
             .store
             .account(account)
             .and_then(|account| account.second_factor.clone());
         let until = factor.map(|factor| factor.paused_until).unwrap_or_default();
         SignInError::TooMany {
-            retry_after: Duration::from_millis(until.0.saturating_sub(self.clock.now().0)),
+            retry_after: Duration::from_millis(until.0.saturating_sub(self.context.clock.now().0)),
         }
     }
 }

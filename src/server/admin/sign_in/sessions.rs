@@ -76,31 +76,31 @@ impl Admin {
     /// The session of a cookie. Reads memory only: without a quorum, sessions work until they time out.
     pub fn session(&self, cookie: &str) -> Option<OperatorSession> {
         let session = self.find_session(cookie)?;
-        let account = self.store.account(&session.account)?;
+        let account = self.context.store.account(&session.account)?;
         let has_only_password = account.provider.is_none() && account.second_factor.is_none();
         Some(OperatorSession {
-            lacks_second_factor: has_only_password && self.store.requires_second_factor(),
+            lacks_second_factor: has_only_password && self.context.store.requires_second_factor(),
             account,
             session_id: session.id(),
             opened_at: session.opened_at,
-            expires_at: session.ends_at(&self.store.settings()),
+            expires_at: session.ends_at(&self.context.store.settings()),
         })
     }
 
     pub(crate) fn find_session(&self, cookie: &str) -> Option<Arc<SessionRecord>> {
-        let session = self.store.session(&token_hash("", cookie)?)?;
+        let session = self.context.store.session(&token_hash("", cookie)?)?;
         self.is_session_open(&session).then_some(session)
     }
 
     /// A session that a wrong clock has dated in the future would not end before that date.
     fn is_session_open(&self, session: &SessionRecord) -> bool {
-        let now = self.clock.now();
-        session.is_open(&self.store.settings(), now) && session.renewed_at <= now.plus(MAX_CLOCK_DIFFERENCE)
+        let now = self.context.clock.now();
+        session.is_open(&self.context.store.settings(), now) && session.renewed_at <= now.plus(MAX_CLOCK_DIFFERENCE)
     }
 
     /// The open sessions of an account, the newest first.
     pub(crate) fn sessions_of(&self, account: &str) -> Vec<Arc<SessionRecord>> {
-        let mut sessions = self.store.sessions_of(account);
+        let mut sessions = self.context.store.sessions_of(account);
         sessions.retain(|session| self.is_session_open(session));
         sessions
     }
@@ -120,7 +120,7 @@ impl Admin {
                 account: session.account.clone(),
                 hash: session.hash,
             };
-            if let Err(error) = admin.write(&WriteOptions::by(&session.account), command).await {
+            if let Err(error) = admin.context.write(&WriteOptions::by(&session.account), command).await {
                 tracing::debug!(account = session.account, %error, "session not renewed");
             }
             renewals.lock().remove(&session.hash);
@@ -128,15 +128,15 @@ impl Admin {
     }
 
     fn is_renewal_due(&self, session: &SessionRecord) -> bool {
-        let timeout = self.store.settings().session_idle;
+        let timeout = self.context.store.settings().session_idle;
         let interval = (timeout / RENEWALS_PER_TIMEOUT).min(MAX_RENEWAL_INTERVAL);
-        let age = self.clock.now().0.saturating_sub(session.renewed_at.0);
+        let age = self.context.clock.now().0.saturating_sub(session.renewed_at.0);
         Duration::from_millis(age) >= interval
     }
 
     /// Ends the session of a cookie. It is no error if it has ended already.
     pub async fn sign_out(&self, cookie: &str) -> Result<(), AdminError> {
-        let session = token_hash("", cookie).and_then(|hash| self.store.session(&hash));
+        let session = token_hash("", cookie).and_then(|hash| self.context.store.session(&hash));
         let Some(session) = session else { return Ok(()) };
         self.write_end(&WriteOptions::by(&session.account), &session).await?;
         tracing::info!(account = session.account, address = session.address, "signed out");
@@ -166,7 +166,7 @@ impl Admin {
             account: session.account.clone(),
             hash: session.hash,
         };
-        self.write(options, command).await.map(drop)
+        self.context.write(options, command).await.map(drop)
     }
 
     /// Ends all other sessions of the account that this cookie is signed in to.
@@ -177,7 +177,7 @@ impl Admin {
             account: session.account.clone(),
             kept: session.hash,
         };
-        self.write(options, command).await?;
+        self.context.write(options, command).await?;
         tracing::info!(
             account = session.account,
             by = options.by.name(),
@@ -188,7 +188,8 @@ impl Admin {
 
     /// The number of open sessions, for any call that returns the account.
     pub fn count_sessions<O: Operation>(&self, call: &Call<O>, account: &str) -> usize {
-        self.require_also(call, op::ListAccounts)
+        self.context
+            .require_also(call, op::ListAccounts)
             .map_or(0, |()| self.sessions_of(account).len())
     }
 }

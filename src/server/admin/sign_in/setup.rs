@@ -23,7 +23,7 @@ const VALID_FOR: Duration = Duration::from_secs(24 * 3600);
 impl Admin {
     /// Whether there is no account yet.
     pub fn setup_is_open(&self) -> bool {
-        !self.store.has_accounts()
+        !self.context.store.has_accounts()
     }
 
     /// Creates the first account, with role admin, and signs it in. Returns the session cookie.
@@ -59,7 +59,7 @@ impl Admin {
             account,
             session: Box::new(browser.session(hash)),
         };
-        self.write(&WriteOptions::by(name), command).await?;
+        self.context.write(&WriteOptions::by(name), command).await?;
         // The setup counts as a sign-in, so that wrong passwords of others do not lock this browser out.
         self.admit_browser(name, &password, &browser)
             .await
@@ -74,7 +74,7 @@ impl Admin {
         self.require_open_setup().await?;
         let (token, record) = self.generate_setup_token()?;
         let command = command::IssueSetupToken(record);
-        self.write(options, command).await?;
+        self.context.write(options, command).await?;
         tracing::info!(by = options.by.name(), "setup token created");
         Ok(token)
     }
@@ -83,13 +83,13 @@ impl Admin {
         let (token, token_hash) = new_token(PREFIX)?;
         let record = SetupTokenRecord {
             token_hash,
-            expires_at: self.clock.now().plus(VALID_FOR),
+            expires_at: self.context.clock.now().plus(VALID_FOR),
         };
         Ok((token, record))
     }
 
     async fn require_open_setup(&self) -> Result<(), AdminError> {
-        self.ensure_linearizable(ReadFor::Change).await?;
+        self.context.ensure_linearizable(ReadFor::Change).await?;
         if self.setup_is_open() {
             Ok(())
         } else {
@@ -99,7 +99,7 @@ impl Admin {
     }
 
     fn is_valid_setup_token(&self, hash: &SecretHash) -> bool {
-        let token = self.store.setup_token();
-        token.is_some_and(|token| token.token_hash.ct_eq(hash).into() && self.clock.now() < token.expires_at)
+        let token = self.context.store.setup_token();
+        token.is_some_and(|token| token.token_hash.ct_eq(hash).into() && self.context.clock.now() < token.expires_at)
     }
 }

@@ -128,13 +128,13 @@ pub(in crate::admin) fn provider_change(new: Option<SecretText>, old: &SignInRec
 
 impl Admin {
     pub async fn get_sign_in(&self, _: &Call<op::GetSettings>) -> Result<SignInView, AdminError> {
-        self.ensure_linearizable(ReadFor::Response).await?;
-        Ok(SignInView::of(self.store.sign_in()))
+        self.context.ensure_linearizable(ReadFor::Response).await?;
+        Ok(SignInView::of(self.context.store.sign_in()))
     }
 
     /// The settings in the memory of this node, for a page. This needs no quorum.
     pub fn known_sign_in(&self, _: &Call<op::UpdateSignIn>) -> SignInView {
-        SignInView::of(self.store.sign_in())
+        SignInView::of(self.context.store.sign_in())
     }
 
     /// The versions of the sign-in settings, in the form of [`Self::list_versions`].
@@ -143,7 +143,7 @@ impl Admin {
         call: &Call<op::GetSettings>,
         compare_to: Option<u64>,
     ) -> Result<Vec<ObjectVersion>, AdminError> {
-        self.ensure_linearizable(ReadFor::Response).await?;
+        self.context.ensure_linearizable(ReadFor::Response).await?;
         self.history.versions(call.role, &VersionedObject::SignIn, compare_to)
     }
 
@@ -171,9 +171,9 @@ impl Admin {
         {
             test = self.test_provider(&provider).await?;
         }
-        self.write(&call.options, command).await?;
+        self.context.write(&call.options, command).await?;
         tracing::info!(by = call.options.by.name(), "sign-in settings changed");
-        let mut view = SignInView::of(self.store.sign_in());
+        let mut view = SignInView::of(self.context.store.sign_in());
         view.warnings.extend(test.warnings);
         view.unchecked = test.unchecked;
         Ok(view)
@@ -185,8 +185,8 @@ impl Admin {
         _: &Call<op::TestSignIn>,
         sent: Option<Map<String, Value>>,
     ) -> Result<SignInTest, AdminError> {
-        self.ensure_linearizable(ReadFor::Response).await?;
-        let stored = self.store.sign_in();
+        self.context.ensure_linearizable(ReadFor::Response).await?;
+        let stored = self.context.store.sign_in();
         let provider = match sent {
             Some(sent) => checked(sent, &stored)?,
             None => provider_in(&stored).ok_or_else(|| AdminError::Precondition("no provider is set".to_owned()))?,
@@ -212,13 +212,13 @@ impl Admin {
         let provider = checked(sent, &base)?;
         let test = self.test_provider(&provider).await?;
         let provider = stored_text(&provider);
-        self.write(&call.options, SetProviderDraft { provider }).await?;
+        self.context.write(&call.options, SetProviderDraft { provider }).await?;
         Ok(test)
     }
 
     /// The provider that was tested last, unless a provider was saved since.
     pub fn provider_draft(&self, _: &Call<op::UpdateSignIn>) -> Option<SignInView> {
-        self.store.provider_draft().map(SignInView::of)
+        self.context.store.provider_draft().map(SignInView::of)
     }
 
     /// Puts the draft with this revision into use. While passwords are off, that needs the `admin_proof` of a trial.
@@ -229,42 +229,47 @@ impl Admin {
         admin_proof: &str,
     ) -> Result<(), AdminError> {
         let old = self.current_sign_in().await?;
-        if old.refuses_passwords && self.unseal(ADMIN_TRIAL, "", admin_proof) != Some(revision) {
+        if old.refuses_passwords && self.context.unseal(ADMIN_TRIAL, "", admin_proof) != Some(revision) {
             return Err(AdminError::Precondition(NEEDS_TRIAL.to_owned()));
         }
         let command = UpdateSignIn {
             provider: provider_change(self.require_draft(revision)?.provider, &old),
             ..UpdateSignIn::default()
         };
-        self.write(&call.options, command).await?;
+        self.context.write(&call.options, command).await?;
         tracing::info!(by = call.options.by.name(), "sign-in settings changed");
         Ok(())
     }
 
     fn require_draft(&self, revision: u64) -> Result<SignInRecord, AdminError> {
-        let draft = self.store.provider_draft().filter(|draft| draft.revision == revision);
+        let draft = self
+            .context
+            .store
+            .provider_draft()
+            .filter(|draft| draft.revision == revision);
         let why = "an admin has tested or saved other settings since: open the provider again";
         draft.ok_or_else(|| AdminError::Precondition(why.to_owned()))
     }
 
     /// The settings that a write replaces, or that its first attempt has replaced.
     pub(in crate::admin) fn sign_in_before(&self, options: &WriteOptions) -> SignInRecord {
-        let replaced = self.version_before_retry(options, &VersionedObject::SignIn);
+        let replaced = self.context.version_before_retry(options, &VersionedObject::SignIn);
         match replaced.and_then(|version| version.content) {
             Some(VersionContent::SignIn(record)) => record,
-            _ => self.store.sign_in(),
+            _ => self.context.store.sign_in(),
         }
     }
 
     async fn current_sign_in(&self) -> Result<SignInRecord, AdminError> {
-        self.require_feature(Feature::SignInSettings, "the sign-in settings need")
+        self.context
+            .require_feature(Feature::SignInSettings, "the sign-in settings need")
             .await?;
-        self.ensure_linearizable(ReadFor::Change).await?;
-        Ok(self.store.sign_in())
+        self.context.ensure_linearizable(ReadFor::Change).await?;
+        Ok(self.context.store.sign_in())
     }
 
     pub(super) fn secret_access(&self) -> SecretAccess {
-        self.reconciler.secret_access()
+        self.context.reconciler.secret_access()
     }
 
     /// Refuses a change that would lock its author out. An API key does not depend on these settings.
@@ -282,7 +287,7 @@ impl Admin {
             ));
         }
         let by = call.options.by.name();
-        if !new.refuses_passwords || self.store.account(by).is_none() {
+        if !new.refuses_passwords || self.context.store.account(by).is_none() {
             return Ok(());
         }
         if !by.starts_with(PROVIDER_ACCOUNT_PREFIX) {

@@ -156,7 +156,7 @@ impl SingleSignOnError {
 
 impl Admin {
     pub fn sign_in_methods(&self) -> SignInMethods {
-        let settings = self.store.sign_in();
+        let settings = self.context.store.sign_in();
         let button = |provider: OpenIdProvider| ProviderButton {
             name: provider.name(),
             dashboard_url: provider.dashboard_url().to_owned(),
@@ -203,7 +203,7 @@ impl Admin {
             state: random()?,
             nonce: random()?,
             verifier: random()?,
-            started_at: self.clock.now(),
+            started_at: self.context.clock.now(),
             ..pending.attempt
         };
         let _turn = self.turn_at_provider(browser).await?;
@@ -211,7 +211,7 @@ impl Admin {
             .authorization_url(&self.secret_access(), &pending.attempt)
             .await;
         let url = url.inspect_err(|error| tracing::warn!(%error, "sign-in provider unavailable"))?;
-        let ticket = SecretToken::new(self.seal(PENDING, "", &pending)?);
+        let ticket = SecretToken::new(self.context.seal(PENDING, "", &pending)?);
         Ok(ProviderRedirect { url, ticket })
     }
 
@@ -223,7 +223,7 @@ impl Admin {
         cookie: &str,
         browser: &BrowserInfo,
     ) -> FinishedSignIn {
-        let pending: Option<PendingSignIn> = self.unseal(PENDING, "", ticket);
+        let pending: Option<PendingSignIn> = self.context.unseal(PENDING, "", ticket);
         let pending = pending.filter(|pending| attempt_hash(&pending.attempt.state) == attempt_hash(&response.state));
         let result = match &pending {
             Some(pending) => self.finish(pending, response, cookie, browser).await,
@@ -266,7 +266,7 @@ impl Admin {
             audit::annotate(|event| event.action = "tried a provider".to_owned());
             let admin_proof = match &person.role {
                 Ok(grant) if granted_role(grant) == Role::Admin => {
-                    self.seal(ADMIN_TRIAL, "", &pending.settings_revision)?
+                    self.context.seal(ADMIN_TRIAL, "", &pending.settings_revision)?
                 }
                 _ => String::new(),
             };
@@ -279,6 +279,7 @@ impl Admin {
         let (step, outcome) = if pending.purpose == SignInPurpose::Confirmation {
             let session = self.find_session(cookie).ok_or(SingleSignOnError::Expired)?;
             if !self
+                .context
                 .store
                 .account(&session.account)
                 .is_some_and(|own| own.is_of(&identity))
@@ -302,7 +303,8 @@ impl Admin {
             settings_revision: pending.settings_revision,
             step,
         };
-        self.write(&WriteOptions::by(&account), command)
+        self.context
+            .write(&WriteOptions::by(&account), command)
             .await
             .map_err(overtaken)?;
         self.audit_sign_in(&account, browser, None);
@@ -318,7 +320,7 @@ impl Admin {
     ) -> Result<Person, SingleSignOnError> {
         let _turn = self.turn_at_provider(browser).await?;
         // The code works once, so it is not spent on a node that could not store the session.
-        self.ensure_linearizable(ReadFor::Change).await?;
+        self.context.ensure_linearizable(ReadFor::Change).await?;
         let settings = self.settings_for(pending.purpose);
         // The code of one provider must never go to another.
         if settings.revision != pending.settings_revision
@@ -329,7 +331,7 @@ impl Admin {
         let provider = provider_in(&settings).ok_or(SingleSignOnError::Expired)?;
         let secrets = self.secret_access();
         Ok(provider
-            .identify(&secrets, &pending.attempt, response, self.clock.now())
+            .identify(&secrets, &pending.attempt, response, self.context.clock.now())
             .await?)
     }
 
@@ -340,7 +342,7 @@ impl Admin {
         identity: &ProviderIdentity,
         pending: &PendingSignIn,
     ) -> Result<String, SingleSignOnError> {
-        let accounts = self.store.accounts();
+        let accounts = self.context.store.accounts();
         let known = accounts.iter().find(|account| account.is_of(identity));
         let link = known.and_then(|account| account.provider.as_ref());
         if link.is_some_and(|link| link.used_attempts.contains(&attempt_hash(&pending.attempt.state))) {
@@ -364,7 +366,7 @@ impl Admin {
                 is_first: known.is_none(),
                 settings_revision: pending.settings_revision,
             };
-            self.write(&WriteOptions::by(&name), command).await.map(drop)
+            self.context.write(&WriteOptions::by(&name), command).await.map(drop)
         };
         let grant = match &person.role {
             Ok(grant) => grant,
@@ -389,8 +391,8 @@ impl Admin {
 
     fn settings_for(&self, purpose: SignInPurpose) -> SignInRecord {
         match purpose {
-            SignInPurpose::Session | SignInPurpose::Confirmation => self.store.sign_in(),
-            SignInPurpose::Trial => self.store.provider_draft().unwrap_or_default(),
+            SignInPurpose::Session | SignInPurpose::Confirmation => self.context.store.sign_in(),
+            SignInPurpose::Trial => self.context.store.provider_draft().unwrap_or_default(),
         }
     }
 
@@ -402,7 +404,7 @@ impl Admin {
         let session = self.session(cookie).filter(|session| !session.lacks_second_factor);
         let session = session.ok_or(SingleSignOnError::Expired)?;
         if purpose == SignInPurpose::Trial {
-            self.call(op::TestSignIn, session.caller(), WholeCluster)?;
+            self.context.call(op::TestSignIn, session.caller(), WholeCluster)?;
         }
         Ok(session.session_id)
     }
@@ -417,7 +419,7 @@ impl Admin {
             .parse()
             .map(|address: IpAddr| limited_network(address.to_canonical()));
         let network = address.map(|network| network.to_string()).unwrap_or_default();
-        match limits.steps.begin(&network, self.clock.instant()) {
+        match limits.steps.begin(&network, self.context.clock.instant()) {
             Ok(()) => Ok(turn),
             Err(_) => Err(SingleSignOnError::TooMany),
         }

@@ -164,18 +164,23 @@ impl Admin {
         call: &Call<op::ManageSites>,
         site: &pb::Site,
     ) -> Result<pb::SiteWithToken, AdminError> {
-        self.require_feature(Feature::Sites, "sites need").await?;
-        self.ensure_linearizable(ReadFor::Change).await?;
+        self.context.require_feature(Feature::Sites, "sites need").await?;
+        self.context.ensure_linearizable(ReadFor::Change).await?;
         let terms = terms_of(site);
-        AdminError::unless_empty(check_terms(&site.name, &terms, None, &self.store.authenticators()))?;
+        AdminError::unless_empty(check_terms(
+            &site.name,
+            &terms,
+            None,
+            &self.context.store.authenticators(),
+        ))?;
         let NewToken { token, secret_hash } = NewToken::generate(&site.name)?;
         let command = command::CreateSite {
             name: site.name.clone(),
             terms,
             key: Some(secret_hash),
-            cluster_id: self.own_cluster_id(),
+            cluster_id: self.context.own_cluster_id(),
         };
-        self.write(&call.options, command).await?;
+        self.context.write(&call.options, command).await?;
         Ok(pb::SiteWithToken {
             site: Some(self.site_with_advice(&self.stored_site(&site.name)?)),
             token: token.reveal().to_owned(),
@@ -197,12 +202,14 @@ impl Admin {
             name,
             &terms,
             Some(&old.terms),
-            &self.store.authenticators(),
+            &self.context.store.authenticators(),
         ))?;
         let mut options = call.options.clone();
         options.if_revision.get_or_insert(old.revision);
         let name = name.to_owned();
-        self.write(&options, command::UpdateSite { name, terms }).await?;
+        self.context
+            .write(&options, command::UpdateSite { name, terms })
+            .await?;
         Ok(self.site_with_advice(&self.stored_site(&old.name)?))
     }
 
@@ -218,9 +225,9 @@ impl Admin {
         let command = command::RotateSiteKey {
             name: site.name.clone(),
             key: secret_hash,
-            previous_until: self.clock.now().plus(overlap),
+            previous_until: self.context.clock.now().plus(overlap),
         };
-        self.write(&call.options, command).await?;
+        self.context.write(&call.options, command).await?;
         Ok(pb::SiteWithToken {
             site: Some(self.site_with_advice(&self.stored_site(name)?)),
             token: token.reveal().to_owned(),
@@ -250,9 +257,10 @@ impl Admin {
             site.all_terms()
                 .any(|terms| terms.scope.chain == record.key.chain && terms.secrets_of.contains(&record.key.id))
         };
-        let mut with_secrets = self.store.authenticators();
+        let mut with_secrets = self.context.store.authenticators();
         with_secrets.retain(|record| has_secrets(record) && is_named(record));
         let revision = self
+            .context
             .write(&call.options, command::DeleteSite { name: site.name })
             .await?
             .revision;
@@ -269,13 +277,13 @@ impl Admin {
 
     /// `None` means all sites. Returns the revision.
     pub async fn accept_restore(&self, call: &Call<op::ManageSites>, name: Option<String>) -> Result<u64, AdminError> {
-        self.require_feature(Feature::Sites, "sites need").await?;
-        let cluster_id = self.own_cluster_id();
-        self.ensure_linearizable(ReadFor::Change).await?;
+        self.context.require_feature(Feature::Sites, "sites need").await?;
+        let cluster_id = self.context.own_cluster_id();
+        self.context.ensure_linearizable(ReadFor::Change).await?;
         self.gather_contacts().await;
         let sites = match &name {
             Some(name) => vec![self.stored_site(name)?],
-            None => self.store.sites(),
+            None => self.context.store.sites(),
         };
         // One command accepts all sites of the cluster before a restore. Others are held because they are ahead of this one.
         let mut names = BTreeSet::new();
@@ -289,7 +297,9 @@ impl Admin {
         let mut revision = None;
         for name in names {
             let cluster_id = cluster_id.clone();
-            let written = self.write(&call.options, command::AcceptRestore { name, cluster_id });
+            let written = self
+                .context
+                .write(&call.options, command::AcceptRestore { name, cluster_id });
             revision = Some(written.await?.revision);
         }
         revision
@@ -297,21 +307,25 @@ impl Admin {
     }
 
     async fn current_site(&self, name: &str) -> Result<SiteRecord, AdminError> {
-        self.ensure_linearizable(ReadFor::Change).await?;
+        self.context.ensure_linearizable(ReadFor::Change).await?;
         self.stored_site(name)
     }
 
     pub(super) fn stored_site(&self, name: &str) -> Result<SiteRecord, AdminError> {
-        self.store.site(name).ok_or_else(|| AdminError::not_found("site", name))
+        self.context
+            .store
+            .site(name)
+            .ok_or_else(|| AdminError::not_found("site", name))
     }
 
     /// Records that a machine is gone. Returns the revision.
     pub async fn forget_machine(&self, call: &Call<op::ManageSites>, name: &str, id: &str) -> Result<u64, AdminError> {
-        self.require_feature(Feature::UnattendedSites, "forgetting a machine needs")
+        self.context
+            .require_feature(Feature::UnattendedSites, "forgetting a machine needs")
             .await?;
-        self.ensure_linearizable(ReadFor::Change).await?;
+        self.context.ensure_linearizable(ReadFor::Change).await?;
         self.gather_contacts().await;
-        let sites = self.store.sites_named(name);
+        let sites = self.context.store.sites_named(name);
         if sites.is_empty() {
             return Err(AdminError::not_found("site", name));
         }
@@ -320,7 +334,7 @@ impl Admin {
             let Some(contact) = machines.find(|contact| machine_id(contact).eq_ignore_ascii_case(id)) else {
                 continue;
             };
-            if !contact.has_ended && contact.digest.is_some() && self.clock.now() <= contact.expected_until {
+            if !contact.has_ended && contact.digest.is_some() && self.context.clock.now() <= contact.expected_until {
                 let why = "this machine still calls: switch it off, and try again in a minute";
                 return Err(AdminError::Precondition(why.to_owned()));
             }
@@ -332,7 +346,7 @@ impl Admin {
                     seen_at: contact.seen_at,
                 },
             };
-            return Ok(self.write(&call.options, command).await?.revision);
+            return Ok(self.context.write(&call.options, command).await?.revision);
         }
         Err(AdminError::not_found("machine", id))
     }

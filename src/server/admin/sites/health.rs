@@ -88,7 +88,7 @@ impl Admin {
         if token_checksum(&site.key?) == used {
             return None;
         }
-        let now = self.clock.now();
+        let now = self.context.clock.now();
         let advice = "Run `portcullis site follow` at the site with the new token, or replace its `site.token_file`.";
         let finding = |severity, found: &str| Finding::new(severity, "token", "token", found, advice);
         Some(match site.previous_key {
@@ -107,7 +107,7 @@ impl Admin {
     }
 
     fn machine_finding(&self, site: &SiteRecord, present: &SiteContact, other: &SiteContact) -> Finding {
-        let now = self.clock.now();
+        let now = self.context.clock.now();
         let id = machine_id(other);
         let finding = |severity, found: &str, advice: &str| {
             Finding::new(severity, "machines", &format!("machine {id}"), found, advice)

@@ -107,18 +107,18 @@ impl Admin {
     pub async fn get_site(&self, _: &Call<op::ListSites>, name: &str) -> Result<pb::Site, AdminError> {
         // This node can lag, so it needs a quorum to say that a site does not exist.
         if self.stored_site(name).is_err() {
-            self.ensure_linearizable(ReadFor::Response).await?;
+            self.context.ensure_linearizable(ReadFor::Response).await?;
         }
         let site = self.stored_site(name)?;
         self.gather_contacts().await;
         let mut shown = self.site_with_advice(&site);
-        let version = self.store.cluster_version();
+        let version = self.context.store.cluster_version();
         shown.users = Some(self.with_index(move |index| index.summary(&site, version)).await?.users);
         Ok(shown)
     }
 
     pub(super) fn site_with_advice(&self, site: &SiteRecord) -> pb::Site {
-        let mut warnings = self.site_warnings(&site.name, &site.terms, &self.store.authenticators());
+        let mut warnings = self.site_warnings(&site.name, &site.terms, &self.context.store.authenticators());
         if site.key.is_none() {
             let name = &site.name;
             warnings.insert(
@@ -133,13 +133,13 @@ impl Admin {
     }
 
     fn sites_with_contacts(&self) -> Vec<pb::Site> {
-        let sites = self.store.sites();
+        let sites = self.context.store.sites();
         sites.iter().map(|site| self.site_with_contact(site)).collect()
     }
 
     pub(super) fn site_with_contact(&self, site: &SiteRecord) -> pb::Site {
-        let now = self.clock.now();
-        let is_restored = site.cluster_id != self.own_cluster_id();
+        let now = self.context.clock.now();
+        let is_restored = site.cluster_id != self.context.own_cluster_id();
         let mut shown = declared_site(&site.name, &site.terms);
         shown.revision = site.revision;
         let machines = self.machines_of(site);
@@ -226,7 +226,7 @@ impl Admin {
         self.gather_contacts().await;
         let mut silent = Vec::new();
         let mut since = Timestamp::NEVER;
-        for site in self.store.sites() {
+        for site in self.context.store.sites() {
             let scope = &site.terms.scope;
             let shown = self.site_with_contact(&site);
             let is_reporting = match shown.state() {
@@ -241,7 +241,7 @@ impl Admin {
                 silent.push(site.name);
             }
         }
-        let time = Duration::from_millis(self.clock.now().0.saturating_sub(since.0));
+        let time = Duration::from_millis(self.context.clock.now().0.saturating_sub(since.0));
         let sites = match silent.len() {
             0 => return None,
             1 => "1 site has".to_owned(),
@@ -255,7 +255,7 @@ impl Admin {
 
     /// The values for the metrics of a centre, or of a site. Reads memory only.
     pub fn site_samples(&self) -> SiteSamples {
-        let now = self.clock.now();
+        let now = self.context.clock.now();
         let mut samples = SiteSamples::default();
         for site in self.sites_with_contacts() {
             *samples.by_state.entry(site.state().as_str_name()).or_default() += 1;

@@ -180,7 +180,7 @@ macro_rules! table {
             for caller in &$callers {
                 let mut allowed = Vec::new();
                 for target in <<op::$name as Operation>::Target as Samples>::samples() {
-                    allowed.push(match $admin.call(op::$name, caller.clone(), target) {
+                    allowed.push(match $admin.context.call(op::$name, caller.clone(), target) {
                         Ok(checked) => {
                             let $call = &checked;
                             assert!(is_allowed($run), "{} refuses the checked call of {caller:?}", stringify!($name));
@@ -344,6 +344,7 @@ async fn the_arguments_of_a_call_cannot_widen_it() {
     let editor = new_key(admin, Role::Editor, in_shop(Some("own"))).await;
 
     let create = admin
+        .context
         .call(op::CreateAuthenticator, editor.clone(), own.clone())
         .unwrap();
     let elsewhere = AuthenticatorDraft {
@@ -354,21 +355,27 @@ async fn the_arguments_of_a_call_cannot_widen_it() {
     let refused = admin.create_authenticator(&create, elsewhere).await;
     assert!(matches!(refused, Err(AdminError::AlreadyExists { .. })), "{refused:?}");
 
-    let list = admin.call(op::ListUsers, editor.clone(), own.clone().into()).unwrap();
+    let list = admin
+        .context
+        .call(op::ListUsers, editor.clone(), own.clone().into())
+        .unwrap();
     let elsewhere = UserListRequest {
         owner: other.into(),
         ..UserListRequest::default()
     };
     assert!(admin.list_users(&list, elsewhere).await.unwrap().users.is_empty());
 
-    let create = admin.call(op::CreateUser, editor.clone(), own.clone().into()).unwrap();
+    let create = admin
+        .context
+        .call(op::CreateUser, editor.clone(), own.clone().into())
+        .unwrap();
     let in_two = UserDraft {
         also_in: vec!["other".into()],
         ..user()
     };
     assert!(!is_allowed(admin.create_user(&create, in_two).await));
 
-    let restore = admin.call(op::RestoreVersion, editor.clone(), own).unwrap();
+    let restore = admin.context.call(op::RestoreVersion, editor.clone(), own).unwrap();
     assert_eq!(
         fields_at_fault(admin.restore_version(&restore, ChainPart::Rules, 1).await),
         ["id"]
@@ -376,7 +383,7 @@ async fn the_arguments_of_a_call_cannot_widen_it() {
     assert!(!is_allowed(ClusterView::new(admin, editor)));
 
     let viewer = Caller::account("vera".into(), Role::Viewer);
-    let test = admin.call(op::TestLogin, viewer.clone(), WholeCluster).unwrap();
+    let test = admin.context.call(op::TestLogin, viewer.clone(), WholeCluster).unwrap();
     let guess = LoginTest {
         password: Some(Default::default()),
         ..LoginTest::default()

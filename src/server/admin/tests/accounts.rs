@@ -74,10 +74,10 @@ async fn a_used_session_is_renewed_at_intervals() {
     for _ in 0..10 {
         node.admin.renew(cookie.reveal());
     }
-    let mut applied = node.admin.store.watch_applied();
+    let mut applied = node.admin.context.store.watch_applied();
     let renewed = tokio::time::timeout(TIMEOUT, applied.wait_for(|_| renewed_at() > due)).await;
     renewed.unwrap().unwrap();
-    node.admin.ensure_linearizable(ReadFor::Response).await.unwrap();
+    node.admin.context.ensure_linearizable(ReadFor::Response).await.unwrap();
     assert_eq!(revision(), before + 1);
     node.clock.advance(Duration::from_secs(29 * 60));
     assert!(node.is_open(&cookie));
@@ -280,7 +280,7 @@ async fn without_a_quorum_sessions_continue_and_sign_in_fails() {
     assert!(node.is_open(&cookie));
     assert!(node.admin.sign_out(cookie.reveal()).await.is_err());
     // Errors do not count as failed attempts.
-    assert_eq!(node.admin.guesses.counts(Default::default()).guesses, 0);
+    assert_eq!(node.admin.context.guesses.counts(Default::default()).guesses, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -290,6 +290,7 @@ async fn test_logins_are_limited_for_each_operator() {
         let caller = crate::admin::Caller::account(by.into(), Role::Viewer);
         let call = node
             .admin
+            .context
             .call(crate::admin::op::TestLogin, caller, WholeCluster)
             .unwrap();
         node.admin.test_login(&call, LoginTest::default(), None, None).await

@@ -29,7 +29,9 @@ impl<'a> Editor<'a> {
 
     async fn send(&self, state: DeclaredState, request: &ApplyRequest) -> Result<ApplyResponse, AdminError> {
         let admin = &self.node.admin;
-        let call = admin.call(op::ApplyConfiguration, self.caller.clone(), WholeCluster)?;
+        let call = admin
+            .context
+            .call(op::ApplyConfiguration, self.caller.clone(), WholeCluster)?;
         admin.apply_configuration(&call, state, request).await
     }
 
@@ -49,6 +51,7 @@ impl<'a> Editor<'a> {
     async fn set_rule(&self, rule: &str) -> u64 {
         let admin = &self.node.admin;
         let call = admin
+            .context
             .call(op::UpdateRules, self.caller.clone(), ChainName("global".into()))
             .unwrap();
         admin.update_chain_rules(&call, rules(rule)).await.unwrap().revision
@@ -110,12 +113,12 @@ fn conflicts(response: &ApplyResponse) -> Vec<&str> {
 }
 
 fn stored_ids(node: &TestNode) -> Vec<String> {
-    let records = node.admin.store.authenticators();
+    let records = node.admin.context.store.authenticators();
     records.into_iter().map(|record| record.key.id).collect()
 }
 
 fn stored_rule(node: &TestNode) -> String {
-    node.admin.store.chain_rules("global").acl[0].to_string()
+    node.admin.context.store.chain_rules("global").acl[0].to_string()
 }
 
 #[track_caller]

@@ -35,7 +35,7 @@ async fn apply_refuses_an_authenticator_that_needs_a_newer_cluster_version() {
         dry_run: true,
         ..ApplyRequest::default()
     };
-    let (mut node, _) = TestNode::start().await;
+    let (node, _) = TestNode::start().await;
     node.admin
         .apply_configuration(&call(), state(), &request)
         .await
@@ -43,8 +43,8 @@ async fn apply_refuses_an_authenticator_that_needs_a_newer_cluster_version() {
 
     // A new cluster finalises itself, so the plan gets a store that is still at the first version.
     let unfinalised = TestNode::without_cluster().await;
-    node.admin.store = unfinalised.admin.store.clone();
-    let fields = fields_at_fault(node.admin.apply_configuration(&call(), state(), &request).await);
+    let admin = node.admin_with_store_of(&unfinalised);
+    let fields = fields_at_fault(admin.apply_configuration(&call(), state(), &request).await);
     assert_eq!(fields.len(), 1, "{fields:?}");
     assert!(fields[0].ends_with("settings.namespace_separator"), "{fields:?}");
 }
@@ -53,7 +53,7 @@ async fn apply_refuses_an_authenticator_that_needs_a_newer_cluster_version() {
 async fn an_authenticator_that_needs_a_newer_cluster_version_is_not_restored() {
     let restore = |node: &TestNode| {
         let old = check_draft(database_with_separator(), |_| None).unwrap().record;
-        let present = node.admin.store.authenticator(&old.key);
+        let present = node.admin.context.store.authenticator(&old.key);
         node.admin
             .restore_authenticator(old, present, &mut options(), &mut Vec::new())
     };
@@ -175,7 +175,7 @@ async fn values_that_were_filled_in_follow_the_setting_that_they_came_from() {
             .await
             .unwrap();
         let read = |settings: &str| serde_json::from_str::<serde_json::Value>(settings).unwrap();
-        let mut settings = read(&admin.store.authenticator(&key).unwrap().settings);
+        let mut settings = read(&admin.context.store.authenticator(&key).unwrap().settings);
         settings
             .as_object_mut()
             .unwrap()
@@ -191,6 +191,9 @@ async fn values_that_were_filled_in_follow_the_setting_that_they_came_from() {
             .update_authenticator(&Call::system(key.clone()), patch)
             .await
             .unwrap();
-        assert_eq!(admin.store.authenticator(&key).unwrap().settings, tested.settings);
+        assert_eq!(
+            admin.context.store.authenticator(&key).unwrap().settings,
+            tested.settings
+        );
     }
 }

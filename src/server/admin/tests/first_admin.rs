@@ -16,7 +16,7 @@ async fn the_first_key_cannot_have_the_name_of_the_nodes() {
 
     let error = node.admin.init_cluster(&node.init_key).await.unwrap_err();
     assert!(matches!(error, AdminError::Precondition(why) if why.contains("reserved for the nodes")));
-    assert!(!node.admin.store.has_operators());
+    assert!(!node.admin.context.store.has_operators());
 }
 
 #[tokio::test]
@@ -28,7 +28,7 @@ async fn an_older_key_with_the_name_of_the_nodes_needs_its_role() {
         scope: Default::default(),
         kind: CallerKind::ApiKey { secret_hash: [1; 32] },
     };
-    let call = node.admin.call(op::CreateKey, caller, WholeCluster).unwrap();
+    let call = node.admin.context.call(op::CreateKey, caller, WholeCluster).unwrap();
     let command = Command::from(command::DeleteOperator { id: "other".into() });
     assert_eq!(command.required_role(&call.options), Some(Role::Admin));
 }

@@ -5,7 +5,7 @@ use crate::admin::{Caller, invitation_link, op};
 
 async fn invite(admin: &Admin, by: &str, name: &str, role: Option<Role>) -> String {
     let caller = Caller::account(by.into(), Role::Admin);
-    let call = admin.call(op::InviteAccount, caller, WholeCluster).unwrap();
+    let call = admin.context.call(op::InviteAccount, caller, WholeCluster).unwrap();
     let invitation = admin.invite_account(&call, name, role, "").await.unwrap();
     invitation.token.reveal().to_owned()
 }

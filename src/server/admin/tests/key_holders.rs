@@ -12,14 +12,14 @@ fn account(name: &str) -> Caller {
 }
 
 async fn create_key(admin: &Admin, by: Caller, name: &str, role: Role) -> Caller {
-    let call = admin.call(op::CreateKey, by, WholeCluster).unwrap();
+    let call = admin.context.call(op::CreateKey, by, WholeCluster).unwrap();
     let created = admin.create_operator(&call, name, role, KeyScope::default(), None);
     let key = created.await.unwrap().api_key.unwrap();
     admin.authenticate(key.reveal(), [127, 0, 0, 1].into()).unwrap()
 }
 
 async fn rotate(admin: &Admin, by: Caller, key: &Caller) {
-    let call = admin.call(op::RotateKey, by, WholeCluster).unwrap();
+    let call = admin.context.call(op::RotateKey, by, WholeCluster).unwrap();
     let rotated = admin.rotate_operator(&call, &key.id, Duration::ZERO, None);
     rotated.await.unwrap();
 }
@@ -65,7 +65,7 @@ async fn a_kept_key_of_a_deleted_account_is_named_until_another_operator_rotates
 
     let with_unknown = vec![deleted.id.clone(), "unknown".to_owned()];
     assert!(admin.delete_account(&call(), "bob", with_unknown).await.is_err());
-    assert!(admin.store.account("bob").is_some() && admin.is_still_valid(&deleted));
+    assert!(admin.context.store.account("bob").is_some() && admin.is_still_valid(&deleted));
     let key_ids = vec![deleted.id.clone()];
     admin.delete_account(&call(), "bob", key_ids).await.unwrap();
     assert!(!admin.is_still_valid(&deleted) && admin.is_still_valid(&kept));
@@ -96,12 +96,12 @@ async fn a_key_of_an_earlier_release_counts_for_the_account_that_held_its_maker_
         node.clock.advance(Duration::from_secs(1));
         let key = OperatorRecord::new(id, id, Role::Admin, [1; 32]);
         let command = command::CreateOperator(key.into());
-        admin.write(&WriteOptions::by(by), command).await.unwrap();
+        admin.context.write(&WriteOptions::by(by), command).await.unwrap();
     };
     create("bob", "pipeline").await;
     create("pipeline", "laptop").await;
     node.clock.advance(Duration::from_secs(1));
-    let call = admin.call(op::RotateKey, account("ann"), WholeCluster).unwrap();
+    let call = admin.context.call(op::RotateKey, account("ann"), WholeCluster).unwrap();
     let rotated = admin.rotate_operator(&call, "pipeline", Duration::from_secs(600), None);
     rotated.await.unwrap();
     create("pipeline", "later").await;
@@ -134,7 +134,10 @@ async fn a_rotation_ends_the_invitations_of_a_key_and_its_deletion_names_the_key
     let admin = &node.admin;
     let key = create_key(admin, account("ann"), "script", Role::Admin).await;
     create_key(admin, key.clone(), "child", Role::Editor).await;
-    let inviting = admin.call(op::InviteAccount, key.clone(), WholeCluster).unwrap();
+    let inviting = admin
+        .context
+        .call(op::InviteAccount, key.clone(), WholeCluster)
+        .unwrap();
     let invited = admin.invite_account(&inviting, "eve", Some(Role::Admin), "").await;
     rotate(admin, account("ann"), &key).await;
     let token = invited.unwrap().token;

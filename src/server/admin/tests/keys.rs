@@ -5,7 +5,7 @@ use super::*;
 #[tokio::test]
 async fn the_data_key_is_replaced_after_90_days_and_late_rewrites_undo_no_change() {
     let (node, _) = TestNode::with_ann().await;
-    let store = &node.admin.store;
+    let store = &node.admin.context.store;
     let old = store.open_keys().unwrap();
     node.clock.advance(Duration::from_secs(90 * 24 * 3600));
     let mut applied = store.watch_applied();
@@ -22,6 +22,7 @@ async fn the_data_key_is_replaced_after_90_days_and_late_rewrites_undo_no_change
     };
     node.admin.update_account(&call(), "ann", patch).await.unwrap();
     node.admin
+        .context
         .write(&options(), portcullis_store::command::RewriteRecords(late))
         .await
         .unwrap();
@@ -44,6 +45,7 @@ async fn the_use_of_an_api_key_is_written_once_a_day() {
         node.admin.record_key_use().await;
         assert_eq!(
             node.admin
+                .context
                 .store
                 .operator(&created.operator.id)
                 .unwrap()

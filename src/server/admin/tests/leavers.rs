@@ -197,7 +197,7 @@ impl Company {
         let mut expires_at = None;
         match action {
             Action::CreateKey(role, lifetime) => {
-                let call = admin.call(op::CreateKey, caller, WholeCluster)?;
+                let call = admin.context.call(op::CreateKey, caller, WholeCluster)?;
                 expires_at = lifetime.map(|lifetime| now.plus(lifetime));
                 let scope = KeyScope {
                     expires_at,
@@ -209,7 +209,7 @@ impl Company {
                 self.add(SecretKind::Key, &made.operator.id, key.reveal(), author, Duration::ZERO);
             }
             Action::RotateKey(key, overlap, lifetime) => {
-                let call = admin.call(op::RotateKey, caller, WholeCluster)?;
+                let call = admin.context.call(op::RotateKey, caller, WholeCluster)?;
                 let id = self.owner(SecretKind::Key, key);
                 let wanted = lifetime.map(|lifetime| now.plus(lifetime));
                 let made = admin.rotate_operator(&call, &id, overlap, wanted).await?;
@@ -217,11 +217,11 @@ impl Company {
                 self.add(SecretKind::Key, &id, made.api_key.unwrap().reveal(), author, overlap);
             }
             Action::DeleteKey(key) => {
-                let call = admin.call(op::DeleteKey, caller, WholeCluster)?;
+                let call = admin.context.call(op::DeleteKey, caller, WholeCluster)?;
                 admin.delete_operator(&call, &self.owner(SecretKind::Key, key)).await?;
             }
             Action::Invite(name, role) => {
-                let call = admin.call(op::InviteAccount, caller, WholeCluster)?;
+                let call = admin.context.call(op::InviteAccount, caller, WholeCluster)?;
                 let token = admin.invite_account(&call, name, role, "").await?.token;
                 self.add(SecretKind::Invitation, name, token.reveal(), author, Duration::ZERO);
                 if role.is_some() {
@@ -229,7 +229,7 @@ impl Company {
                 }
             }
             Action::SetPassword(name) => {
-                let call = admin.call(op::UpdateAccount, caller, WholeCluster)?;
+                let call = admin.context.call(op::UpdateAccount, caller, WholeCluster)?;
                 let password = format!("the password number {known_secrets}");
                 let patch = AccountPatch {
                     role: None,
@@ -247,7 +247,7 @@ impl Company {
                 self.add(SecretKind::Password, name, &password, &others, Duration::ZERO);
             }
             Action::SetRole(name, role) => {
-                let call = admin.call(op::UpdateAccount, caller, WholeCluster)?;
+                let call = admin.context.call(op::UpdateAccount, caller, WholeCluster)?;
                 let role = Some(role);
                 admin
                     .update_account(&call, name, AccountPatch { role, password: None })
@@ -256,12 +256,12 @@ impl Company {
                 self.people[person].role = role;
             }
             Action::DeleteAccount(name) => {
-                let call = admin.call(op::DeleteAccount, caller, WholeCluster)?;
+                let call = admin.context.call(op::DeleteAccount, caller, WholeCluster)?;
                 admin.delete_account(&call, name, Vec::new()).await?;
                 self.forget_account(self.person_with(name).unwrap());
             }
             Action::CreateSite => {
-                let call = admin.call(op::ManageSites, caller, WholeCluster)?;
+                let call = admin.context.call(op::ManageSites, caller, WholeCluster)?;
                 let site = Site {
                     name: format!("site-{known_secrets}"),
                     ..Site::default()
@@ -270,7 +270,7 @@ impl Company {
                 self.add(SecretKind::SiteToken, &site.name, &token, author, Duration::ZERO);
             }
             Action::RotateSite(site, overlap) => {
-                let call = admin.call(op::ManageSites, caller, WholeCluster)?;
+                let call = admin.context.call(op::ManageSites, caller, WholeCluster)?;
                 let name = self.owner(SecretKind::SiteToken, site);
                 let token = admin.rotate_site(&call, &name, overlap).await?.token;
                 self.add(SecretKind::SiteToken, &name, &token, author, overlap);
@@ -306,7 +306,7 @@ impl Company {
     fn is_named(&self, made: &MadeSecret, findings: &[Finding]) -> bool {
         let is_previous = made.replaced_until.is_some();
         let owner = &made.owner;
-        let key = self.node.admin.store.operator(owner);
+        let key = self.node.admin.context.store.operator(owner);
         let key_name = key.map(|key| key.name.clone()).unwrap_or_default();
         let mut of_people = findings.iter().filter(|finding| finding.found.contains(" seen "));
         of_people.any(|finding| {

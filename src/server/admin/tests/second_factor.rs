@@ -81,6 +81,7 @@ async fn each_code_works_once_even_if_it_is_sent_at_once_or_with_spaces() {
     let factor = ann
         .node
         .admin
+        .context
         .store
         .account("ann")
         .unwrap()
@@ -161,7 +162,7 @@ async fn the_audit_log_names_a_recovery_code_and_the_account_of_each_refused_cod
             ann.send(&ticket, code).await.ok();
             audit::annotate(|event| seen = [&*event.actor, &event.name, &event.reason, &event.detail].join("|"));
         };
-        let log = &ann.node.admin.audit;
+        let log = &ann.node.admin.context.audit;
         log.record_call(AuditClass::Change, Default::default(), sign_in).await;
         seen
     };

@@ -16,7 +16,7 @@ fn passwords(are_allowed: bool) -> SignInPatch {
 
 fn call_of<O: Operation<Target = WholeCluster>>(admin: &Admin, operation: O, cookie: &SecretToken) -> Call<O> {
     let caller = admin.session(cookie.reveal()).unwrap().caller();
-    admin.call(operation, caller, WholeCluster).unwrap()
+    admin.context.call(operation, caller, WholeCluster).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -47,7 +47,7 @@ async fn a_provider_counts_only_after_its_test_and_its_secret_stays_hidden() {
     test.set_provider(changed).await.unwrap();
     assert!(!test.node.is_open(&cookie));
     let versions = admin.list_sign_in_versions(&call(), None).await.unwrap();
-    let printed = format!("{versions:?} {:?}", admin.store.sign_in());
+    let printed = format!("{versions:?} {:?}", admin.context.store.sign_in());
     assert!(
         printed.contains("provider.roles") && !printed.contains(CLIENT_SECRET),
         "{printed}"
@@ -113,10 +113,13 @@ async fn without_passwords_only_the_provider_and_a_recovered_key_lead_in() {
     // A node that has not heard of the change yet would send this.
     let late = portcullis_store::command::OpenSession {
         account: "ann".to_owned(),
-        password_revision: admin.store.account("ann").unwrap().password_revision,
+        password_revision: admin.context.store.account("ann").unwrap().password_revision,
         session: browser().session([7; 32]),
     };
-    assert_eq!(fields_at_fault(admin.write(&options(), late).await), ["passwords"]);
+    assert_eq!(
+        fields_at_fault(admin.context.write(&options(), late).await),
+        ["passwords"]
+    );
     assert_eq!(
         fields_at_fault(test.set_provider(Default::default()).await),
         ["allow_passwords"]
@@ -125,7 +128,7 @@ async fn without_passwords_only_the_provider_and_a_recovered_key_lead_in() {
     test.provider.0.lock().hangs_at = "/.well-known/openid-configuration";
     let key = admin.recover_admin().await.unwrap();
     let caller = admin.authenticate(&key, [127, 0, 0, 1].into()).unwrap();
-    let by_key = admin.call(op::UpdateSignIn, caller, WholeCluster).unwrap();
+    let by_key = admin.context.call(op::UpdateSignIn, caller, WholeCluster).unwrap();
     admin.update_sign_in(&by_key, passwords(true), false).await.unwrap();
     assert!(test.node.sign_in("ann", PASSWORD).await.is_ok());
 }
@@ -170,7 +173,7 @@ async fn without_passwords_an_account_changes_the_provider_only_after_a_trial_as
 async fn passwords_stay_on_while_the_provider_fails_and_a_restore_says_what_it_loosens() {
     let test = WithProvider::start().await;
     let admin = &test.node.admin;
-    let first = admin.store.sign_in().revision;
+    let first = admin.context.store.sign_in().revision;
     let mut settings = test.provider.settings();
     settings.insert("client_secret".to_owned(), json!("wrong-secret"));
     let patch = SignInPatch {

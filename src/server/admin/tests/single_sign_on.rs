@@ -52,7 +52,7 @@ async fn an_account_is_its_subject_and_gets_its_role_at_each_sign_in() {
         test.refusal().await,
         "you have no role here: the claim `groups` has `sales`"
     );
-    assert!(!test.node.is_open(&as_tenant) && test.node.admin.store.account("sso:bob").is_none());
+    assert!(!test.node.is_open(&as_tenant) && test.node.admin.context.store.account("sso:bob").is_none());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -72,7 +72,7 @@ async fn an_account_of_the_provider_gets_no_other_way_in_and_revives_no_tenant()
     assert_eq!(test.node.sign_in("sso:bob", "").await.unwrap_err(), SignInError::Wrong);
 
     let deletion = portcullis_store::command::DeleteNamespace("acme".to_owned());
-    admin.write(&options(), deletion).await.unwrap();
+    admin.context.write(&options(), deletion).await.unwrap();
     assert!(test.refusal().await.contains("`acme` was deleted"));
 }
 
@@ -200,7 +200,7 @@ async fn each_refused_sign_in_ends_the_account_and_its_sessions() {
     test.account_with(json!({"sub": "2", "groups": ["tenants"], "org": "gone"}))
         .await;
     let deletion = portcullis_store::command::DeleteNamespace("gone".to_owned());
-    admin.write(&options(), deletion).await.unwrap();
+    admin.context.write(&options(), deletion).await.unwrap();
 
     for (claims, user_info, cause) in [
         (json!({"groups": ["tenants"]}), json!({}), "must name one namespace"),
@@ -215,7 +215,7 @@ async fn each_refused_sign_in_ends_the_account_and_its_sessions() {
         let refusal = test.refusal().await;
         assert!(refusal.contains(cause), "{refusal}");
         assert!(
-            !test.node.is_open(&cookie) && admin.store.account("sso:bob").is_none(),
+            !test.node.is_open(&cookie) && admin.context.store.account("sso:bob").is_none(),
             "{cause}"
         );
     }
@@ -244,7 +244,7 @@ async fn a_person_keeps_their_keys_over_a_lost_account_and_a_new_name() {
     let test = WithProvider::start().await;
     let admin = &test.node.admin;
     let bob = admin.session(test.sign_in().await.unwrap().reveal()).unwrap().caller();
-    let creation = admin.call(op::CreateKey, bob, WholeCluster).unwrap();
+    let creation = admin.context.call(op::CreateKey, bob, WholeCluster).unwrap();
     let created = admin.create_operator(&creation, "laptop", Role::Admin, Default::default(), None);
     created.await.unwrap();
     let found = || Vec::from_iter(admin.check_exposed_secrets().into_iter().map(|finding| finding.found));

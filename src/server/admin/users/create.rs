@@ -61,7 +61,9 @@ impl Admin {
             call.require_within(&ChainName(owner.chain().to_owned()))?;
         }
         if !owner.namespace().is_empty() {
-            self.require_finalised("namespaces need", ReadFor::Change).await?;
+            self.context
+                .require_finalised("namespaces need", ReadFor::Change)
+                .await?;
         }
         self.require_placeholders(&draft.acl).await?;
 
@@ -118,8 +120,8 @@ impl Admin {
         check_further_databases(first.authenticator_id(), also_in)?;
         // A hash that names its algorithm does not depend on the settings of the authenticator.
         let needs_settings = !also_in.is_empty() || !password.names_algorithm();
-        if needs_settings || !self.store.has_authenticator_of(first) {
-            self.ensure_linearizable(ReadFor::Change).await?;
+        if needs_settings || !self.context.store.has_authenticator_of(first) {
+            self.context.ensure_linearizable(ReadFor::Change).await?;
         }
         let mut databases = vec![(first.clone(), self.algorithm_of(first)?)];
         for (at, id) in also_in.iter().enumerate() {

@@ -235,7 +235,7 @@ impl Admin {
         // Release 0.1.0 cannot check the fast hash.
         new.was_generated = new.was_generated
             && text.is_some_and(|text| looks_generated(text, PasswordLength::default()))
-            && !self.has_first_version();
+            && !self.context.has_first_version();
         let Some(length) = new.generate else {
             return Ok(None);
         };
@@ -245,7 +245,8 @@ impl Admin {
                 "cannot be used together with a password, a hash or an algorithm",
             ));
         }
-        self.require_finalised("generated passwords need", ReadFor::Change)
+        self.context
+            .require_finalised("generated passwords need", ReadFor::Change)
             .await?;
         new.password = Some(Secret::new(generate_password(length)?.as_str()));
         Ok(new.password.clone())
@@ -259,7 +260,7 @@ impl Admin {
         plain: &[Option<Secret>],
         generated: Option<Secret>,
     ) -> Result<User, AdminError> {
-        let written = self.write_with_passwords(options, command, plain).await;
+        let written = self.context.write_with_passwords(options, command, plain).await;
         if generated.is_some() && written.as_ref().is_err_and(is_about_request_id) {
             return Err(LostSecret::Password.error(options));
         }
@@ -272,7 +273,7 @@ impl Admin {
         match password {
             CheckedPassword::Record(record) => Ok(record),
             CheckedPassword::Plain(password, algorithm) => {
-                let hash = self.hasher.hash(&algorithm, password.expose()).await?;
+                let hash = self.context.hasher.hash(&algorithm, password.expose()).await?;
                 Ok(PasswordRecord::new(hash))
             }
         }

@@ -42,8 +42,10 @@ impl Admin {
             call.require_within(&ChainName(call.target.chain().to_owned()))?;
         }
         let overlap_ms = overlap_millis(rotation.overlap)?;
-        self.require_finalised("rotation needs", ReadFor::Change).await?;
-        self.ensure_linearizable(ReadFor::Change).await?;
+        self.context
+            .require_finalised("rotation needs", ReadFor::Change)
+            .await?;
+        self.context.ensure_linearizable(ReadFor::Change).await?;
 
         let generated = self.generate(&mut rotation.password).await?;
         let mut passwords = Vec::new();
@@ -57,7 +59,12 @@ impl Admin {
             }
             let key = self.find_user_key(&owner, user_id, ReadFor::Change).await?;
             let checked = rotation.password.check(&algorithm).map_err(AdminError::Invalid)?;
-            if self.store.user(&key.chain, &key.authenticator, &key.user_id).is_none() {
+            if self
+                .context
+                .store
+                .user(&key.chain, &key.authenticator, &key.user_id)
+                .is_none()
+            {
                 let is_first_database = passwords.is_empty();
                 if is_first_database {
                     return Err(AdminError::not_found("user", &key.user_id));
@@ -118,12 +125,13 @@ impl Admin {
     /// A SCRAM client gets the salt before it says which password it has. So both need the same salt and iterations.
     async fn keys_for_same_challenge(&self, key: &UserKey, new: CheckedPassword) -> Result<PasswordRecord, AdminError> {
         let user = self
+            .context
             .store
             .user(&key.chain, &key.authenticator, &key.user_id)
             .ok_or_else(|| AdminError::not_found("user", &key.user_id))?;
         match (new, ScramRecord::parse(user.password.expose())) {
             (CheckedPassword::Plain(password, _), Ok(present)) => Ok(PasswordRecord::new(
-                self.hasher.hash_like(present, password.expose()).await?,
+                self.context.hasher.hash_like(present, password.expose()).await?,
             )),
             (CheckedPassword::Record(keys), _) if challenge(&keys) == challenge(&user.password) => Ok(keys),
             _ => Err(AdminError::invalid(

@@ -60,7 +60,7 @@ impl Admin {
         let owner = &key.owner();
         // Only a new password depends on the settings of the authenticator. The safeguards need the user.
         if patch.password.is_some() || call.twins == Twins::Included || self.user_record(&key).is_none() {
-            self.ensure_linearizable(ReadFor::Change).await?;
+            self.context.ensure_linearizable(ReadFor::Change).await?;
         }
         let algorithm = self.algorithm_of(owner)?;
         self.require_placeholders(patch.acl.as_deref().unwrap_or_default())
@@ -155,7 +155,7 @@ impl Admin {
     ) -> Result<DeleteUserResponse, AdminError> {
         let key = self.find_user_key(&call.target, user_id, ReadFor::Change).await?;
         if call.twins == Twins::Included {
-            self.ensure_linearizable(ReadFor::Change).await?;
+            self.context.ensure_linearizable(ReadFor::Change).await?;
         }
         let deletion = |key: UserKey| command::DeleteUser { key, can_restore: true };
         let twins = TwinFinder::new(self, &call.target, call.twins).deleted_with(&key);
@@ -163,7 +163,7 @@ impl Admin {
             own: deletion(key.clone()),
             twins: twins.into_iter().map(|twin| deletion(twin.key).into()).collect(),
         };
-        let revision = self.write(&call.options, command).await?.revision;
+        let revision = self.context.write(&call.options, command).await?.revision;
         let mut reviewed = BatchDeleteUsersResponse::default();
         self.review_deletion(&call.scope, &key.owner(), vec![key.user_id], &mut reviewed);
         Ok(DeleteUserResponse {
@@ -196,6 +196,7 @@ impl Admin {
 
     async fn restore(&self, call: &Call<op::RestoreUser>, key: UserKey, deletion: u64) -> Result<User, AdminError> {
         let outcome = self
+            .context
             .write(&call.options, command::RestoreUser { key, deletion })
             .await?;
         self.user_from_outcome(&call.options, outcome)
@@ -215,7 +216,7 @@ impl Admin {
         {
             return Ok((meant, revision));
         }
-        self.ensure_linearizable(ReadFor::Change).await?;
+        self.context.ensure_linearizable(ReadFor::Change).await?;
         let summary_of = |key: &UserKey| {
             Command::from(command::DeleteUser {
                 key: key.clone(),
@@ -227,7 +228,7 @@ impl Admin {
         let is_wanted = |change: &ChangeRecord| {
             change.by == call.options.by.name() && revision.is_none_or(|revision| revision == change.revision)
         };
-        let found = self.store.changes().filter(is_wanted).find_map(|change| {
+        let found = self.context.store.changes().filter(is_wanted).find_map(|change| {
             let (key, _) = candidates
                 .iter()
                 .find(|(_, summary)| summary.as_ref() == Some(&change.summary))?;
@@ -245,7 +246,7 @@ impl Admin {
         check_names(&user_ids)?;
         let reader = self.prefix_reader(&call.target);
         if reader.is_some() {
-            self.ensure_linearizable(ReadFor::Change).await?;
+            self.context.ensure_linearizable(ReadFor::Change).await?;
         }
         let mut by_owner = BTreeMap::<UserOwner, Vec<String>>::new();
         for name in &user_ids {
@@ -277,7 +278,7 @@ impl Admin {
         twins: Twins,
     ) -> Result<BatchDeleteUsersResponse, AdminError> {
         if twins == Twins::Included {
-            self.ensure_linearizable(ReadFor::Change).await?;
+            self.context.ensure_linearizable(ReadFor::Change).await?;
         }
         // Two names can become the same stored name.
         let user_ids: BTreeSet<_> = self
@@ -298,7 +299,7 @@ impl Admin {
             batch.add(owner.clone(), user_id);
         }
         let command = batch.into_command(|owner, user_ids| command::DeleteUsers { owner, user_ids });
-        let outcome = self.write(options, command).await?;
+        let outcome = self.context.write(options, command).await?;
         let counts = outcome
             .reply
             .ok_or_else(|| already_applied(options, outcome.revision))?;

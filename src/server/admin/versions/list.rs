@@ -20,7 +20,7 @@ impl Admin {
         compare_to: Option<u64>,
     ) -> Result<Vec<ObjectVersion>, AdminError> {
         let object = chain_part(&call.target, part)?;
-        self.ensure_linearizable(ReadFor::Response).await?;
+        self.context.ensure_linearizable(ReadFor::Response).await?;
         self.history.versions(call.role, &object, compare_to)
     }
 
@@ -30,7 +30,7 @@ impl Admin {
         call: &Call<op::GetSettings>,
         compare_to: Option<u64>,
     ) -> Result<Vec<ObjectVersion>, AdminError> {
-        self.ensure_linearizable(ReadFor::Response).await?;
+        self.context.ensure_linearizable(ReadFor::Response).await?;
         self.history.versions(call.role, &VersionedObject::Settings, compare_to)
     }
 
@@ -40,7 +40,7 @@ impl Admin {
         call: &Call<op::ListChanges>,
         filter: &AuditFilter,
     ) -> Result<Vec<AuditEvent>, AdminError> {
-        self.ensure_linearizable(ReadFor::Response).await?;
+        self.context.ensure_linearizable(ReadFor::Response).await?;
         Ok(self.history.changes(call.role, filter))
     }
 }

@@ -49,8 +49,8 @@ impl Admin {
         call: &Call<op::UpdateSignIn>,
         revision: u64,
     ) -> Result<RestoreResponse, AdminError> {
-        self.ensure_linearizable(ReadFor::Change).await?;
-        let version = self.store.version(Some(&VersionedObject::SignIn), revision);
+        self.context.ensure_linearizable(ReadFor::Change).await?;
+        let version = self.context.store.version(Some(&VersionedObject::SignIn), revision);
         let Some(VersionContent::SignIn(old)) = version.and_then(|version| version.content) else {
             return Err(AdminError::not_found("version", &revision.to_string()));
         };
@@ -70,7 +70,7 @@ impl Admin {
             warnings.push(format!("this version turns passwords {state}"));
         }
         Ok(RestoreResponse {
-            revision: self.write(&call.options, command).await?.revision,
+            revision: self.context.write(&call.options, command).await?.revision,
             warnings,
         })
     }
@@ -81,14 +81,14 @@ impl Admin {
         object: VersionedObject,
         revision: u64,
     ) -> Result<RestoreResponse, AdminError> {
-        self.ensure_linearizable(ReadFor::Change).await?;
+        self.context.ensure_linearizable(ReadFor::Change).await?;
         let PlannedRestore {
             command,
             options,
             mut warnings,
         } = self.plan_restore(options, object, revision)?;
         warnings.extend(self.warnings_of(command.clone()));
-        let revision = self.write(&options, command).await?.revision;
+        let revision = self.context.write(&options, command).await?.revision;
         warnings.extend(self.open_chain_warnings());
         Ok(RestoreResponse { revision, warnings })
     }
@@ -106,13 +106,13 @@ impl Admin {
         } else {
             self.history.content(&object, revision)?
         };
-        let replaced = self.version_before_retry(&options, &object);
+        let replaced = self.context.version_before_retry(&options, &object);
         let command = match (content, object) {
             (Some(VersionContent::Authenticator(old)), _) => {
                 let present = match replaced.map(|version| version.content) {
                     Some(Some(VersionContent::Authenticator(record))) => Some(record),
                     Some(_deleted) => None,
-                    None => self.store.authenticator(&old.key),
+                    None => self.context.store.authenticator(&old.key),
                 };
                 self.restore_authenticator(old, present, &mut options, &mut warnings)?
             }
@@ -120,16 +120,16 @@ impl Admin {
             (Some(VersionContent::Rules(old)), VersionedObject::Rules(chain)) => {
                 let present = match replaced.and_then(|version| version.content) {
                     Some(VersionContent::Rules(rules)) => rules.into(),
-                    _ => self.store.chain_rules(&chain),
+                    _ => self.context.store.chain_rules(&chain),
                 };
                 restore_rules(chain, old, &present, &mut warnings)
             }
             (Some(VersionContent::Settings(old)), _) => {
                 let present = match replaced.and_then(|version| version.content) {
                     Some(VersionContent::Settings(settings)) => settings.into(),
-                    _ => self.store.settings(),
+                    _ => self.context.store.settings(),
                 };
-                let change = restoring_change(&old, &present).for_version(self.store.cluster_version());
+                let change = restoring_change(&old, &present).for_version(self.context.store.cluster_version());
                 Command::from(command::UpdateSettings { change })
             }
             _ => {
