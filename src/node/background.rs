@@ -8,6 +8,7 @@ use portcullis_cluster::Cluster;
 use portcullis_model::tasks::supervise;
 use portcullis_server::adapters::NatsCallout;
 use portcullis_server::admin::Admin;
+use portcullis_server::admin::AuditService;
 use portcullis_server::audit::AuditLog;
 use portcullis_server::login::{LoginCaches, LoginService};
 use portcullis_server::upkeep::{Bootstrapper, RehashWorker};
@@ -69,7 +70,11 @@ pub(super) fn start(
 
     set.spawn(supervise("first-admin", admin.clone(), Admin::found_cluster));
     set.spawn(supervise("audit-files", local.audit.clone(), AuditLog::keep_writing));
-    set.spawn(supervise("audit-checkpoints", admin.clone(), Admin::audit_other_nodes));
+    set.spawn(supervise(
+        "audit-checkpoints",
+        admin.audit.clone(),
+        AuditService::audit_other_nodes,
+    ));
     set.spawn(supervise("key-use", admin.clone(), Admin::keep_recording_key_use));
     set.spawn(supervise("denials", admin.clone(), Admin::keep_collecting_denials));
     set.spawn(supervise(

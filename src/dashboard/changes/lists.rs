@@ -279,7 +279,7 @@ async fn event_table(
         until: query.until.map(Timestamp).or(until).map(audit::timestamp),
         ..query.audit_filter(admin)
     };
-    let found = admin.audit_events(call, &filter).await;
+    let found = admin.audit.audit_events(call, &filter).await;
     let rows = html! {
         @for event in found.events.iter().take(PAGE_SIZE as usize) {
             (event_row(session, event))

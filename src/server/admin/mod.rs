@@ -50,6 +50,7 @@ pub use self::access::{AccessError, Call, ChainName, Listener, Operation, Policy
 pub use self::applied_rules::{
     AppliedRule, AppliedRules, CheckedClient, ClientGroup, NearestRule, RuleContent, TopicPart, topic_parts,
 };
+pub use self::audit::service::AuditService;
 pub use self::authenticators::create::AuthenticatorDraft;
 pub use self::authenticators::trials::{NodeTest, test_warnings};
 pub use self::authenticators::update::AuthenticatorPatch;
@@ -61,6 +62,7 @@ pub use self::bulk::selection::SelectedUsers;
 pub use self::centre::contacts::ContactBook;
 pub use self::chains::effective::{EffectiveChain, chain_or_global, effective_chain};
 pub use self::chains::list::{AuthenticatorView, DEFAULT_TIMEOUT, authenticator_key};
+pub use self::chains::service::ChainService;
 pub use self::chains::status::{AuthenticatorStatus, CommonStatus, NodeAuthenticatorStatus};
 pub use self::configuration::{DeclaredChain, DeclaredState, DumpedChain};
 pub use self::context::auditing::{audit_authenticator, audit_object};

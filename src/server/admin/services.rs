@@ -13,10 +13,11 @@ use portcullis_model::auth::Clock;
 use portcullis_store::{SecretHash, Store};
 use tokio::sync::Semaphore;
 
+use super::audit::service::AuditService;
 use super::bulk::jobs::BulkJobs;
 use super::centre::contacts::ContactBook;
 use super::centre::waiting::SiteFeed;
-use super::chains::peaks::PeakRates;
+use super::chains::service::ChainService;
 use super::context::shared::AdminContext;
 use super::denials::logins::RecentDenials;
 use super::denials::topics::RecentTopics;
@@ -38,9 +39,8 @@ pub struct Admin {
     pub history: Arc<HistoryService>,
     pub key_holders: Arc<KeyHolderService>,
     pub context: Arc<AdminContext>,
-    /// The longest time for a decision that a broker or proxy asks for. `None` without adapters.
-    pub(crate) adapter_timeout: Option<Duration>,
-    pub(crate) peak_rates: Arc<PeakRates>,
+    pub audit: Arc<AuditService>,
+    pub chains: Arc<ChainService>,
     pub(crate) recent_denials: Arc<Mutex<RecentDenials>>,
     pub(crate) recent_topics: Arc<Mutex<RecentTopics>>,
     /// The database that was used last, with its algorithm. So a series of writes parses the settings once.
@@ -100,8 +100,9 @@ impl Admin {
             parts.login_caches,
             parts.dashboard_url.into(),
         ));
+        let audit = Arc::new(AuditService::new(&context, &history));
+        let chains = Arc::new(ChainService::new(&context, parts.adapter_timeout));
         Self {
-            peak_rates: Arc::default(),
             recent_denials: Arc::new(Mutex::new(RecentDenials::new(context.clock.now()))),
             recent_topics: Arc::new(Mutex::new(RecentTopics::new(context.clock.now()))),
             last_algorithm: Arc::default(),
@@ -112,7 +113,6 @@ impl Admin {
             renewals: Arc::default(),
             provider_limits: Arc::default(),
             login_test_limit: Arc::new(RateLimit::new(MAX_LOGIN_TESTS)),
-            adapter_timeout: parts.adapter_timeout,
             site_contacts: parts.site_contacts,
             bulk_changes: parts.bulk_changes,
             imports: parts.imports,
@@ -120,6 +120,8 @@ impl Admin {
             history,
             key_holders,
             context,
+            audit,
+            chains,
         }
     }
 }

@@ -191,13 +191,13 @@ impl ClusterView {
     }
 
     same_for_all! {
-        chains() -> Vec<String>;
+        [chains] chains() -> Vec<String>;
         check_new_chain(name: &str) -> Result<(), AdminError>;
-        effective_chain(chain: &str) -> EffectiveChain;
-        effective_chain_if_disabled(key: &AuthenticatorKey) -> EffectiveChain;
-        chain_rules(chain: &str) -> Result<Arc<ChainRules>, AdminError>;
-        chain_status(chain: &str) -> Vec<(AuthenticatorView, AuthenticatorStatus)>;
-        authenticator_status(key: &AuthenticatorKey) -> Result<AuthenticatorStatus, AdminError>;
+        [chains] effective_chain(chain: &str) -> EffectiveChain;
+        [chains] effective_chain_if_disabled(key: &AuthenticatorKey) -> EffectiveChain;
+        [chains] chain_rules(chain: &str) -> Result<Arc<ChainRules>, AdminError>;
+        [chains] chain_status(chain: &str) -> Vec<(AuthenticatorView, AuthenticatorStatus)>;
+        [chains] authenticator_status(key: &AuthenticatorKey) -> Result<AuthenticatorStatus, AdminError>;
         count_users(authenticator: &AuthenticatorKey) -> u64;
         check_import(options: &ImportOptions) -> Result<(), AdminError>;
         find_import(id: &str) -> Option<NodeImport>;
@@ -232,12 +232,12 @@ impl ClusterView {
     pub fn authenticators_and_sources(&self, chain: &str) -> Vec<AuthenticatorView> {
         self.only_for(
             op::ListAuthenticators::POLICY,
-            self.admin.authenticators(Role::Viewer, chain),
+            self.admin.chains.authenticators(Role::Viewer, chain),
         )
     }
 
     pub fn authenticator(&self, key: &AuthenticatorKey) -> Result<AuthenticatorView, AdminError> {
-        self.admin.authenticator(self.caller.role, key)
+        self.admin.chains.authenticator(self.caller.role, key)
     }
 
     /// Whether the caller can choose among namespaces.

@@ -24,7 +24,7 @@ impl Audit for Admin {
     async fn list(&self, request: Request<pb::AuditFilter>) -> RpcResult<pb::AuditEvents> {
         let (caller, filter) = with_caller(request)?;
         let call = self.context.call(op::ReadAudit, caller, WholeCluster)?;
-        Ok(self.audit_events(&call, &filter).await.into())
+        Ok(self.audit.audit_events(&call, &filter).await.into())
     }
 
     type WatchStream = MessageStream<pb::AuditEvents>;
@@ -37,7 +37,7 @@ impl Audit for Admin {
         filter.since = Some(timestamp(Timestamp(now.saturating_sub(CLOCK_TOLERANCE_MS))));
         // The first read only moves the cursor behind the events that exist.
         let mut cursor = BTreeMap::new();
-        let mut first = self.audit_events_after(&call, &filter, &mut cursor).await;
+        let mut first = self.audit.audit_events_after(&call, &filter, &mut cursor).await;
         first.events.clear();
 
         let mut ticks = tokio::time::interval(WATCH_INTERVAL);
@@ -45,7 +45,10 @@ impl Audit for Admin {
         let later = stream::try_unfold((self.clone(), call, filter, cursor, ticks), async |mut state| {
             let (admin, call, filter, cursor, ticks) = &mut state;
             ticks.tick().await;
-            Ok(Some((admin.audit_events_after(call, filter, cursor).await, state)))
+            Ok(Some((
+                admin.audit.audit_events_after(call, filter, cursor).await,
+                state,
+            )))
         });
         let messages = while_key_works(self, &caller, stream::iter([Ok(first)]).chain(later));
         Ok(messages.boxed().into())
@@ -54,7 +57,7 @@ impl Audit for Admin {
     async fn verify(&self, request: Request<pb::VerifyAuditRequest>) -> RpcResult<pb::VerifyAuditResponse> {
         let (caller, _) = with_caller(request)?;
         let call = self.context.call(op::ReadAudit, caller, WholeCluster)?;
-        let nodes = self.verify_audit(&call).await;
+        let nodes = self.audit.verify_audit(&call).await;
         Ok(pb::VerifyAuditResponse { nodes }.into())
     }
 

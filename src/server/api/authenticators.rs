@@ -31,7 +31,7 @@ impl Authenticators for Admin {
         let call = self
             .context
             .call(op::ListAuthenticators, caller, ChainName(request.chain))?;
-        let views = self.list_authenticators(&call).await?;
+        let views = self.chains.list_authenticators(&call).await?;
         let page = ListPage::new(views, request.page_size, &request.page_token)?;
         Ok(list(self, page.items, page.next_page_token).into())
     }
@@ -39,7 +39,7 @@ impl Authenticators for Admin {
     async fn get(&self, request: Request<pb::GetAuthenticatorRequest>) -> RpcResult<pb::Authenticator> {
         let (caller, request) = with_caller(request)?;
         let call = call_by_id(self, op::GetAuthenticator, caller, &request.chain, &request.id)?;
-        Ok(with_author(self, self.get_authenticator(&call).await?).into())
+        Ok(with_author(self, self.chains.get_authenticator(&call).await?).into())
     }
 
     async fn create(&self, request: Request<pb::CreateAuthenticatorRequest>) -> RpcResult<pb::Authenticator> {
@@ -106,7 +106,7 @@ impl Authenticators for Admin {
         let call = self
             .context
             .call(op::GetRules, caller, ChainName(chain_or_global(&request.chain)))?;
-        let rules = self.get_rules(&call).await?;
+        let rules = self.chains.get_rules(&call).await?;
         let ChainName(chain) = call.target();
         Ok(rules_with_author(self, &rules, chain.clone()).into())
     }
@@ -205,7 +205,7 @@ impl Authenticators for Admin {
     ) -> RpcResult<pb::AuthenticatorStatus> {
         let (caller, request) = with_caller(request)?;
         let call = call_by_id(self, op::GetAuthenticator, caller, &request.chain, &request.id)?;
-        let status = self.get_authenticator_status(&call).await?;
+        let status = self.chains.get_authenticator_status(&call).await?;
         Ok(authenticator_status(status, self.get_user_count(&call)).into())
     }
 

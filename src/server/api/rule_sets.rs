@@ -64,7 +64,7 @@ impl RuleSets for Admin {
 
     async fn check(&self, request: Request<pb::CheckTopicRequest>) -> RpcResult<pb::CheckTopicResponse> {
         let (caller, request) = with_caller(request)?;
-        let chain = self.chain_of_listener(&request.listener);
+        let chain = self.chains.chain_of_listener(&request.listener);
         let call = self.context.call(op::ListRuleSets, caller, ChainName(chain))?;
         let access = request.access.and_then(access);
         let access = access.ok_or_else(|| AdminError::invalid("access", "needs an action and a topic"))?;

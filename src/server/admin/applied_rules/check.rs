@@ -231,7 +231,7 @@ impl Admin {
 
     fn assume_user(&self, user: &UserKey, mut sent: Credentials) -> Result<AssumedClient, AdminError> {
         let owner = user.owner();
-        let authenticator = self.authenticator_record(&owner.authenticator())?;
+        let authenticator = self.chains.authenticator_record(&owner.authenticator())?;
         let users = user_source(&authenticator).unwrap_or_default();
         let record = self.context.store.user(&user.chain, &user.authenticator, &user.user_id);
         let record = record.ok_or_else(|| AdminError::not_found("user", &user.user_id))?;

@@ -1,6 +1,7 @@
 //! The audit events of all nodes: list, watch, verify.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_client::pb::peer::v1::AuditQuery;
@@ -8,9 +9,9 @@ use portcullis_client::pb::v1::{AuditEvents, AuditVerification};
 use portcullis_cluster::{ClonedNode, NodeStatus, request};
 use portcullis_store::Actor;
 
+use super::service::AuditService;
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::NodeResult;
-use crate::admin::services::Admin;
 use crate::audit::{AuditEvent, AuditFilter, AuditOutcome, parse_event};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(8);
@@ -19,7 +20,7 @@ const VERIFY_TIMEOUT: Duration = Duration::from_secs(60);
 const CHECKPOINT: &str = "Checkpoint";
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(3600);
 
-impl Admin {
+impl AuditService {
     /// The newest events of all nodes.
     pub async fn audit_events(&self, call: &Call<op::ReadAudit>, filter: &AuditFilter) -> AuditEvents {
         let mut found = self.audit_events_after(call, filter, &mut BTreeMap::new()).await;
@@ -85,7 +86,7 @@ impl Admin {
 
     /// Records the last MAC of each other node hourly, and when that node stops. The leader also records new members, and
     /// each node the copies of running nodes that it refuses.
-    pub async fn audit_other_nodes(self) {
+    pub async fn audit_other_nodes(self: Arc<Self>) {
         self.context.cluster.caught_up().await;
         let mut ticks = tokio::time::interval(Duration::from_secs(1));
         let mut before = self.context.cluster.nodes();

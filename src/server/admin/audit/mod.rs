@@ -1,3 +1,4 @@
 //! The audit events of all nodes.
 
 mod events;
+pub(crate) mod service;

@@ -121,8 +121,8 @@ impl Admin {
         let command = command::CreateAuthenticator(Box::new(record));
         let warnings = self.warnings_of(command.clone());
         let outcome = self.context.write(options, command).await?;
-        self.warn_if_open(options, &chain);
-        let mut view = self.authenticator_from_outcome(options, outcome, &settings)?;
+        self.chains.warn_if_open(options, &chain);
+        let mut view = self.chains.authenticator_from_outcome(options, outcome, &settings)?;
         view.warnings.extend(warnings);
         Ok(view)
     }
@@ -151,7 +151,7 @@ impl Admin {
         check_name("chain", name, &mut violations);
         if name.is_empty() {
             violations.push(Violation::new("chain", "is required"));
-        } else if self.chains().iter().any(|chain| chain == name) {
+        } else if self.chains.chains().iter().any(|chain| chain == name) {
             violations.push(Violation::new("chain", "already has a chain"));
         }
         AdminError::unless_empty(violations)
@@ -167,7 +167,7 @@ impl Admin {
         let Ok(draft) = self.checked_draft(draft) else {
             return Vec::new();
         };
-        let mut warnings = self.settings_warnings(&draft.settings, &draft.record);
+        let mut warnings = self.chains.settings_warnings(&draft.settings, &draft.record);
         warnings.extend(draft.before.and_then(|before| draft.settings.weaker_passwords(&before)));
         let change = AuthenticatorChange {
             settings: Some(draft.record.settings),

@@ -32,8 +32,8 @@ impl Admin {
     pub async fn reset_metrics(&self, call: &Call<op::ResetMetrics>) -> Result<Vec<NodeResult<()>>, AdminError> {
         let key = call.target.clone();
         audit_authenticator(&key);
-        self.catch_up_if_missing(&key, ReadFor::Change).await?;
-        self.authenticator_record(&key)?;
+        self.chains.catch_up_if_missing(&key, ReadFor::Change).await?;
+        self.chains.authenticator_record(&key)?;
         let request = request::ResetMetrics { key };
         Ok(self.context.ask_nodes(None, request, RESET_TIMEOUT).await)
     }
@@ -42,8 +42,8 @@ impl Admin {
     pub async fn purge_cache(&self, call: &Call<op::PurgeCache>) -> Result<Vec<NodeResult<()>>, AdminError> {
         let key = call.target.clone();
         audit_authenticator(&key);
-        self.catch_up_if_missing(&key, ReadFor::Change).await?;
-        self.authenticator_record(&key)?;
+        self.chains.catch_up_if_missing(&key, ReadFor::Change).await?;
+        self.chains.authenticator_record(&key)?;
         let request = request::PurgeCache { key: key.clone() };
         let results = self.context.ask_nodes(None, request, RESET_TIMEOUT).await;
         // The logins end after the purge, because a login could otherwise still come from a cache, and count as new.
@@ -63,7 +63,7 @@ impl Admin {
         let draft = draft.at(&call.target);
         // The draft can refer to the secrets of a stored authenticator.
         if self.record_to_test(by, draft.clone()).is_err() {
-            self.catch_up_if_missing(&call.target, ReadFor::Response).await?;
+            self.chains.catch_up_if_missing(&call.target, ReadFor::Response).await?;
         }
         let record = Box::new(self.record_to_test(by, draft)?);
         let request = request::TestAuthenticator { record };

@@ -62,7 +62,7 @@ impl Admin {
         let options = &call.options;
         let key = &call.target;
         self.context.ensure_linearizable(ReadFor::Change).await?;
-        let before = self.authenticator_record(key)?;
+        let before = self.chains.authenticator_record(key)?;
         let stored = ParsedSettings::stored(&before);
         let CheckedPatch {
             change,
@@ -73,7 +73,7 @@ impl Admin {
         // The store must compare a retry with its first attempt.
         if is_current && !changes(&before, &change) && self.context.first_change(options).is_none() {
             audit_authenticator(key);
-            return Ok(self.view_with(before, &stored, Role::Editor));
+            return Ok(self.chains.view_with(before, &stored, Role::Editor));
         }
 
         // Secrets were copied from this revision, so the write must not replace a newer one.
@@ -96,8 +96,10 @@ impl Admin {
         };
         let warnings = self.warnings_of(command.clone());
         let outcome = self.context.write(options, command).await?;
-        self.warn_if_open(options, &key.chain);
-        let mut view = self.authenticator_from_outcome(options, outcome, settings.as_ref().unwrap_or(&stored))?;
+        self.chains.warn_if_open(options, &key.chain);
+        let mut view =
+            self.chains
+                .authenticator_from_outcome(options, outcome, settings.as_ref().unwrap_or(&stored))?;
         view.warnings.extend(weaker_passwords);
         view.warnings.extend(warnings);
         Ok(view)
@@ -105,7 +107,8 @@ impl Admin {
 
     /// Whether a patch is valid and leaves the authenticator as it is.
     pub fn is_unchanged_by(&self, call: &Call<op::UpdateAuthenticator>, patch: AuthenticatorPatch) -> bool {
-        self.authenticator_record(call.target())
+        self.chains
+            .authenticator_record(call.target())
             .is_ok_and(|before| patch.change_of(&before).is_ok_and(|change| !changes(&before, &change)))
     }
 
@@ -162,7 +165,7 @@ impl Admin {
         consequences.extend(self.undone_quarantines(&[], &before, &records));
         let views = records
             .into_iter()
-            .map(|record| self.authenticator_view(record, Role::Editor));
+            .map(|record| self.chains.authenticator_view(record, Role::Editor));
         let mut views = Vec::from_iter(views);
         if let Some(first) = views.first_mut() {
             first.warnings.extend(Consequence::sentences(&consequences));
@@ -181,7 +184,7 @@ impl Admin {
         let command = command::DeleteAuthenticator { key };
         let mut warnings = self.warnings_of(command.clone());
         let outcome = self.context.write(options, command).await?;
-        warnings.extend(self.warn_if_open(options, &chain));
+        warnings.extend(self.chains.warn_if_open(options, &chain));
         let existed = outcome.reply.is_none_or(|deletion| deletion.existed);
         let users_deleted = outcome.reply.map_or(0, |deletion| deletion.users);
         Ok(DeleteAuthenticatorResponse {

@@ -4,8 +4,8 @@ use portcullis_model::auth::{
     AuthenticatorFeed as _, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, NoAuthenticator,
 };
 
+use super::service::ChainService;
 use crate::admin::context::handle::WriteOptions;
-use crate::admin::services::Admin;
 
 /// Which authenticators decide about the clients of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub enum EffectiveChain {
     Empty(NoAuthenticator),
 }
 
-impl Admin {
+impl ChainService {
     /// The chain that decides for the clients of a listener.
     pub fn chain_of_listener(&self, listener: &str) -> String {
         deciding_chain(&self.context.store.authenticators(), listener).to_owned()

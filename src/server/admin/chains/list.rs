@@ -11,13 +11,13 @@ use portcullis_store::sites::SiteRecord;
 use portcullis_store::{Role, TypedOutcome};
 
 use super::effective::chain_or_global;
+use super::service::ChainService;
 use super::status::AuthenticatorStatus;
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::{ReadFor, WriteOptions, already_applied};
 use crate::admin::error::AdminError;
 use crate::admin::grammar::some_sites;
 use crate::admin::hidden_secrets::{has_secrets, hide, schema_of};
-use crate::admin::services::Admin;
 
 /// How long an authenticator may take for a login by default.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -50,7 +50,7 @@ impl AuthenticatorView {
     }
 }
 
-impl Admin {
+impl ChainService {
     /// The authenticators of a chain in their order, as `role` may see them. An empty name means all chains.
     pub(crate) fn authenticators(&self, role: Role, chain: &str) -> Vec<AuthenticatorView> {
         let records = self.context.store.authenticators().into_iter();

@@ -3,4 +3,5 @@
 pub(super) mod effective;
 pub(super) mod list;
 pub(super) mod peaks;
+pub(crate) mod service;
 pub(super) mod status;

@@ -10,9 +10,9 @@ use portcullis_store::Role;
 
 use super::list::AuthenticatorView;
 use super::peaks::earliest;
+use super::service::ChainService;
 use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 /// The status that the answering nodes have in common.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub struct NodeAuthenticatorStatus {
     pub error: String,
 }
 
-impl Admin {
+impl ChainService {
     /// The status of one authenticator, from the latest reports of the nodes. Needs no quorum.
     pub(crate) fn authenticator_status(&self, key: &AuthenticatorKey) -> Result<AuthenticatorStatus, AdminError> {
         self.authenticator_record(key)?;

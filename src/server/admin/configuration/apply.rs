@@ -120,7 +120,7 @@ impl Admin {
         audit::annotate(|event| event.objects = names);
         let revision = self.context.write(&call.options, command).await?.revision;
         for chain in &response.open_chains {
-            self.warn_if_open(&call.options, chain);
+            self.chains.warn_if_open(&call.options, chain);
         }
         Ok(revision)
     }
@@ -138,7 +138,7 @@ impl Admin {
 
     /// Declares each chain that only the cluster has as empty, so that it is pruned.
     fn declare_absent_chains(&self, declared: &mut Vec<DeclaredChain>) {
-        for name in self.chains() {
+        for name in self.chains.chains() {
             if declared.iter().all(|chain| chain.name != name) {
                 declared.push(DeclaredChain {
                     name,
@@ -254,7 +254,7 @@ impl Plan<'_> {
     }
 
     fn warn_of_similar_chain(&mut self, name: &str) {
-        let chains = self.admin.chains();
+        let chains = self.admin.chains.chains();
         if chains.iter().any(|chain| chain == name) {
             return;
         }

@@ -86,7 +86,11 @@ impl Plan<'_> {
         }
         let name = object_name(&object);
         let weaker = before.and_then(|before| settings.weaker_passwords(&before));
-        let warnings = admin.settings_warnings(&settings, &record).into_iter().chain(weaker);
+        let warnings = admin
+            .chains
+            .settings_warnings(&settings, &record)
+            .into_iter()
+            .chain(weaker);
         self.warnings
             .extend(warnings.map(|warning| format!("{name}: {warning}")));
         self.after.retain(|other| other.key != record.key);

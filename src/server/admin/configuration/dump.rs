@@ -49,13 +49,13 @@ impl Admin {
             authenticators: records
                 .iter()
                 .filter(|record| record.key.chain == name)
-                .map(|record| self.authenticator_view(without_defaults(record), Role::Viewer))
+                .map(|record| self.chains.authenticator_view(without_defaults(record), Role::Viewer))
                 .collect(),
             rules: self.context.store.chain_rules(&name),
             rule_sets: self.declarable_sets(&name),
             name,
         };
-        let chains: Vec<_> = self.chains().into_iter().map(dump).collect();
+        let chains: Vec<_> = self.chains.chains().into_iter().map(dump).collect();
         let settings = self.settings();
         let sites = self.context.store.sites();
         Ok(DumpedState {
@@ -87,7 +87,7 @@ impl Admin {
             .chain(self.context.store.deleted_sites());
         revisions.extend(sites.map(|site| site.revision));
         revisions.extend(self.context.store.authenticators().iter().map(|record| record.revision));
-        for chain in self.chains() {
+        for chain in self.chains.chains() {
             revisions.push(self.context.store.chain_rules(&chain).revision);
             revisions.extend(self.declarable_sets(&chain).iter().map(|(_, set)| set.revision));
         }

@@ -274,7 +274,7 @@ impl Admin {
     pub(crate) fn collect_denials(&self) {
         let mut nodes = self.context.cluster.nodes();
         // This runs every second, so no peak is missed while no operator looks.
-        self.observe_peaks(&nodes);
+        self.chains.observe_peaks(&nodes);
         nodes.retain(|node| node.answered);
         for node in &nodes {
             let topics = node.denied_topics();

@@ -49,7 +49,7 @@ impl Admin {
         findings.extend(self.check_former_site());
         findings.extend(self.check_sites());
 
-        let open_warnings = self.open_chain_warnings();
+        let open_warnings = self.chains.open_chain_warnings();
         findings.extend(check_open_chains(&open_warnings, &settings));
         findings.extend(self.check_client_ids());
         findings.extend(self.check_tenant_topics());
@@ -148,7 +148,7 @@ impl Admin {
 
     /// Checks the backend and the settings of each authenticator. Leaves out the warnings that are `reported` already.
     fn check_authenticators(&self, nodes: &[NodeStatus], reported: &[String]) -> Vec<Finding> {
-        let mut rows = self.chain_status_on(nodes, "");
+        let mut rows = self.chains.chain_status_on(nodes, "");
         // A site lacks these on purpose, and has a finding of its own for them.
         rows.retain(|(view, _)| !self.is_withheld(&view.record.key));
         let mut findings = check_backends(&rows);

@@ -19,7 +19,7 @@ const CHECK: &str = "chains";
 
 impl Admin {
     pub(in crate::admin) async fn add_open_services(&self, findings: &mut Vec<Finding>) {
-        let mut services = self.authenticators(Role::Viewer, "");
+        let mut services = self.chains.authenticators(Role::Viewer, "");
         services
             .retain(|view| view.record.enabled && view.record.backend == "http" && view.record.mechanism != "scram");
         let check = async |view: &AuthenticatorView| {

@@ -36,6 +36,7 @@ impl Admin {
             .contains(&self.context.cluster.node_id());
         let members = self.node_list(nodes, !is_voter && self.context.cluster.has_quorum());
         let rows = self
+            .chains
             .chain_status_on(&members.nodes, "")
             .into_iter()
             .map(|(view, status)| StatusRow {

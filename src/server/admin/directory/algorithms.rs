@@ -25,7 +25,7 @@ impl Admin {
         {
             return Err(AdminError::invalid("namespace", why));
         }
-        let record = self.authenticator_record(&key.authenticator())?;
+        let record = self.chains.authenticator_record(&key.authenticator())?;
         if let Some(last) = self.last_algorithm.load().as_deref()
             && last.record == record
         {

@@ -274,7 +274,7 @@ impl Admin {
 
     /// Returns a user as this node has it. Needs no quorum.
     pub(crate) fn local_user(&self, owner: &UserOwner, user_id: &str) -> Result<User, AdminError> {
-        self.authenticator_record(&owner.authenticator())?;
+        self.chains.authenticator_record(&owner.authenticator())?;
         self.stored_user(owner.user(user_id))
     }
 

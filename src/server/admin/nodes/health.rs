@@ -43,8 +43,8 @@ impl Admin {
             is_cut_off: list.is_cut_off,
             verdict: self.context.cluster.verdict(),
             staleness: self.context.cluster.freshness().staleness,
-            open_chains: self.open_chains(),
-            closed_chains: self.closed_chains(),
+            open_chains: self.chains.open_chains(),
+            closed_chains: self.chains.closed_chains(),
             copy: self.check_copy().into_iter().next(),
         }
     }

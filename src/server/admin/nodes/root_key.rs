@@ -59,7 +59,7 @@ impl Admin {
     /// Describes the secrets that each authenticator has, without their values.
     fn secrets_of_authenticators(&self) -> Vec<String> {
         let mut secrets = Vec::new();
-        for view in self.authenticators(Role::Viewer, "") {
+        for view in self.chains.authenticators(Role::Viewer, "") {
             if view.keeps_users {
                 secrets.push(format!("the passwords of the users of `{}`", view.name()));
             } else if view.record.settings.contains(HIDDEN) || !named_secrets(&view.record.settings).is_empty() {

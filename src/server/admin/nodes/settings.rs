@@ -26,7 +26,7 @@ impl Admin {
         SettingsView {
             settings: self.context.store.settings(),
             warnings: [
-                self.open_chain_warnings(),
+                self.chains.open_chain_warnings(),
                 limit_warnings(&self.context.store.settings()),
             ]
             .concat(),
@@ -52,7 +52,7 @@ impl Admin {
         let Some(settings) = outcome.reply else {
             return Err(already_applied(options, outcome.revision));
         };
-        let mut warnings = self.open_chain_warnings();
+        let mut warnings = self.chains.open_chain_warnings();
         for warning in &warnings {
             tracing::warn!(by = options.by.name(), warning, "settings let every client in");
         }

@@ -34,7 +34,7 @@ impl Admin {
     }
 
     pub fn preview_update(&self, call: &Call<op::UpdateAuthenticator>, patch: AuthenticatorPatch) -> Preview {
-        let change = patch.change_of(&self.authenticator_record(&call.target)?)?;
+        let change = patch.change_of(&self.chains.authenticator_record(&call.target)?)?;
         Ok(self.preview_of(command::UpdateAuthenticator {
             key: call.target.clone(),
             change,

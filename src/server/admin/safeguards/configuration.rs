@@ -125,7 +125,7 @@ impl Admin {
             }
             Command::EndLogins(ended) => {
                 let record = self.context.store.authenticator(&ended.0)?;
-                let logins = self.authenticator_status(&record.key).ok()?.total.success;
+                let logins = self.chains.authenticator_status(&record.key).ok()?.total.success;
                 (logins > 0 && !record.is_rule_source()).then_some(Consequence::EndsLogins { logins })
             }
             Command::DeleteOperator(deleted) => {
@@ -157,6 +157,7 @@ impl Admin {
         }
 
         let total = self
+            .chains
             .authenticator_status(&of)
             .map(|status| status.total)
             .unwrap_or_default();

@@ -242,14 +242,14 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
 
         "--- yyy yyy yyy yyy" Read ListBackends => done(call);
         "--- --- y21 yyy -yy" Change CreateAuthenticator => admin.create_authenticator(call, database()).await;
-        "--- y1- y1- yyy yyy" Read ListAuthenticators => admin.list_authenticators(call).await;
-        "--- y21 y21 yyy yyy" Read GetAuthenticator => admin.get_authenticator(call).await;
+        "--- y1- y1- yyy yyy" Read ListAuthenticators => admin.chains.list_authenticators(call).await;
+        "--- y21 y21 yyy yyy" Read GetAuthenticator => admin.chains.get_authenticator(call).await;
         "--- --- y21 yyy -yy" Sensitive TestAuthenticator => admin.test_authenticator(call, database()).await;
         "--- --- y21 yyy -yy" Change ResetMetrics => admin.reset_metrics(call).await;
         "--- --- y21 yyy -yy" Change PurgeCache => admin.purge_cache(call).await;
         "--- --- y21 yyy -yy" Change UpdateAuthenticator => admin.update_authenticator(call, AuthenticatorPatch::default()).await;
         "--- --- y1- yyy -yy" Change ReorderChain => admin.reorder_authenticators(call, None, Vec::new()).await;
-        "--- y1- y1- yyy yyy" Read GetRules => admin.get_rules(call).await;
+        "--- y1- y1- yyy yyy" Read GetRules => admin.chains.get_rules(call).await;
         "--- --- y1- yyy -yy" Change UpdateRules => admin.update_chain_rules(call, crate::admin::ChainRulesPatch { allows_no_match: Some(false), ..Default::default() }).await;
         "--- y21 y21 yyy yyy" Read ListVersions => admin.list_versions(call, part, None).await;
         "--- --- y21 yyy -yy" Change RestoreVersion => admin.restore_version(call, part, 1).await;
@@ -318,7 +318,7 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- --- --- --- ---" Unrecorded CopyScope => done(call);
 
         "--- y-- y-- yyy yyy" Read ListChanges => admin.list_changes(call, &Default::default()).await;
-        "--- --- --- yyy --y" Read ReadAudit => done(admin.audit_events(call, &Default::default()).await);
+        "--- --- --- yyy --y" Read ReadAudit => done(admin.audit.audit_events(call, &Default::default()).await);
         "yyy yyy yyy yyy yyy" Unrecorded CheckHealth => done(call);
         "yyy yyy yyy yyy yyy" Unrecorded DescribeApi => done(call);
     };

@@ -89,7 +89,7 @@ impl Admin {
         } = self.plan_restore(options, object, revision)?;
         warnings.extend(self.warnings_of(command.clone()));
         let revision = self.context.write(&options, command).await?.revision;
-        warnings.extend(self.open_chain_warnings());
+        warnings.extend(self.chains.open_chain_warnings());
         Ok(RestoreResponse { revision, warnings })
     }
 
@@ -149,6 +149,7 @@ impl Admin {
     fn restore_order(&self, chain: String, old: &[String]) -> Command {
         // Authenticators that were added since stay at the end.
         let mut ids: Vec<_> = self
+            .chains
             .authenticators(Role::Viewer, &chain)
             .into_iter()
             .map(|view| view.record.key.id)
