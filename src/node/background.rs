@@ -9,6 +9,7 @@ use portcullis_model::tasks::supervise;
 use portcullis_server::adapters::NatsCallout;
 use portcullis_server::admin::Admin;
 use portcullis_server::admin::AuditService;
+use portcullis_server::admin::DenialService;
 use portcullis_server::audit::AuditLog;
 use portcullis_server::login::{LoginCaches, LoginService};
 use portcullis_server::upkeep::{Bootstrapper, RehashWorker};
@@ -76,7 +77,11 @@ pub(super) fn start(
         AuditService::audit_other_nodes,
     ));
     set.spawn(supervise("key-use", admin.clone(), Admin::keep_recording_key_use));
-    set.spawn(supervise("denials", admin.clone(), Admin::keep_collecting_denials));
+    set.spawn(supervise(
+        "denials",
+        admin.denials.clone(),
+        DenialService::keep_collecting_denials,
+    ));
     set.spawn(supervise(
         "expired-bans",
         admin.clone(),

@@ -52,6 +52,7 @@ pub(super) fn page(session: &Session, query: &DenialQuery, range: &TimeRange) ->
     };
     let found = session
         .admin()
+        .denials
         .list_topic_denials(&call, filter, PAGE_SIZE, &query.after)?;
 
     let url = urls::with(URL, &query.shared());

@@ -43,7 +43,7 @@ pub(super) fn member_counts(session: &Session, chain: &str, namespace: &str, set
     let mut counts = Vec::new();
     for owner in databases_of(session, chain, namespace) {
         let call = session.form_call(op::ListUsers, owner.clone());
-        let members = call.map_or(0, |call| session.admin().count_members(&call, set));
+        let members = call.map_or(0, |call| session.admin().directory.count_members(&call, set));
         if members > 0 {
             counts.push(MemberCount { owner, members });
         }

@@ -141,6 +141,10 @@ pub(crate) async fn unlock(
     UserInUrl(user_id): UserInUrl,
 ) -> Result<Response, PageError> {
     let call = session.call(op::UnlockUser, WholeCluster)?;
-    let unlocked = session.admin().unlock_user(&call, owner.namespace(), &user_id).await?;
+    let unlocked = session
+        .admin()
+        .directory
+        .unlock_user(&call, owner.namespace(), &user_id)
+        .await?;
     Ok(unlock_receipt(&user_id, &unlocked.warnings).redirect(&urls::user(&owner, &user_id, "")))
 }

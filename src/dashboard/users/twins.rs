@@ -49,7 +49,12 @@ impl TwinOffer {
         is_concerned: &dyn Fn(&Twin) -> bool,
     ) -> Self {
         let call = session.form_call(op::UpdateUser, owner.clone());
-        let ids = call.map(|call| session.admin().twin_authenticators(&call, names, is_concerned));
+        let ids = call.map(|call| {
+            session
+                .admin()
+                .directory
+                .twin_authenticators(&call, names, is_concerned)
+        });
         Self(ids.unwrap_or_default())
     }
 
@@ -65,7 +70,7 @@ impl TwinOffer {
     /// Offers every database that can have twins, because an import does not know its users yet.
     pub(crate) fn of_database(session: &Session, owner: &UserOwner) -> Self {
         let call = session.form_call(op::UpdateUser, owner.clone());
-        let ids = call.map(|call| session.admin().possible_twin_authenticators(&call));
+        let ids = call.map(|call| session.admin().directory.possible_twin_authenticators(&call));
         Self(ids.unwrap_or_default())
     }
 

@@ -4,7 +4,6 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwapOption;
 use parking_lot::{Mutex, RwLock};
 use portcullis_backends::{GuessLimiter, Reconciler};
 use portcullis_cluster::Cluster;
@@ -19,10 +18,9 @@ use super::centre::contacts::ContactBook;
 use super::centre::waiting::SiteFeed;
 use super::chains::service::ChainService;
 use super::context::shared::AdminContext;
-use super::denials::logins::RecentDenials;
-use super::denials::topics::RecentTopics;
+use super::denials::service::DenialService;
 use super::diagnosis::login_test::MAX_LOGIN_TESTS;
-use super::directory::algorithms::CachedAlgorithm;
+use super::directory::service::DirectoryService;
 use super::history::service::HistoryService;
 use super::imports::export::MAX_EXPORTS;
 use super::imports::jobs::ImportJobs;
@@ -41,10 +39,8 @@ pub struct Admin {
     pub context: Arc<AdminContext>,
     pub audit: Arc<AuditService>,
     pub chains: Arc<ChainService>,
-    pub(crate) recent_denials: Arc<Mutex<RecentDenials>>,
-    pub(crate) recent_topics: Arc<Mutex<RecentTopics>>,
-    /// The database that was used last, with its algorithm. So a series of writes parses the settings once.
-    pub(crate) last_algorithm: Arc<ArcSwapOption<CachedAlgorithm>>,
+    pub denials: Arc<DenialService>,
+    pub directory: Arc<DirectoryService>,
     pub(crate) site_contacts: Arc<ContactBook>,
     pub(crate) site_feed: Arc<SiteFeed>,
     /// Why this node, as the leader, cannot use the section `site` of its configuration.
@@ -102,10 +98,9 @@ impl Admin {
         ));
         let audit = Arc::new(AuditService::new(&context, &history));
         let chains = Arc::new(ChainService::new(&context, parts.adapter_timeout));
+        let denials = Arc::new(DenialService::new(&context, &chains));
+        let directory = Arc::new(DirectoryService::new(&context, &chains));
         Self {
-            recent_denials: Arc::new(Mutex::new(RecentDenials::new(context.clock.now()))),
-            recent_topics: Arc::new(Mutex::new(RecentTopics::new(context.clock.now()))),
-            last_algorithm: Arc::default(),
             site_feed: Arc::default(),
             site_settings_error: Arc::default(),
             exports: Arc::new(Semaphore::new(MAX_EXPORTS)),
@@ -122,6 +117,8 @@ impl Admin {
             context,
             audit,
             chains,
+            denials,
+            directory,
         }
     }
 }

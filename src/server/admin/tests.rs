@@ -284,5 +284,5 @@ async fn a_missing_bootstrap_file_is_imported_once_it_exists() {
     }
     std::fs::write(folder.path().join("users.csv"), "user_id,password\nann,x\n").unwrap();
     assert!(bootstrapper.import_all().await);
-    assert_eq!(node.admin.count_users(&created.record.key), 1);
+    assert_eq!(node.admin.directory.count_users(&created.record.key), 1);
 }

@@ -106,7 +106,7 @@ impl ClusterView {
     /// The users of one namespace, or without one those of the whole authenticator.
     pub fn count_users_of(&self, owner: &UserOwner) -> u64 {
         match owner.namespace() {
-            "" => self.admin.count_users(&owner.authenticator()),
+            "" => self.admin.directory.count_users(&owner.authenticator()),
             _ => self.admin.context.store.users_of(owner),
         }
     }
@@ -127,13 +127,17 @@ impl ClusterView {
         token: &str,
     ) -> Result<ListPage<ClusterDenial>, AdminError> {
         if self.caller.scope.namespace.is_none() {
-            return self.admin.denials(filter, size, token);
+            return self.admin.denials.denials(filter, size, token);
         }
         let call = self
             .admin
             .context
             .call(op::ListDenials, self.caller.clone(), ChainName(filter.chain.clone()))?;
-        Ok(self.admin.list_denials(&call, filter.clone(), size, token)?.page)
+        Ok(self
+            .admin
+            .denials
+            .list_denials(&call, filter.clone(), size, token)?
+            .page)
     }
 
     /// The newest denied topics that the caller may see.
@@ -144,6 +148,7 @@ impl ClusterView {
             .call(op::ListDenials, self.caller.clone(), ChainName(String::new()))?;
         let found = self
             .admin
+            .denials
             .list_topic_denials(&call, TopicDenialFilter::default(), limit, "")?;
         Ok(found.page.items)
     }
@@ -175,10 +180,10 @@ impl ClusterView {
                 && row.denied.namespace == owner.namespace()
         };
 
-        self.admin.collect_denials();
+        self.admin.denials.collect_denials();
         let tenant = self.caller.scope.namespace.as_deref();
-        let mut logins = self.admin.find_denied_logins(tenant, is_own_login);
-        let mut topics = self.admin.find_denied_topics(tenant, is_own_topic);
+        let mut logins = self.admin.denials.find_denied_logins(tenant, is_own_login);
+        let mut topics = self.admin.denials.find_denied_topics(tenant, is_own_topic);
         logins.truncate(limit);
         topics.truncate(limit);
         Ok(UserDenials { logins, topics })
@@ -198,7 +203,7 @@ impl ClusterView {
         [chains] chain_rules(chain: &str) -> Result<Arc<ChainRules>, AdminError>;
         [chains] chain_status(chain: &str) -> Vec<(AuthenticatorView, AuthenticatorStatus)>;
         [chains] authenticator_status(key: &AuthenticatorKey) -> Result<AuthenticatorStatus, AdminError>;
-        count_users(authenticator: &AuthenticatorKey) -> u64;
+        [directory] count_users(authenticator: &AuthenticatorKey) -> u64;
         check_import(options: &ImportOptions) -> Result<(), AdminError>;
         find_import(id: &str) -> Option<NodeImport>;
         imports_with_passwords(session: &str) -> Vec<NodeImport>;
@@ -210,9 +215,9 @@ impl ClusterView {
         node_status(id: u64) -> Result<MemberStatus, AdminError>;
         settings() -> SettingsView;
         diagnose() -> Vec<Finding>;
-        collect_denials();
+        [denials] collect_denials();
 
-        denials_known_since() -> Timestamp;
+        [denials] denials_known_since() -> Timestamp;
         [history] setting_changes() -> impl Iterator<Item = ObjectEdit>;
         [history] changed_nothing(revision: u64) -> bool;
         [history] changed_objects(revision: u64) -> Vec<VersionedObject>;
@@ -301,7 +306,7 @@ impl ClusterView {
 
     /// The user in the namespace with which a name begins, if logins read the name in this way.
     pub fn claimed_user(&self, owner: &UserOwner, name: &str) -> Option<UserKey> {
-        self.admin.claimed_user(&self.within_scope(owner).ok()?, name)
+        self.admin.directory.claimed_user(&self.within_scope(owner).ok()?, name)
     }
 
     /// Whether a login of this client finds a built-in user. `None` if the authenticator stores no users, the client has no name,
@@ -329,12 +334,16 @@ impl ClusterView {
     /// Counting all users can take as long as reading them.
     pub async fn local_users(&self, mut request: UserListRequest, with_total: bool) -> Result<UserList, AdminError> {
         request.owner = self.within_scope(&request.owner)?;
-        self.admin.local_users(self.caller.role, request, with_total).await
+        self.admin
+            .directory
+            .local_users(self.caller.role, request, with_total)
+            .await
     }
 
     pub fn local_user(&self, owner: &UserOwner, user_id: &str) -> Result<User, AdminError> {
         Ok(self
             .admin
+            .directory
             .local_user(&self.within_scope(owner)?, user_id)?
             .seen_by(self.caller.role))
     }

@@ -206,7 +206,7 @@ impl Authenticators for Admin {
         let (caller, request) = with_caller(request)?;
         let call = call_by_id(self, op::GetAuthenticator, caller, &request.chain, &request.id)?;
         let status = self.chains.get_authenticator_status(&call).await?;
-        Ok(authenticator_status(status, self.get_user_count(&call)).into())
+        Ok(authenticator_status(status, self.directory.get_user_count(&call)).into())
     }
 
     async fn list_backends(&self, _request: Request<pb::ListBackendsRequest>) -> RpcResult<pb::ListBackendsResponse> {

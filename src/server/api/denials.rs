@@ -39,7 +39,8 @@ impl Denials for Admin {
             namespace: request.namespace,
         };
         let DenialList { page, known_since } =
-            self.list_denials(&call, filter, request.page_size, &request.page_token)?;
+            self.denials
+                .list_denials(&call, filter, request.page_size, &request.page_token)?;
         let response = pb::ListDenialsResponse {
             denials: page.items.into_iter().map(denial).collect(),
             next_page_token: page.next_page_token,
@@ -62,7 +63,9 @@ impl Denials for Admin {
             namespace: request.namespace,
             ..TopicDenialFilter::default()
         };
-        let list = self.list_topic_denials(&call, filter, request.page_size, &request.page_token)?;
+        let list = self
+            .denials
+            .list_topic_denials(&call, filter, request.page_size, &request.page_token)?;
         let response = pb::ListTopicDenialsResponse {
             topics: list.page.items.iter().map(topic_denial).collect(),
             next_page_token: list.page.next_page_token,

@@ -53,7 +53,7 @@ impl RuleSets for Admin {
         let set = self.get_rule_set(&call, &request.namespace, kind, &request.name)?;
         let mut members = 0;
         if kind == RuleSetKind::Group {
-            members = self.count_group(&call, &request.namespace, &request.name)?;
+            members = self.directory.count_group(&call, &request.namespace, &request.name)?;
         }
         Ok(pb::RuleSet {
             members,

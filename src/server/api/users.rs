@@ -59,7 +59,7 @@ impl Users for Admin {
         if filter.is_by_logins() && filter.page_token.is_empty() {
             warnings.extend(self.missing_logins_warning(&call).await);
         }
-        let list = self.list_users(&call, filter).await?;
+        let list = self.directory.list_users(&call, filter).await?;
         let response = pb::ListUsersResponse {
             users: list.users.into_iter().map(message).collect(),
             next_page_token: list.next_page_token,
@@ -73,7 +73,7 @@ impl Users for Admin {
         let (caller, request) = with_caller(request)?;
         let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
         let call = self.context.call(op::GetUser, caller, owner)?;
-        let user = self.get_user(&call, &request.user_id).await?;
+        let user = self.directory.get_user(&call, &request.user_id).await?;
         let mut applied_rules = None;
         if request.with_rules {
             let applied = self
@@ -173,7 +173,10 @@ impl Users for Admin {
     async fn unlock(&self, request: Request<pb::UnlockUserRequest>) -> RpcResult<pb::UnlockUserResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::UnlockUser, caller, WholeCluster)?;
-        let unlocked = self.unlock_user(&call, &request.namespace, &request.user_id).await?;
+        let unlocked = self
+            .directory
+            .unlock_user(&call, &request.namespace, &request.user_id)
+            .await?;
         let lifted = lock_message(unlocked.lock);
         let warnings = unlocked.warnings;
         Ok(pb::UnlockUserResponse { lifted, warnings }.into())

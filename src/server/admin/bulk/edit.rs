@@ -58,11 +58,11 @@ impl Admin {
         let now = self.context.clock.now();
         let mut check = UserCheck::new(self, owner, scope);
         let mut claim = claim_of_edit(&edit, owner, &mut check);
-        let finder = TwinFinder::new(self, owner, *twins);
+        let finder = TwinFinder::new(&self.directory, owner, *twins);
         let mut batch = BatchWithTwins::new(owner);
         for user_id in &user_ids {
             let key = owner.user(user_id);
-            let Some(user) = self.user_record(&key) else {
+            let Some(user) = self.directory.user_record(&key) else {
                 response.missing += 1;
                 continue;
             };
@@ -124,7 +124,7 @@ impl Admin {
         self.context
             .require_feature(Feature::BulkChanges, "a change of many users needs")
             .await?;
-        self.algorithm_of(owner)?;
+        self.directory.algorithm_of(owner)?;
         Ok(BatchUsersResponse {
             revision: self.context.store.applied().index,
             ..BatchUsersResponse::default()

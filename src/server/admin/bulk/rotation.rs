@@ -56,7 +56,7 @@ impl Admin {
         } = call;
         let overlap_ms = overlap_millis(rotation.overlap)?;
         let mut response = self.begin_batch(owner, passwords.len()).await?;
-        if self.algorithm_of(owner)? == Algorithm::Certificate {
+        if self.directory.algorithm_of(owner)? == Algorithm::Certificate {
             let why = "the users of a certificate authenticator have no passwords: import a file with their new pins";
             return Err(AdminError::Precondition(why.to_owned()));
         }
@@ -66,13 +66,13 @@ impl Admin {
 
         let now = self.context.clock.now();
         let needs_choice = overlap_ms > 0 && rotation.kept.is_none();
-        let finder = TwinFinder::new(self, owner, *twins);
+        let finder = TwinFinder::new(&self.directory, owner, *twins);
         let mut batch = BatchWithTwins::new(owner);
         let mut names = Vec::new();
         let mut accepted = Vec::new();
         for (user_id, password) in passwords {
             let key = owner.user(&user_id);
-            let Some(user) = self.user_record(&key) else {
+            let Some(user) = self.directory.user_record(&key) else {
                 response.missing += 1;
                 names.push(user_id);
                 continue;
@@ -91,7 +91,7 @@ impl Admin {
             let mut hashes = Vec::new();
             let mut is_in_overlap = false;
             for (key, user) in users {
-                let algorithm = rotation.length.algorithm(&self.algorithm_of(&key.owner())?);
+                let algorithm = rotation.length.algorithm(&self.directory.algorithm_of(&key.owner())?);
                 let hash = self.hash_beside(&user, &password, algorithm.as_ref()).await?;
                 if hash != user.password {
                     is_in_overlap |= user.old_password_at(now).is_some();

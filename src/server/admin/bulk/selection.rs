@@ -80,13 +80,13 @@ impl Admin {
     ) -> Result<bool, AdminError> {
         let mut query = UserQuery {
             limit: USERS_PER_READ,
-            ..self.user_query(role, filter).await?
+            ..self.directory.user_query(role, filter).await?
         };
         // The store does not know of bans and locks.
         let wants_active = filter.blocked == Some(None);
         loop {
-            let page = self.read_users(&query).await?;
-            let reader = StatusReader::new(self, &filter.owner);
+            let page = self.directory.read_users(&query).await?;
+            let reader = StatusReader::new(&self.directory, &filter.owner);
             for (key, user) in page.users {
                 if wants_active && reader.user(key.clone(), &user).status != UserStatus::Active {
                     continue;

@@ -11,10 +11,10 @@ use portcullis_model::fields::Violation;
 use sha2::{Digest as _, Sha256};
 use tokio::time::MissedTickBehavior;
 
+use super::service::DenialService;
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::paging::{ListPage, name_before, page_size, token_after};
-use crate::admin::services::Admin;
 
 pub(super) const KEPT: Duration = Duration::from_secs(24 * 3600);
 const ID_BYTES: usize = 8;
@@ -245,7 +245,7 @@ impl RecentDenials {
     }
 }
 
-impl Admin {
+impl DenialService {
     /// A page of the denials, newest first. Reads memory only.
     pub(crate) fn denials(
         &self,
@@ -300,7 +300,7 @@ impl Admin {
         recent.drop_old(self.context.clock.now());
     }
 
-    pub async fn keep_collecting_denials(self) {
+    pub async fn keep_collecting_denials(self: Arc<Self>) {
         let mut ticks = tokio::time::interval(Duration::from_secs(1));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

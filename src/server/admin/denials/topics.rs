@@ -9,10 +9,10 @@ use portcullis_model::fields::Violation;
 use portcullis_store::Store;
 
 use super::logins::{KEPT, behind_namespace};
+use super::service::DenialService;
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::paging::{ListPage, name_before, page_size, token_after};
-use crate::admin::services::Admin;
 
 const MAX_TOPIC_ROWS: usize = 2000;
 
@@ -227,7 +227,7 @@ impl RecentTopics {
     }
 }
 
-impl Admin {
+impl DenialService {
     /// The wanted rows, newest first. `tenant` is the namespace to which the caller is limited.
     pub(in crate::admin) fn find_denied_topics(
         &self,

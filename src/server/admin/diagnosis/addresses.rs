@@ -55,7 +55,7 @@ impl Admin {
             .any(|limited| limited.network == network);
         let mut warnings = Vec::new();
         for tag in self.context.guesses.tags_of_address(network.addr()) {
-            warnings.extend(self.unlock(tag).await);
+            warnings.extend(self.directory.unlock(tag).await);
         }
         warnings.dedup();
         Ok(UnlockAddressResponse {

@@ -40,7 +40,7 @@ impl Admin {
             .chain_status_on(&members.nodes, "")
             .into_iter()
             .map(|(view, status)| StatusRow {
-                users: self.count_users(&view.record.key),
+                users: self.directory.count_users(&view.record.key),
                 key: view.record.key,
                 status,
             });

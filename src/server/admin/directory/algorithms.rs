@@ -3,8 +3,8 @@
 use portcullis_hash::Algorithm;
 use portcullis_model::auth::{AuthenticatorRecord, UserOwner, namespace_error};
 
+use super::service::DirectoryService;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 /// The algorithm in the settings of an authenticator.
 pub(crate) struct CachedAlgorithm {
@@ -12,7 +12,7 @@ pub(crate) struct CachedAlgorithm {
     algorithm: Algorithm,
 }
 
-impl Admin {
+impl DirectoryService {
     /// The algorithm for new passwords of an authenticator, which must have a built-in database.
     pub(crate) fn algorithm_of(&self, key: &UserOwner) -> Result<Algorithm, AdminError> {
         self.password_algorithm(key, "authenticator")

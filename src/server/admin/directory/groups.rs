@@ -3,11 +3,11 @@
 use portcullis_model::auth::{ANONYMOUS, AuthenticatorFeed as _, RuleSetKey, UserOwner};
 use portcullis_store::UserSet;
 
+use super::service::DirectoryService;
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
-impl Admin {
+impl DirectoryService {
     pub fn count_members(&self, call: &Call<op::ListUsers>, set: UserSet<'_>) -> u64 {
         self.context.store.count_members(&call.target, set)
     }

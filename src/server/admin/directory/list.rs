@@ -13,12 +13,12 @@ use portcullis_store::{Role, TypedOutcome, UserPage, UserQuery, WrittenUser};
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
+use super::service::DirectoryService;
 use super::status::{StatusReader, UserStatus};
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::{ReadFor, WriteOptions, already_applied};
 use crate::admin::error::AdminError;
 use crate::admin::paging::{name_before, page_size, token_after};
-use crate::admin::services::Admin;
 
 /// Algorithms that `password_hash_algorithm` offers, but that are fast to guess.
 const FAST_HASHES: [&str; 5] = ["plain", "md5", "sha", "sha256", "sha512"];
@@ -158,7 +158,7 @@ pub struct UserList {
     pub total_size: u64,
 }
 
-impl Admin {
+impl DirectoryService {
     /// Lists the users of the database of the call.
     pub async fn list_users(
         &self,

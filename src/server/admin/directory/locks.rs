@@ -11,10 +11,10 @@ use portcullis_model::auth::{
 };
 
 use super::names::stored_user_id_error;
+use super::service::DirectoryService;
 use crate::admin::access::{Call, op};
 use crate::admin::context::auditing::audit_object;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(2);
 const OUTSIDE_NAMESPACE: &str =
@@ -71,7 +71,7 @@ fn names_at_backends(namespace: &str, user_id: &str, separators: &[char]) -> Vec
     names
 }
 
-impl Admin {
+impl DirectoryService {
     /// The lock of a built-in user's own password.
     pub(super) fn own_lock(&self, user: &UserKey) -> NameLock {
         let name = name_of(user.owner().namespace(), &user.user_id);

@@ -7,5 +7,6 @@ pub(super) mod list;
 pub(super) mod locks;
 pub(super) mod names;
 pub(super) mod prefixes;
+pub(crate) mod service;
 pub(super) mod status;
 pub(super) mod twins;

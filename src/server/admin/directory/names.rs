@@ -5,10 +5,10 @@ use std::borrow::Cow;
 use portcullis_hash::saslprep;
 use portcullis_model::auth::{UserDirectory as _, UserKey, UserOwner, default_id};
 
+use super::service::DirectoryService;
 use crate::admin::chains::effective::chain_or_global;
 use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 const MAX_BYTES: usize = 512;
 /// Earlier versions accepted longer names and control characters. Such users can still be read, changed and deleted.
@@ -64,7 +64,7 @@ pub(crate) fn stored_name(user_id: &str, is_scram: bool) -> Result<Cow<'_, str>,
     }
 }
 
-impl Admin {
+impl DirectoryService {
     /// The key of the user that an operator means by this name.
     pub(crate) async fn find_user_key(
         &self,

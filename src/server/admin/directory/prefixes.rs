@@ -8,9 +8,9 @@ use portcullis_model::auth::{
 };
 use portcullis_store::{Store, WriteOptions};
 
+use super::service::DirectoryService;
 use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 /// Reads the names that an operator gives for the users of an authenticator with a separator.
 #[derive(Clone)]
@@ -80,7 +80,7 @@ impl PrefixReader {
     }
 }
 
-impl Admin {
+impl DirectoryService {
     /// `None` if the authenticator has no separator.
     pub(crate) fn prefix_reader(&self, owner: &UserOwner) -> Option<PrefixReader> {
         let record = self.context.store.authenticator(&owner.authenticator())?;

@@ -3,18 +3,19 @@
 use std::cell::OnceCell;
 
 use portcullis_backends::{NameLock, ParsedSettings, user_source};
-pub use portcullis_client::pb::v1::user::Status as UserStatus;
 use portcullis_model::auth::{
     AuthenticatorRecord, Ban, NameKind, Reason, Timestamp, UserKey, UserName, UserOwner, UserRecord, UserSource,
 };
 use portcullis_store::BannedNames;
 
 use super::list::User;
-use crate::admin::services::Admin;
+use super::service::DirectoryService;
+
+pub use portcullis_client::pb::v1::user::Status as UserStatus;
 
 /// Describes the users of one authenticator. Most users need none of its settings, so these are read on first use.
 pub(in crate::admin) struct StatusReader<'a> {
-    admin: &'a Admin,
+    service: &'a DirectoryService,
     authenticator: AuthenticatorRecord,
     settings: OnceCell<ParsedSettings>,
     source: OnceCell<UserSource>,
@@ -22,17 +23,17 @@ pub(in crate::admin) struct StatusReader<'a> {
 }
 
 impl<'a> StatusReader<'a> {
-    pub(in crate::admin) fn new(admin: &'a Admin, owner: &UserOwner) -> Self {
+    pub(in crate::admin) fn new(service: &'a DirectoryService, owner: &UserOwner) -> Self {
         Self {
-            admin,
-            authenticator: admin
+            service,
+            authenticator: service
                 .context
                 .store
                 .authenticator(&owner.authenticator())
                 .unwrap_or_default(),
             settings: OnceCell::new(),
             source: OnceCell::new(),
-            now: admin.context.clock.now(),
+            now: service.context.clock.now(),
         }
     }
 
@@ -65,10 +66,10 @@ impl<'a> StatusReader<'a> {
     fn lock_of(&self, user: &UserKey) -> NameLock {
         match self.authenticator.mechanism.as_str() {
             "certificate" => NameLock::default(),
-            "scram" => self.admin.own_lock(user),
+            "scram" => self.service.own_lock(user),
             _ => {
-                let at_backends = self.admin.lock_at_earlier_backends(user, self.separator_of(user));
-                self.admin.own_lock(user).and(at_backends)
+                let at_backends = self.service.lock_at_earlier_backends(user, self.separator_of(user));
+                self.service.own_lock(user).and(at_backends)
             }
         }
     }
@@ -98,7 +99,7 @@ impl<'a> StatusReader<'a> {
 
     /// A ban that no client of this user can avoid.
     fn ban_of(&self, user: &User) -> Option<Ban> {
-        let store = &self.admin.context.store;
+        let store = &self.service.context.store;
         if !store.has_bans() {
             return None;
         }

@@ -10,9 +10,9 @@ use portcullis_model::auth::{
     UserSource,
 };
 
+use super::service::DirectoryService;
 use crate::admin::access::twins::Twins;
 use crate::admin::access::{Call, ChainName, Target as _, op};
-use crate::admin::services::Admin;
 
 pub struct Twin {
     pub(in crate::admin) key: UserKey,
@@ -30,7 +30,7 @@ impl Twin {
 
 /// Serves the users of one authenticator. It reads the authenticators once, so it lives for one call.
 pub(in crate::admin) struct TwinFinder<'a> {
-    admin: &'a Admin,
+    service: &'a DirectoryService,
     pub(in crate::admin) own_source: UserSource,
     pub(in crate::admin) others: Vec<OtherDatabase>,
 }
@@ -42,16 +42,16 @@ pub(in crate::admin) struct OtherDatabase {
 
 impl<'a> TwinFinder<'a> {
     /// With [`Twins::Untouched`], the finder finds none.
-    pub(in crate::admin) fn new(admin: &'a Admin, owner: &UserOwner, twins: Twins) -> Self {
+    pub(in crate::admin) fn new(service: &'a DirectoryService, owner: &UserOwner, twins: Twins) -> Self {
         let mut finder = Self {
-            admin,
+            service,
             own_source: UserSource::default(),
             others: Vec::new(),
         };
         if twins == Twins::Untouched {
             return finder;
         }
-        let records = admin.context.store.authenticators();
+        let records = service.context.store.authenticators();
         for record in records.iter().filter(|record| record.key.chain == owner.chain()) {
             let Some(source) = user_source(record) else {
                 continue;
@@ -69,10 +69,10 @@ impl<'a> TwinFinder<'a> {
     }
 
     /// Finds twins only if a caller with this scope could change them now.
-    pub(in crate::admin) fn for_offer(admin: &'a Admin, owner: &UserOwner, scope: &KeyScope) -> Self {
+    pub(in crate::admin) fn for_offer(service: &'a DirectoryService, owner: &UserOwner, scope: &KeyScope) -> Self {
         let can_change =
-            admin.context.store.has(Feature::Twins) && ChainName(owner.chain().to_owned()).is_within(scope);
-        Self::new(admin, owner, Twins::included_if(can_change))
+            service.context.store.has(Feature::Twins) && ChainName(owner.chain().to_owned()).is_within(scope);
+        Self::new(service, owner, Twins::included_if(can_change))
     }
 
     /// The twins that a change includes. One in another namespace has other groups and operators, so it only causes a warning.
@@ -95,25 +95,25 @@ impl<'a> TwinFinder<'a> {
         let mut key = owner.in_namespace(user.owner().namespace()).user(&user.user_id);
         // SCRAM stores names after SASLprep. If another user has the prepared name, the twin belongs to that user.
         if source.kind == UserKind::Scram
-            && self.admin.user_record(&key).is_none()
+            && self.service.user_record(&key).is_none()
             && let Ok(prepared) = saslprep(&user.user_id)
-            && self.admin.user_record(&user.owner().user(&prepared)).is_none()
+            && self.service.user_record(&user.owner().user(&prepared)).is_none()
         {
             key.user_id = prepared.into_owned();
         }
         // Two databases can read a name such as `acme:bob` differently.
         if source.separator != self.own_source.separator
-            && self.admin.user_record(&key).is_none()
+            && self.service.user_record(&key).is_none()
             && let Some(sent) = self.login_name(user)
         {
             key = self
-                .admin
+                .service
                 .claimed_user(owner, &sent)
                 .unwrap_or_else(|| owner.user(&sent));
         }
         let has_certificates = |source: &UserSource| source.kind == UserKind::Certificate;
         Some(Twin {
-            record: self.admin.user_record(&key)?,
+            record: self.service.user_record(&key)?,
             key,
             source: *source,
             has_like_credential: has_certificates(source) == has_certificates(&self.own_source),
@@ -130,7 +130,7 @@ impl<'a> TwinFinder<'a> {
     }
 }
 
-impl Admin {
+impl DirectoryService {
     /// The ids of the authenticators in which a change of these users could include twins that it concerns.
     pub fn twin_authenticators(
         &self,

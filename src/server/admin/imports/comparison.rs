@@ -32,7 +32,7 @@ impl<'a> ImportComparison<'a> {
         Self {
             store: &admin.context.store,
             options,
-            twins: TwinFinder::new(admin, &options.owner, options.twins),
+            twins: TwinFinder::new(&admin.directory, &options.owner, options.twins),
             now: admin.context.clock.now(),
             lifted_users: HashSet::new(),
             cleared_users: HashSet::new(),

@@ -48,7 +48,7 @@ impl Admin {
             |_| AdminError::unavailable(UnavailableReason::Overloaded, "other exports are running on this node");
         let permit = self.exports.clone().try_acquire_owned().map_err(overloaded)?;
         self.context.ensure_linearizable(ReadFor::Response).await?;
-        self.algorithm_of(&owner)?;
+        self.directory.algorithm_of(&owner)?;
         let (chunks, received) = mpsc::channel(CHUNKS_AHEAD);
         let export = Export::new(self.context.store.clone(), owner, prefix, format, chunks.clone());
         let by = call.options.by.name().to_owned();

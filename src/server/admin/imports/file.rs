@@ -256,7 +256,7 @@ impl Admin {
         format: ImportFormat,
         password_type: PasswordType,
     ) -> Result<ImportTemplate, AdminError> {
-        let algorithm = owner.map(|owner| self.algorithm_of(owner)).transpose()?;
+        let algorithm = owner.map(|owner| self.directory.algorithm_of(owner)).transpose()?;
         let random_password = || generate_password(PasswordLength::default()).map(|password| password.to_string());
         let passwords = match (password_type, algorithm) {
             (PasswordType::Hash, Some(Algorithm::Certificate)) => ["0", "f"].map(|digit| digit.repeat(64)),

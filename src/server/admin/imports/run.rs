@@ -92,7 +92,7 @@ impl Admin {
 
     /// Checks the options of an import, without its file.
     pub(crate) fn check_import(&self, options: &ImportOptions) -> Result<(), AdminError> {
-        let algorithms = Algorithms::new(options, self.algorithm_of(&options.owner)?)?;
+        let algorithms = Algorithms::new(options, self.directory.algorithm_of(&options.owner)?)?;
         options.column_choices(&algorithms).map(drop)
     }
 
@@ -150,8 +150,8 @@ impl Admin {
         options.is_before_finalising = self.context.has_first_version();
         options.cluster_version = self.context.store.cluster_version();
         options.merges_on_this_node = options.merges && !self.context.store.has(Feature::MergingImports);
-        options.prefixes = self.prefix_reader(&options.owner);
-        let algorithms = Algorithms::new(&options, self.algorithm_of(&options.owner)?)?;
+        options.prefixes = self.directory.prefix_reader(&options.owner);
+        let algorithms = Algorithms::new(&options, self.directory.algorithm_of(&options.owner)?)?;
         options.column_choices(&algorithms)?;
         options.target = Some(ImportTarget {
             admin: self.clone(),

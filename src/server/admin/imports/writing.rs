@@ -166,7 +166,7 @@ impl ImportTask {
             return;
         }
         let key = self.options.owner.in_namespace(&user.namespace).user(&user.user_id);
-        let before = self.admin.user_record(&key);
+        let before = self.admin.directory.user_record(&key);
         let mut named = if self.options.merges {
             user.stated
         } else {

@@ -136,7 +136,7 @@ impl Admin {
     /// Forgets the wrong passwords of an account on all nodes.
     pub(in crate::admin) async fn unlock_account(&self, name: &str) {
         let tag = self.context.guesses.name_tag(&account_name(name), UserPresence::Stored);
-        self.unlock(tag).await;
+        self.directory.unlock(tag).await;
     }
 
     pub(crate) async fn hash_account_password(&self, password: &Secret) -> Result<PasswordRecord, AdminError> {

@@ -107,7 +107,9 @@ impl Admin {
         let is_concerned = |twin: &Twin| twin.has_like_credential || !change.only_credential;
         Ok(PreviewResponse {
             warnings: Vec::new(),
-            twin_authenticators: self.twin_authenticators(call, &change.user_ids, &is_concerned),
+            twin_authenticators: self
+                .directory
+                .twin_authenticators(call, &change.user_ids, &is_concerned),
             late_groups: self.late_groups(call, &change.user_ids, &change.added_groups),
         })
     }
@@ -120,9 +122,9 @@ impl Admin {
     ) -> Result<Vec<String>, AdminError> {
         check_names(user_ids)?;
         let claim = claim_of_deletion();
-        let prefixes = self.prefix_reader(&call.target);
+        let prefixes = self.directory.prefix_reader(&call.target);
         let mut check = UserCheck::new(self, &call.target, &call.scope);
-        let finder = TwinFinder::new(self, &call.target, call.twins);
+        let finder = TwinFinder::new(&self.directory, &call.target, call.twins);
         for name in user_ids {
             let key = match &prefixes {
                 Some(prefixes) => prefixes.existing(name)?,

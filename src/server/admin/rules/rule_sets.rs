@@ -170,7 +170,8 @@ impl Admin {
         }
         if let Some(group) = only_group {
             warnings.extend(
-                self.empty_group_hint(&group)
+                self.directory
+                    .empty_group_hint(&group)
                     .or_else(|| self.quarantine_warning(&group)),
             );
         }
@@ -204,7 +205,7 @@ impl Admin {
     /// because it can be any name of a token or a backend. The clients of a tenant find both forms.
     fn meant_set(&self, chain: &str, namespace: &str, kind: RuleSetKind, name: &str) -> SetName {
         if kind == RuleSetKind::Username
-            && let Some(user) = self.claimed_user_in(Some(chain), namespace, name)
+            && let Some(user) = self.directory.claimed_user_in(Some(chain), namespace, name)
         {
             let has_user = self
                 .context
@@ -253,7 +254,7 @@ impl Admin {
         if kind != RuleSetKind::Username {
             return None;
         }
-        let user = self.claimed_user_in(Some(chain), namespace, name)?;
+        let user = self.directory.claimed_user_in(Some(chain), namespace, name)?;
         let place = SetName::new(user.owner().namespace(), &user.user_id);
         let set = self
             .context

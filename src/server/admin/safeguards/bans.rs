@@ -66,7 +66,7 @@ impl Admin {
         for record in self.context.store.authenticators() {
             if user_source(&record).is_some() {
                 let owner = UserOwner::new(&record.key, "");
-                databases.push((TwinFinder::new(self, &owner, Twins::Included), owner));
+                databases.push((TwinFinder::new(&self.directory, &owner, Twins::Included), owner));
             }
         }
         let mut warnings = Vec::new();
@@ -89,13 +89,17 @@ impl Admin {
             return None;
         };
         let owner = database.in_namespace(&ban.namespace);
-        let key = self.claimed_user(&owner, name).unwrap_or_else(|| owner.user(name));
-        self.user_record(&key)?;
+        let key = self
+            .directory
+            .claimed_user(&owner, name)
+            .unwrap_or_else(|| owner.user(name));
+        self.directory.user_record(&key)?;
         let escapes = |key: &UserKey| {
-            let mut reader = StatusReader::new(self, &key.owner());
+            let mut reader = StatusReader::new(&self.directory, &key.owner());
             // Another ban counts only if it lasts as long as this one.
             reader.now = Timestamp(ban.end().0.saturating_sub(1));
-            self.user_record(key)
+            self.directory
+                .user_record(key)
                 .is_some_and(|user| reader.user(key.clone(), &user).ban.is_none())
         };
         if ban.spares_tenants && escapes(&key) {
@@ -194,8 +198,8 @@ impl Admin {
         let is_in_login = |login: &DeniedLogin| is_named(&login.namespace, &login.username, &login.client_id);
         let is_in_topic =
             |row: &ClusterTopicDenial| is_named(&row.denied.namespace, &row.denied.username, &row.denied.client_id);
-        let logins = self.find_denied_logins(tenant, is_in_login);
-        let topics = self.find_denied_topics(tenant, is_in_topic);
+        let logins = self.denials.find_denied_logins(tenant, is_in_login);
+        let topics = self.denials.find_denied_topics(tenant, is_in_topic);
         !logins.is_empty() || !topics.is_empty() || self.has_user_named(kind, name, namespace)
     }
 
@@ -210,14 +214,16 @@ impl Admin {
             user_source(record).is_some_and(|source| kind == NameKind::Username || source.id_type == kind)
         });
         records.iter().any(|record| {
-            let claimed = self.claimed_user(&UserOwner::new(&record.key, namespace), name);
+            let claimed = self
+                .directory
+                .claimed_user(&UserOwner::new(&record.key, namespace), name);
             let in_each = namespaces
                 .iter()
                 .map(|namespace| UserOwner::new(&record.key, namespace).user(name));
             claimed
                 .into_iter()
                 .chain(in_each)
-                .any(|user| self.user_record(&user).is_some())
+                .any(|user| self.directory.user_record(&user).is_some())
         })
     }
 }

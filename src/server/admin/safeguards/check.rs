@@ -47,7 +47,7 @@ pub(in crate::admin) struct UserCheck<'a> {
 impl<'a> UserCheck<'a> {
     pub(in crate::admin) fn new(admin: &'a Admin, owner: &UserOwner, scope: &'a KeyScope) -> Self {
         let records = admin.context.store.authenticators();
-        let finder = TwinFinder::new(admin, owner, Twins::Included);
+        let finder = TwinFinder::new(&admin.directory, owner, Twins::Included);
         let chain = effective_chain(&records, owner.chain(), admin.context.store.settings().no_authenticator);
         Self {
             admin,
@@ -112,7 +112,7 @@ impl<'a> UserCheck<'a> {
 
     /// This only chooses the words of a warning.
     fn is_blocked(&self, twin: &Twin) -> bool {
-        let user = StatusReader::new(self.admin, &twin.key.owner()).user(twin.key.clone(), &twin.record);
+        let user = StatusReader::new(&self.admin.directory, &twin.key.owner()).user(twin.key.clone(), &twin.record);
         !matches!(user.status, UserStatus::Active | UserStatus::Locked)
     }
 

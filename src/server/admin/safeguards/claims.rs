@@ -54,7 +54,7 @@ impl Admin {
                 owner.enter(namespace);
             }
             call.require_within(&owner)?;
-            self.algorithm_of(&owner)?;
+            self.directory.algorithm_of(&owner)?;
             let mut check = UserCheck::new(self, &owner, &call.scope);
             check.verify_stored(&owner, claim);
             exceptions = check.finish();
@@ -84,16 +84,16 @@ impl Admin {
 impl UserCheck<'_> {
     /// Checks all users that the claim names, as this node has them.
     pub(in crate::admin) fn verify_stored(&mut self, owner: &UserOwner, claim: &Claim) {
-        let prefixes = self.admin.prefix_reader(owner);
+        let prefixes = self.admin.directory.prefix_reader(owner);
         let mut missing = Vec::new();
         for name in &claim.user_ids {
             let mut key = owner.user(name);
-            if self.admin.user_record(&key).is_none()
+            if self.admin.directory.user_record(&key).is_none()
                 && let Some(of_tenant) = prefixes.as_ref().and_then(|prefixes| prefixes.claimed(name))
             {
                 key = of_tenant;
             }
-            let user = self.admin.user_record(&key);
+            let user = self.admin.directory.user_record(&key);
             // The caller has found no user, so it has looked in another namespace.
             if user.is_some() && claim.needs_recorded_deletion && !claim.deleted {
                 self.add_unknown_names(1);
@@ -153,7 +153,7 @@ impl UserCheck<'_> {
                 sent,
             );
             let other = UserOwner::new(&owner.authenticator(), "").user(found.user_id);
-            found.namespace.is_empty() && self.admin.user_record(&other).is_some()
+            found.namespace.is_empty() && self.admin.directory.user_record(&other).is_some()
         })
     }
 

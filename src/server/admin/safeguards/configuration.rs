@@ -141,7 +141,7 @@ impl Admin {
     /// `new` is `None` if the authenticator is deleted.
     fn lost_clients(&self, old: &AuthenticatorRecord, new: Option<&AuthenticatorRecord>) -> Vec<Consequence> {
         let of = old.key.clone();
-        let users = self.count_users(&of);
+        let users = self.directory.count_users(&of);
         let id_type = |record: &AuthenticatorRecord| user_source(record).map(|source| source.id_type);
         let mut found = Vec::new();
         match new {
@@ -185,7 +185,7 @@ impl Admin {
             {
                 continue;
             }
-            let members = self.members_in_chain(chain, namespace, &set.name);
+            let members = self.directory.members_in_chain(chain, namespace, &set.name);
             if members > 0 {
                 let group = RuleSetKey {
                     chain: chain.clone(),

@@ -57,8 +57,8 @@ impl Admin {
             lists.insert((call.target.clone(), added.to_vec()));
         }
         for name in user_ids {
-            if let Ok(key) = self.meant_user(&call.target, name)
-                && let Some(user) = self.user_record(&key)
+            if let Ok(key) = self.directory.meant_user(&call.target, name)
+                && let Some(user) = self.directory.user_record(&key)
             {
                 lists.insert((key.owner(), [&user.groups, added].concat()));
             }

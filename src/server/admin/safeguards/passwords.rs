@@ -71,7 +71,7 @@ impl UserCheck<'_> {
 
     /// The overlap of a twin can be that of an earlier rotation. Its present password then outlasts both overlaps.
     pub(in crate::admin) async fn check_twins_in_overlap(&mut self, key: &UserKey, password: &Secret) {
-        let own_revision = self.admin.user_record(key).map(|user| user.revision);
+        let own_revision = self.admin.directory.user_record(key).map(|user| user.revision);
         for twin in self.twins(key) {
             let record = &twin.record;
             if twin.has_like_credential

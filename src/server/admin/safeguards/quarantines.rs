@@ -54,7 +54,11 @@ impl Admin {
             .flat_map(|table| self.context.store.rule_sets(table, READ_GROUPS).sets)
             .filter(|(_, set)| !set.acl.iter().any(AclRule::allows))
             .map(|(group, _)| group)
-            .filter(|group| self.members_in_chain(&group.chain, &group.namespace, &group.name) > 0)
+            .filter(|group| {
+                self.directory
+                    .members_in_chain(&group.chain, &group.namespace, &group.name)
+                    > 0
+            })
             .take(CHECKED_GROUPS)
             .collect()
     }
@@ -132,7 +136,7 @@ impl Admin {
                 .flat_map(HashMap::keys)
                 .map(|name| owner.user(name));
             for key in named.chain(self.first_members(&owner, &group.name, CHECKED_MEMBERS)) {
-                if let Some(user) = self.user_record(&key)
+                if let Some(user) = self.directory.user_record(&key)
                     && present.override_of(&group.name, &key, &user, present.source).is_none()
                     && future.override_of(&group.name, &key, &user, future.source).is_some()
                 {

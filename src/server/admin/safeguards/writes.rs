@@ -86,7 +86,7 @@ impl Admin {
         if has_doubtful_name {
             check.add(&user.key, &Gap::UnseenCharacters);
         }
-        if let Some(stored) = self.user_record(&user.key) {
+        if let Some(stored) = self.directory.user_record(&user.key) {
             check.review(UserWrite {
                 key: &user.key,
                 before: None,
@@ -132,7 +132,7 @@ impl Admin {
         check.compare(write);
         user.claim = claim_for(&key.owner(), vec![key.user_id.clone()], claim);
         if let Some(claim) = &user.claim {
-            check.verify(claim, key, self.user_record(key).as_deref());
+            check.verify(claim, key, self.directory.user_record(key).as_deref());
         }
         user.warnings = UserWarning::sentences(&check.finish());
     }

@@ -235,7 +235,7 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- --- yy- yyy -yy" Sensitive TestPassword => done(call);
         "--- --- y1- yyy -yy" Sensitive TestOwnUser => admin.test_own_user(call, Default::default(), &portcullis_model::auth::Secret::new("")).await;
         "--- y-- y-- yyy yyy" Sensitive TestLogin => admin.test_login(call, LoginTest::default(), None, None).await;
-        "--- y1- y1- yyy yyy" Read ListDenials => admin.list_denials(call, Default::default(), 0, "");
+        "--- y1- y1- yyy yyy" Read ListDenials => admin.denials.list_denials(call, Default::default(), 0, "");
         "--- y-- y-- yyy yyy" Read ListLimitedAddresses => done(admin.list_limited_addresses(call));
         "--- --- y-- yyy -yy" Change UnlockAddress => admin.unlock_address(call, "192.0.2.1").await;
         "--- y-- y-- yyy yyy" Unrecorded ViewCluster => done(call);
@@ -256,12 +256,12 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
 
         "--- yyy yyy yyy yyy" Read GetImportTemplate => admin.get_import_template(call, csv, plain);
         "--- --- y21 yyy -yy" Change CreateUser => admin.create_user(call, user()).await;
-        "--- y21 y21 yyy yyy" Read ListUsers => admin.list_users(call, UserListRequest::default()).await;
-        "--- y21 y21 yyy yyy" Read GetUser => admin.get_user(call, "ada").await;
+        "--- y21 y21 yyy yyy" Read ListUsers => admin.directory.list_users(call, UserListRequest::default()).await;
+        "--- y21 y21 yyy yyy" Read GetUser => admin.directory.get_user(call, "ada").await;
         "--- --- y21 yyy -yy" Change UpdateUser => admin.update_user(call, "ada", disable()).await;
         "--- --- y21 yyy -yy" Change DeleteUsers => admin.delete_user(call, "ada").await;
         "--- --- y21 yyy -yy" Change RestoreUser => admin.restore_last_deleted_user(call, "ada").await;
-        "--- --- y-- yyy -yy" Change UnlockUser => admin.unlock_user(call, "", "ada").await;
+        "--- --- y-- yyy -yy" Change UnlockUser => admin.directory.unlock_user(call, "", "ada").await;
         "--- --- y21 yyy -yy" Change RotateUser => admin.rotate_user(call, "ada", Default::default()).await;
         "--- yyy yyy yyy yyy" Unrecorded ListDatabases => done(admin.list_databases(call));
         "--- y-- y-- yyy yyy" Read ListNamespaces => done(admin.list_namespaces(call));
@@ -363,7 +363,15 @@ async fn the_arguments_of_a_call_cannot_widen_it() {
         owner: other.into(),
         ..UserListRequest::default()
     };
-    assert!(admin.list_users(&list, elsewhere).await.unwrap().users.is_empty());
+    assert!(
+        admin
+            .directory
+            .list_users(&list, elsewhere)
+            .await
+            .unwrap()
+            .users
+            .is_empty()
+    );
 
     let create = admin
         .context

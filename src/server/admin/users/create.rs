@@ -50,9 +50,10 @@ impl Admin {
     pub async fn create_user(&self, call: &Call<op::CreateUser>, mut draft: UserDraft) -> Result<User, AdminError> {
         let options = &call.options;
         let mut owner = call.target.clone();
-        self.catch_up_for_prefixes(&owner, &draft.user_id, ReadFor::Change)
+        self.directory
+            .catch_up_for_prefixes(&owner, &draft.user_id, ReadFor::Change)
             .await?;
-        if let Some(claimed) = self.claimed_user(&owner, &draft.user_id) {
+        if let Some(claimed) = self.directory.claimed_user(&owner, &draft.user_id) {
             owner = claimed.owner();
             draft.user_id = claimed.user_id;
         }
@@ -123,10 +124,10 @@ impl Admin {
         if needs_settings || !self.context.store.has_authenticator_of(first) {
             self.context.ensure_linearizable(ReadFor::Change).await?;
         }
-        let mut databases = vec![(first.clone(), self.algorithm_of(first)?)];
+        let mut databases = vec![(first.clone(), self.directory.algorithm_of(first)?)];
         for (at, id) in also_in.iter().enumerate() {
             let key = UserOwner::from_stored(first.chain(), id).in_namespace(first.namespace());
-            let algorithm = self.password_algorithm(&key, &format!("also_in[{at}]"))?;
+            let algorithm = self.directory.password_algorithm(&key, &format!("also_in[{at}]"))?;
             databases.push((key, algorithm));
         }
         Ok(databases)

@@ -264,7 +264,7 @@ impl Admin {
         if generated.is_some() && written.as_ref().is_err_and(is_about_request_id) {
             return Err(LostSecret::Password.error(options));
         }
-        let user = self.user_from_outcome(options, written?)?;
+        let user = self.directory.user_from_outcome(options, written?)?;
         Ok(User { generated, ..user })
     }
 

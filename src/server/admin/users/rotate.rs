@@ -57,7 +57,7 @@ impl Admin {
             if algorithm == Algorithm::Certificate && rotation.password.certificate_sha256.trim().is_empty() {
                 return Err(AdminError::invalid("password.certificate_sha256", "is needed"));
             }
-            let key = self.find_user_key(&owner, user_id, ReadFor::Change).await?;
+            let key = self.directory.find_user_key(&owner, user_id, ReadFor::Change).await?;
             let checked = rotation.password.check(&algorithm).map_err(AdminError::Invalid)?;
             if self
                 .context
@@ -75,7 +75,7 @@ impl Admin {
             passwords.push((key, checked));
         }
         if let Some(own) = passwords.first().map(|(key, _)| key.clone()) {
-            for twin in TwinFinder::new(self, &call.target, call.twins).changed_with(&own) {
+            for twin in TwinFinder::new(&self.directory, &call.target, call.twins).changed_with(&own) {
                 if twin.has_like_credential && !passwords.iter().any(|(key, _)| *key == twin.key) {
                     let checked = self.check_for_twin(&rotation.password, &own, &twin)?;
                     passwords.push((twin.key, checked));
@@ -87,7 +87,7 @@ impl Admin {
         let mut plain = Vec::new();
         for (key, checked) in passwords {
             plain.push(checked.plain());
-            let password = match self.algorithm_of(&key.owner())? {
+            let password = match self.directory.algorithm_of(&key.owner())? {
                 Algorithm::Scram(_) if !rotation.overlap.is_zero() => {
                     self.keys_for_same_challenge(&key, checked).await?
                 }
@@ -96,14 +96,14 @@ impl Admin {
             users.push(Rotation { key, password });
         }
 
-        let before = users.first().and_then(|first| self.user_record(&first.key));
+        let before = users.first().and_then(|first| self.directory.user_record(&first.key));
         let command = RotatePasswords {
             users,
             overlap_ms,
             keeps_old: rotation.keeps_old,
         };
         let mut user = self.write_user(&call.options, command, &plain, generated).await?;
-        if let Some(stored) = self.user_record(&user.key) {
+        if let Some(stored) = self.directory.user_record(&user.key) {
             let mut wanted = UserRecord::clone(&stored);
             if rotation.overlap.is_zero() {
                 wanted.old_password = OldPassword::default();

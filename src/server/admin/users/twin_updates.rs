@@ -18,8 +18,8 @@ impl Admin {
         password: Option<&NewPassword>,
     ) -> Result<Vec<Command>, AdminError> {
         let mut commands = Vec::new();
-        for twin in TwinFinder::new(self, &own.key.owner(), twins).changed_with(&own.key) {
-            if let Some(user) = self.user_record(&own.key)
+        for twin in TwinFinder::new(&self.directory, &own.key.owner(), twins).changed_with(&own.key) {
+            if let Some(user) = self.directory.user_record(&own.key)
                 && let Some(field) = differing_field(&own.change, &user, &twin.record)
             {
                 return Err(refusal(&twin, &format!("has {field}, which this change would replace")));
@@ -54,8 +54,8 @@ impl Admin {
         user: &UserKey,
         twin: &Twin,
     ) -> Result<CheckedPassword, AdminError> {
-        let own_algorithm = self.algorithm_of(&user.owner())?;
-        let twin_algorithm = self.algorithm_of(&twin.key.owner())?;
+        let own_algorithm = self.directory.algorithm_of(&user.owner())?;
+        let twin_algorithm = self.directory.algorithm_of(&twin.key.owner())?;
         let checked = if new.password.is_some() {
             let plain = NewPassword {
                 algorithm: String::new(),

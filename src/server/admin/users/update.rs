@@ -56,13 +56,16 @@ impl Admin {
         mut patch: UserPatch,
     ) -> Result<User, AdminError> {
         let options = &call.options;
-        let key = self.find_user_key(&call.target, user_id, ReadFor::Change).await?;
+        let key = self
+            .directory
+            .find_user_key(&call.target, user_id, ReadFor::Change)
+            .await?;
         let owner = &key.owner();
         // Only a new password depends on the settings of the authenticator. The safeguards need the user.
-        if patch.password.is_some() || call.twins == Twins::Included || self.user_record(&key).is_none() {
+        if patch.password.is_some() || call.twins == Twins::Included || self.directory.user_record(&key).is_none() {
             self.context.ensure_linearizable(ReadFor::Change).await?;
         }
-        let algorithm = self.algorithm_of(owner)?;
+        let algorithm = self.directory.algorithm_of(owner)?;
         self.require_placeholders(patch.acl.as_deref().unwrap_or_default())
             .await?;
         let generated = match &mut patch.password {
@@ -103,7 +106,7 @@ impl Admin {
         if let Some(password) = password {
             change.password = Some(self.hash_password(password).await?);
         }
-        let before = self.user_record(&key);
+        let before = self.directory.user_record(&key);
         let own = command::UpdateUser {
             key: key.clone(),
             change: change.clone(),
@@ -112,7 +115,7 @@ impl Admin {
         let mut user = self
             .write_user(options, WithTwins { own, twins }, &plain, generated)
             .await?;
-        if let Some(before) = before.or_else(|| self.user_record(&key)) {
+        if let Some(before) = before.or_else(|| self.directory.user_record(&key)) {
             let named = fields_of(&change);
             // A new password ends an overlap.
             if change.password.is_some() {
@@ -153,12 +156,15 @@ impl Admin {
         call: &Call<op::DeleteUsers>,
         user_id: &str,
     ) -> Result<DeleteUserResponse, AdminError> {
-        let key = self.find_user_key(&call.target, user_id, ReadFor::Change).await?;
+        let key = self
+            .directory
+            .find_user_key(&call.target, user_id, ReadFor::Change)
+            .await?;
         if call.twins == Twins::Included {
             self.context.ensure_linearizable(ReadFor::Change).await?;
         }
         let deletion = |key: UserKey| command::DeleteUser { key, can_restore: true };
-        let twins = TwinFinder::new(self, &call.target, call.twins).deleted_with(&key);
+        let twins = TwinFinder::new(&self.directory, &call.target, call.twins).deleted_with(&key);
         let command = WithTwins {
             own: deletion(key.clone()),
             twins: twins.into_iter().map(|twin| deletion(twin.key).into()).collect(),
@@ -199,7 +205,7 @@ impl Admin {
             .context
             .write(&call.options, command::RestoreUser { key, deletion })
             .await?;
-        self.user_from_outcome(&call.options, outcome)
+        self.directory.user_from_outcome(&call.options, outcome)
     }
 
     /// The user with this name that the caller has deleted at a revision, or else last. Also returns that revision.
@@ -209,7 +215,10 @@ impl Admin {
         user_id: &str,
         revision: Option<u64>,
     ) -> Result<(UserKey, u64), AdminError> {
-        let meant = self.find_user_key(&call.target, user_id, ReadFor::Change).await?;
+        let meant = self
+            .directory
+            .find_user_key(&call.target, user_id, ReadFor::Change)
+            .await?;
         let whole = call.target.user(user_id);
         if let Some(revision) = revision
             && meant == whole
@@ -244,7 +253,7 @@ impl Admin {
         user_ids: Vec<String>,
     ) -> Result<BatchDeleteUsersResponse, AdminError> {
         check_names(&user_ids)?;
-        let reader = self.prefix_reader(&call.target);
+        let reader = self.directory.prefix_reader(&call.target);
         if reader.is_some() {
             self.context.ensure_linearizable(ReadFor::Change).await?;
         }
@@ -282,17 +291,18 @@ impl Admin {
         }
         // Two names can become the same stored name.
         let user_ids: BTreeSet<_> = self
+            .directory
             .stored_names(&owner, user_ids, ReadFor::Change)
             .await?
             .into_iter()
             .collect();
-        let finder = TwinFinder::new(self, &owner, twins);
+        let finder = TwinFinder::new(&self.directory, &owner, twins);
         let mut batch = BatchWithTwins::new(&owner);
         let mut only_twins = 0;
         for user_id in user_ids {
             let key = owner.user(&user_id);
             let found = finder.deleted_with(&key);
-            only_twins += u64::from(!found.is_empty() && self.user_record(&key).is_none());
+            only_twins += u64::from(!found.is_empty() && self.directory.user_record(&key).is_none());
             for twin in found {
                 batch.add(twin.key.owner(), twin.key.user_id);
             }
