@@ -9,6 +9,7 @@ use portcullis_model::tasks::supervise;
 use portcullis_server::adapters::NatsCallout;
 use portcullis_server::admin::Admin;
 use portcullis_server::admin::AuditService;
+use portcullis_server::admin::CentreService;
 use portcullis_server::admin::DenialService;
 use portcullis_server::audit::AuditLog;
 use portcullis_server::login::{LoginCaches, LoginService};
@@ -88,10 +89,14 @@ pub(super) fn start(
         Admin::keep_removing_expired_bans,
     ));
     let login_interval = Duration::from_secs(settings.admin.last_login_interval_s.get().into());
-    set.spawn(supervise("waiting-sites", admin.clone(), Admin::keep_waking_sites));
+    set.spawn(supervise(
+        "waiting-sites",
+        admin.centre.clone(),
+        CentreService::keep_waking_sites,
+    ));
     let state = (admin.clone(), settings.node.data_dir.clone());
     set.spawn(supervise("site-contacts", state, |(admin, folder)| {
-        admin.keep_site_contacts(folder)
+        admin.centre.keep_site_contacts(folder)
     }));
     let state = (admin.clone(), settings.site.clone(), login_interval);
     set.spawn(supervise("centre", state, |(admin, site, interval)| {

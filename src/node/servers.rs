@@ -117,7 +117,7 @@ impl Node {
             remembered: Arc::new(move || caches.counts()),
             guesses: login.caches.guesses.clone(),
             sites: Arc::new(move || centre.site_samples()),
-            readiness: Arc::new(move || admin.readiness()),
+            readiness: Arc::new(move || admin.own_copy.readiness()),
             authenticators: login.authenticators.clone(),
             connections,
             clock: login.clock.clone(),

@@ -57,6 +57,7 @@ pub(super) fn groups_without_rules(session: &Session, chain: &str, tests: &[Node
     let namespace = attributes.get(NAMESPACE_ATTRIBUTE).map_or("", String::as_str);
     let groups = session
         .admin()
+        .applied_rules
         .describe_groups(&call, namespace, &groups_in(attributes));
     html! {
         @for group in groups.unwrap_or_default().iter().filter(|group| !group.has_rules) {

@@ -45,6 +45,7 @@ pub(crate) async fn show(
     if let Some(access) = check.access() {
         match session
             .admin()
+            .applied_rules
             .check_topic(&call, check.client(&requested), &access)
             .await
         {
@@ -109,6 +110,10 @@ pub(crate) fn client_id_note(session: &Session, chain: &str) -> Markup {
     let Some((call, _)) = call.ok().zip(session.namespace()) else {
         return html! {};
     };
-    let prefix = session.admin().chain_rules_for_tenant(&call).client_id_prefix;
+    let prefix = session
+        .admin()
+        .applied_rules
+        .chain_rules_for_tenant(&call)
+        .client_id_prefix;
     html! { @if !prefix.is_empty() { span { "Your client IDs must begin with " code { (prefix) } "." } } }
 }

@@ -172,7 +172,12 @@ impl StepList<'_> {
             Step::Sources => sources::step(self.session, self.chain(), self.sources, self.deciding(step)),
             Step::Chain => self.chain_rules()?,
             Step::NoMatch => {
-                let allows = self.session.admin().chain_rules_for_tenant(self.call).allows_no_match;
+                let allows = self
+                    .session
+                    .admin()
+                    .applied_rules
+                    .chain_rules_for_tenant(self.call)
+                    .allows_no_match;
                 let title = if allows {
                     "No match → allowed"
                 } else {
@@ -256,7 +261,11 @@ impl StepList<'_> {
     }
 
     fn groups_without_rules(&self) -> Result<Markup, AdminError> {
-        let groups = self.session.admin().groups_without_rules(self.call, self.namespace)?;
+        let groups = self
+            .session
+            .admin()
+            .applied_rules
+            .groups_without_rules(self.call, self.namespace)?;
         Ok(html! {
             @for (name, members) in groups.iter().take(SHOWN_SETS) {
                 div.rule-set {
@@ -313,7 +322,7 @@ impl StepList<'_> {
     fn chain_rules(&self) -> Result<Markup, AdminError> {
         let title = Step::Chain.title();
         if !self.session.may(op::GetRules) {
-            let rules = self.session.admin().chain_rules_for_tenant(self.call).acl;
+            let rules = self.session.admin().applied_rules.chain_rules_for_tenant(self.call).acl;
             let which = if rules.is_empty() {
                 "None allows your devices a topic."
             } else {

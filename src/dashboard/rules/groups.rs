@@ -106,7 +106,10 @@ pub(crate) async fn list(session: Session, Query(mut query): Query<RuleSetQuery>
     };
     let mut without_rules = BTreeMap::new();
     if is_groups && query.after.is_empty() {
-        without_rules = session.admin().groups_without_rules(&call, &query.namespace)?;
+        without_rules = session
+            .admin()
+            .applied_rules
+            .groups_without_rules(&call, &query.namespace)?;
     }
     let rows = html! {
         @for (name, members) in &without_rules {

@@ -23,7 +23,11 @@ const PAGE_SIZE: i32 = 50;
 
 /// `GET /sites`. At a site, it shows the copy.
 pub(crate) async fn page(session: Session, Query(query): Query<FormData>) -> Result<Response, PageError> {
-    if let Ok(copy) = session.admin().get_copy(&session.call(op::GetCopy, WholeCluster)?) {
+    if let Ok(copy) = session
+        .admin()
+        .own_copy
+        .get_copy(&session.call(op::GetCopy, WholeCluster)?)
+    {
         return Ok(own_copy::page(&session, &copy));
     }
     let filter = SiteFilter {

@@ -44,12 +44,14 @@ pub(crate) async fn show(
     let access = check.access();
     let mut errors = FormErrors::default();
     let applied = match admin
+        .applied_rules
         .rules_of_user(&call, &user.key, check.client(""), access.as_ref())
         .await
     {
         Err(error @ AdminError::Invalid(_)) => {
             errors = FormErrors::from(&error).at_controls(CONTROLS);
             admin
+                .applied_rules
                 .rules_of_user(&call, &user.key, CheckedClient::default(), None)
                 .await?
         }

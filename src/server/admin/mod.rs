@@ -47,6 +47,7 @@ pub(crate) use self::access::OPERATIONS;
 pub use self::access::caller::{Caller, CallerKind};
 pub use self::access::twins::Twins;
 pub use self::access::{AccessError, Call, ChainName, Listener, Operation, Policy, Target, WholeCluster, op};
+pub use self::applied_rules::service::AppliedRuleService;
 pub use self::applied_rules::{
     AppliedRule, AppliedRules, CheckedClient, ClientGroup, NearestRule, RuleContent, TopicPart, topic_parts,
 };
@@ -60,6 +61,7 @@ pub use self::bulk::password_file::{PasswordColumns, read_password_file};
 pub use self::bulk::rotation::BatchRotation;
 pub use self::bulk::selection::SelectedUsers;
 pub use self::centre::contacts::ContactBook;
+pub use self::centre::service::CentreService;
 pub use self::chains::effective::{EffectiveChain, chain_or_global, effective_chain};
 pub use self::chains::list::{AuthenticatorView, DEFAULT_TIMEOUT, authenticator_key};
 pub use self::chains::service::ChainService;
@@ -107,6 +109,7 @@ pub(crate) use self::operators::api_keys::shown_key_id;
 pub use self::operators::exposed_secrets::{Departure, FormerAdmin};
 pub use self::operators::key_holders::SeenKeys;
 pub use self::operators::key_limits::{KeyLimits, certificate_fingerprint, key_scope};
+pub use self::own_copy::service::OwnCopyService;
 pub use self::own_copy::settings::SiteSettings;
 #[cfg(test)]
 pub(crate) use self::own_copy::state::limits_of_copy;

@@ -12,10 +12,11 @@ use portcullis_model::auth::Clock;
 use portcullis_store::{SecretHash, Store};
 use tokio::sync::Semaphore;
 
+use super::applied_rules::service::AppliedRuleService;
 use super::audit::service::AuditService;
 use super::bulk::jobs::BulkJobs;
 use super::centre::contacts::ContactBook;
-use super::centre::waiting::SiteFeed;
+use super::centre::service::CentreService;
 use super::chains::service::ChainService;
 use super::context::shared::AdminContext;
 use super::denials::service::DenialService;
@@ -26,6 +27,7 @@ use super::imports::export::MAX_EXPORTS;
 use super::imports::jobs::ImportJobs;
 use super::key_holders::service::KeyHolderService;
 use super::nodes::first_admin::FirstAdmin;
+use super::own_copy::service::OwnCopyService;
 use super::sign_in::rate_limit::RateLimit;
 use super::sign_in::single_sign_on::ProviderLimits;
 use crate::audit::AuditLog;
@@ -41,10 +43,9 @@ pub struct Admin {
     pub chains: Arc<ChainService>,
     pub denials: Arc<DenialService>,
     pub directory: Arc<DirectoryService>,
-    pub(crate) site_contacts: Arc<ContactBook>,
-    pub(crate) site_feed: Arc<SiteFeed>,
-    /// Why this node, as the leader, cannot use the section `site` of its configuration.
-    pub(crate) site_settings_error: Arc<Mutex<Option<String>>>,
+    pub applied_rules: Arc<AppliedRuleService>,
+    pub centre: Arc<CentreService>,
+    pub own_copy: Arc<OwnCopyService>,
     pub(crate) bulk_changes: Arc<BulkJobs>,
     /// Imports that run on this node.
     pub(crate) imports: Arc<ImportJobs>,
@@ -100,15 +101,15 @@ impl Admin {
         let chains = Arc::new(ChainService::new(&context, parts.adapter_timeout));
         let denials = Arc::new(DenialService::new(&context, &chains));
         let directory = Arc::new(DirectoryService::new(&context, &chains));
+        let applied_rules = Arc::new(AppliedRuleService::new(&context, &chains));
+        let centre = Arc::new(CentreService::new(&context, parts.site_contacts));
+        let own_copy = Arc::new(OwnCopyService::new(&context));
         Self {
-            site_feed: Arc::default(),
-            site_settings_error: Arc::default(),
             exports: Arc::new(Semaphore::new(MAX_EXPORTS)),
             used_keys: Arc::default(),
             renewals: Arc::default(),
             provider_limits: Arc::default(),
             login_test_limit: Arc::new(RateLimit::new(MAX_LOGIN_TESTS)),
-            site_contacts: parts.site_contacts,
             bulk_changes: parts.bulk_changes,
             imports: parts.imports,
             first_admin: Arc::new(parts.first_admin),
@@ -119,6 +120,9 @@ impl Admin {
             chains,
             denials,
             directory,
+            applied_rules,
+            centre,
+            own_copy,
         }
     }
 }

@@ -66,7 +66,7 @@ impl HealthApi {
         let cluster = &self.cluster;
         let ability = if cluster.verdict().is_serving() {
             Ability::LoginsWithQuorum
-        } else if self.admin.readiness().is_ok() {
+        } else if self.admin.own_copy.readiness().is_ok() {
             Ability::Logins
         } else if cluster.ready().is_ok() {
             Ability::Administration

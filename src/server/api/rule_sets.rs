@@ -32,7 +32,7 @@ impl RuleSets for Admin {
             .collect();
         let mut groups_without_rules = BTreeMap::new();
         if kind == RuleSetKind::Group && request.page_token.is_empty() {
-            groups_without_rules = self.groups_without_rules(&call, &request.namespace)?;
+            groups_without_rules = self.applied_rules.groups_without_rules(&call, &request.namespace)?;
         }
         let response = pb::ListRuleSetsResponse {
             groups_without_rules,
@@ -75,7 +75,7 @@ impl RuleSets for Admin {
             peer_host: request.peer_host,
             authenticator: String::new(),
         };
-        let applied = self.check_topic(&call, client, &access).await?;
+        let applied = self.applied_rules.check_topic(&call, client, &access).await?;
         let decision = match applied.verdict {
             Some(Ok(())) => pb::Decision::Allow,
             _ => pb::Decision::Deny,

@@ -82,33 +82,33 @@ impl Sites for Admin {
     async fn accept_restore(&self, request: Request<pb::AcceptRestoreRequest>) -> RpcResult<pb::AcceptRestoreResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::ManageSites, caller, WholeCluster)?;
-        let revision = Self::accept_restore(self, &call, non_empty(request.name)).await?;
+        let revision = self.accept_restore(&call, non_empty(request.name)).await?;
         Ok(pb::AcceptRestoreResponse { revision }.into())
     }
 
     async fn forget_machine(&self, request: Request<pb::ForgetMachineRequest>) -> RpcResult<pb::ForgetMachineResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::ManageSites, caller, WholeCluster)?;
-        let revision = Self::forget_machine(self, &call, &request.name, &request.machine).await?;
+        let revision = self.forget_machine(&call, &request.name, &request.machine).await?;
         Ok(pb::ForgetMachineResponse { revision }.into())
     }
 
     async fn follow(&self, request: Request<pb::FollowRequest>) -> RpcResult<pb::SiteCopy> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::FollowCentre, caller, WholeCluster)?;
-        Ok(self.follow_centre(&call, &request).await?.into())
+        Ok(self.own_copy.follow_centre(&call, &request).await?.into())
     }
 
     async fn unfollow(&self, request: Request<pb::UnfollowRequest>) -> RpcResult<pb::UnfollowResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::FollowCentre, caller, WholeCluster)?;
-        Ok(self.unfollow_centre(&call, request.lift_limits).await?.into())
+        Ok(self.own_copy.unfollow_centre(&call, request.lift_limits).await?.into())
     }
 
     async fn get_copy(&self, request: Request<pb::GetCopyRequest>) -> RpcResult<pb::SiteCopy> {
         let (caller, _) = with_caller(request)?;
         let call = self.context.call(op::GetCopy, caller, WholeCluster)?;
-        Ok(Self::get_copy(self, &call)?.into())
+        Ok(self.own_copy.get_copy(&call)?.into())
     }
 
     async fn poll(&self, request: Request<pb::PollSiteRequest>) -> RpcResult<pb::PollSiteResponse> {

@@ -77,6 +77,7 @@ impl Users for Admin {
         let mut applied_rules = None;
         if request.with_rules {
             let applied = self
+                .applied_rules
                 .rules_of_user(&call, &user.key, CheckedClient::default(), None)
                 .await?;
             applied_rules = Some(applied_rules::message(applied));
@@ -245,7 +246,7 @@ impl Users for Admin {
     async fn add_to_import(&self, request: Request<pb::AddToImportRequest>) -> RpcResult<pb::AddToImportResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::AddToImport, caller, ())?;
-        Ok(Admin::add_to_import(self, &call, request).await?.into())
+        Ok(self.add_to_import(&call, request).await?.into())
     }
 
     type ImportWithTwinsStream = Self::ImportStream;

@@ -29,7 +29,7 @@ const MAX_CLUSTER_ID_CHARS: usize = 64;
 pub(super) struct Admitted {
     pub(super) site: SiteRecord,
     pub(super) standing: SiteStanding,
-    /// See [`Admin::version_with_site`].
+    /// See `CentreService::version_with_site`.
     pub(super) version: u32,
     staleness: Duration,
 }
@@ -47,7 +47,7 @@ impl Drop for RunningPoll<'_> {
         if !contact.has_unfollowed {
             contact.expected_until = self.admin.context.clock.now().plus(NEXT_CALL);
         }
-        self.admin.site_contacts().merge([contact]);
+        self.admin.centre.site_contacts().merge([contact]);
     }
 }
 
@@ -74,7 +74,7 @@ impl Admin {
         let ahead_ms = clock_ahead_ms(request.time_ms, self.context.clock.now().0);
         let position = request.position.unwrap_or_default();
         let mut admitted = self.admit_site(caller, position).await?;
-        let _call = self.site_feed().begin_call(&admitted.site.name)?;
+        let _call = self.centre.site_feed().begin_call(&admitted.site.name)?;
         let applied = self.context.store.applied().index;
         let mut scope = self.scope_of(&admitted).await?;
         if request.is_test {
@@ -111,7 +111,8 @@ impl Admin {
         deadline: Instant,
     ) -> Result<(), AdminError> {
         let changed = self
-            .site_feed
+            .centre
+            .site_feed()
             .wait_for_change(admitted.site.clone(), admitted.version, scope.digest);
         // The task that wakes sites can have handled a change before this site was among them.
         let has_missed_change = self.context.store.site(&admitted.site.name).as_ref() != Some(&admitted.site)
@@ -151,7 +152,7 @@ impl Admin {
             cluster_id: Some(&cluster_id),
         };
         let earlier_runs = request.earlier_runs.iter().copied().take(MAX_EARLIER_RUNS);
-        let contact = self.site_contacts().begin(site, machine, now, |contact| {
+        let contact = self.centre.site_contacts().begin(site, machine, now, |contact| {
             contact.expected_until = if request.has_unfollowed {
                 Timestamp::default()
             } else {
@@ -287,7 +288,7 @@ impl Admin {
         Ok(Admitted {
             site,
             standing,
-            version: self.version_with_site(position.cluster_version),
+            version: self.centre.version_with_site(position.cluster_version),
             staleness,
         })
     }
@@ -298,6 +299,6 @@ impl Admin {
         }
         let site = admitted.site.clone();
         let version = admitted.version;
-        self.with_index(move |index| index.summary(&site, version)).await
+        self.centre.with_index(move |index| index.summary(&site, version)).await
     }
 }

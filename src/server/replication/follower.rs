@@ -226,7 +226,7 @@ impl<'a> Follower<'a> {
                 number: change.number,
                 time_ms: change.at.0,
             }),
-            run: self.admin.own_run(self.following.revision),
+            run: self.admin.own_copy.own_run(self.following.revision),
         }
     }
 
@@ -246,13 +246,13 @@ impl<'a> Follower<'a> {
             digest: state.digest,
             refused_digest: self.refused.as_ref().map(|refused| refused.digest),
             wait_ms: millis(self.next_wait(Duration::from_millis(max_offline_ms))),
-            age_ms: millis(self.admin.age_of_copy().unwrap_or_default()),
+            age_ms: millis(self.admin.own_copy.age_of_copy().unwrap_or_default()),
             max_offline_ms,
             is_pending: self.pending.is_some(),
             has_erased_copy: state.is_deleted && self.pending.is_none(),
             problem: refusal.or_else(|| self.stuck.take()).unwrap_or_default(),
             findings,
-            ..self.admin.poll_of_this_machine()
+            ..self.admin.own_copy.poll_of_this_machine()
         };
         let sent_at = self.admin.context.clock.instant();
         let response = line.poll(request).await?;
@@ -364,7 +364,7 @@ impl<'a> Follower<'a> {
     /// The present state with the present age.
     pub(super) fn aged(&self) -> CopyState {
         CopyState {
-            age_ms: millis(self.admin.age_of_copy().unwrap_or_default()),
+            age_ms: millis(self.admin.own_copy.age_of_copy().unwrap_or_default()),
             ..self.following.state.clone()
         }
     }

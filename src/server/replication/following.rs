@@ -43,15 +43,15 @@ impl Admin {
     async fn next_check(&self, ticks: &mut Interval, settings: &SiteSettings) -> Option<Following> {
         ticks.tick().await;
         // Each node counts the age from the moment at which it sees a state.
-        let _age = self.age_of_copy();
+        let _age = self.own_copy.age_of_copy();
         let is_site = self.context.store.following().is_some() || !settings.centre.is_empty();
         if !is_site || !self.context.cluster.is_leader() || self.context.cluster.ready().is_err() {
-            self.set_settings_error(None);
+            self.own_copy.set_settings_error(None);
             return None;
         }
         if !settings.centre.is_empty() {
             let error = self.follow_configured_centre(settings.clone()).await.err();
-            self.set_settings_error(error);
+            self.own_copy.set_settings_error(error);
         }
         self.context.store.following().as_deref().cloned()
     }
@@ -61,7 +61,7 @@ impl Admin {
         let request = run_blocking(move || settings.read()).await?;
         let follow = async {
             let command = follow_command(&request)?;
-            if !self.follows_as(&command) {
+            if !self.own_copy.follows_as(&command) {
                 self.context
                     .require_feature(Feature::Sites, "following a centre needs")
                     .await?;

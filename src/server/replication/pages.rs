@@ -69,7 +69,7 @@ impl Follower<'_> {
             .store
             .following()
             .is_some_and(|stored| stored.replaces_chain);
-        if !replaces_chain && self.admin.has_own_chain(chain) {
+        if !replaces_chain && self.admin.own_copy.has_own_chain(chain) {
             // The operator of the site can mend this, so it must not wait for another state of the centre.
             return Err(RoundError::Stuck(own_chain_error(chain)));
         }

@@ -34,7 +34,7 @@ impl Admin {
         }
         let position = request.position.unwrap_or_default();
         let admitted = self.admit_fetch(caller, position, &request.from).await?;
-        let _call = self.site_feed().begin_call(&admitted.site.name)?;
+        let _call = self.centre.site_feed().begin_call(&admitted.site.name)?;
         if admitted.standing != SiteStanding::Served {
             return Ok(self.page_response(&admitted, RecordPage::default()));
         }
@@ -47,6 +47,7 @@ impl Admin {
         let site = admitted.site.clone();
         let version = admitted.version;
         let page = self
+            .centre
             .with_index(move |index| index.page(&site, version, &wanted))
             .await?;
         Ok(self.page_response(&admitted, page))
@@ -60,7 +61,7 @@ impl Admin {
     ) -> Result<pb::FetchChangesResponse, AdminError> {
         let position = request.position.unwrap_or_default();
         let admitted = self.admit_fetch(caller, position, &request.from).await?;
-        let _call = self.site_feed().begin_call(&admitted.site.name)?;
+        let _call = self.centre.site_feed().begin_call(&admitted.site.name)?;
         if admitted.standing != SiteStanding::Served {
             return Ok(pb::FetchChangesResponse {
                 page: Some(self.page_response(&admitted, RecordPage::default())),
@@ -88,6 +89,7 @@ impl Admin {
         let site = admitted.site.clone();
         let version = admitted.version;
         let page = self
+            .centre
             .with_index(move |index| index.changes(&site, version, &wanted))
             .await?;
         Ok(pb::FetchChangesResponse {
@@ -114,12 +116,14 @@ impl Admin {
                 run: position.run.map(stored_run),
                 cluster_id: None,
             };
-            self.site_contacts().begin(&admitted.site, machine, now, |contact| {
-                contact.expected_until = now.plus(NEXT_CALL_AFTER_PAGE);
-                contact.digest = None;
-                contact.is_up_to_date = false;
-                contact.is_held = false;
-            });
+            self.centre
+                .site_contacts()
+                .begin(&admitted.site, machine, now, |contact| {
+                    contact.expected_until = now.plus(NEXT_CALL_AFTER_PAGE);
+                    contact.digest = None;
+                    contact.is_up_to_date = false;
+                    contact.is_held = false;
+                });
         }
         Ok(admitted)
     }

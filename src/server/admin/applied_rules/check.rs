@@ -17,9 +17,9 @@ use portcullis_store::Role;
 use super::groups::ClientGroup;
 use super::nearest::{NearestRule, nearest_rule};
 use super::rows::{AppliedRule, Visibility, concerns_tenant, rows_of};
+use super::service::AppliedRuleService;
 use crate::admin::access::{Call, ChainName, Operation, op};
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 use crate::permissions::{StoreView, assumed_rules_of_user, assumed_rules_without_user, rules_of_remembered_login};
 
 /// A list of rules waits only briefly for the rule sources, because its page also has the buttons that cut off a device.
@@ -79,7 +79,7 @@ struct AssumedClient {
     required_client_id: String,
 }
 
-impl Admin {
+impl AppliedRuleService {
     /// The rules of a built-in user as this node has them. `client` supplies the names that the user does not fix.
     pub fn rules_of_user<'a>(
         &'a self,

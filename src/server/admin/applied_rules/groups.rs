@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use portcullis_model::auth::{AuthenticatorFeed as _, RuleSetKey, RuleSetKind, UserOwner};
 use portcullis_model::fields::differs_by_one_slip;
 
+use super::service::AppliedRuleService;
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 /// A list has at most this many groups without rules.
 const MAX_LISTED_GROUPS: usize = 100;
@@ -20,7 +20,7 @@ pub struct ClientGroup {
     pub similar: Option<String>,
 }
 
-impl Admin {
+impl AppliedRuleService {
     pub(in crate::admin) fn client_group(&self, chain: &str, namespace: &str, name: &str) -> ClientGroup {
         let has_rules = |name: &str| {
             self.context

@@ -4,6 +4,7 @@ mod check;
 mod groups;
 mod nearest;
 mod rows;
+pub(crate) mod service;
 mod topic;
 
 pub use self::check::{AppliedRules, CheckedClient};

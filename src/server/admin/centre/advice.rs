@@ -6,9 +6,9 @@ use portcullis_model::auth::{AuthenticatorRecord, Feature, UserOwner};
 use portcullis_store::UserSet;
 use portcullis_store::sites::{SiteRecord, SiteScope, SiteTerms};
 
+use super::service::CentreService;
 use crate::admin::grammar::{quoted, some_sites};
 use crate::admin::hidden_secrets::has_secrets;
-use crate::admin::services::Admin;
 
 /// The limits that a site with these terms has, or can get with further users.
 pub(in crate::admin) fn limits_with(
@@ -38,7 +38,7 @@ pub(in crate::admin) struct SiteKind {
     pub(in crate::admin) has_public_files: bool,
 }
 
-impl Admin {
+impl CentreService {
     pub(crate) fn site_warnings(
         &self,
         name: &str,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::machines::{CallingMachine, Machines};
-use crate::admin::services::Admin;
+use super::service::CentreService;
 
 const FILE: &str = "sites-1";
 const MAX_FILE_BYTES: usize = 64 << 20;
@@ -132,7 +133,7 @@ impl ContactBook {
     }
 }
 
-impl Admin {
+impl CentreService {
     /// The last call of each machine of a site.
     pub(crate) fn site_contacts(&self) -> &ContactBook {
         &self.site_contacts
@@ -158,19 +159,19 @@ impl Admin {
     }
 
     /// Reads the contacts from the data folder, and then keeps gathering and saving them.
-    pub async fn keep_site_contacts(self, folder: PathBuf) {
+    pub async fn keep_site_contacts(self: Arc<Self>, folder: PathBuf) {
         self.context.cluster.caught_up().await;
         let path = folder.join(FILE);
-        let admin = self.clone();
+        let service = self.clone();
         let file = path.clone();
-        run_blocking(move || admin.site_contacts.load(&file, &admin.context.own_cluster_id())).await;
+        run_blocking(move || service.site_contacts.load(&file, &service.context.own_cluster_id())).await;
         loop {
             let started = Instant::now();
             if self.context.store.is_centre() {
                 self.gather_contacts().await;
-                let admin = self.clone();
+                let service = self.clone();
                 let file = path.clone();
-                run_blocking(move || admin.tidy_and_save_contacts(&file)).await;
+                run_blocking(move || service.tidy_and_save_contacts(&file)).await;
             }
             let _paused = timeout_at(started + MIN_INTERVAL, std::future::pending::<()>()).await;
             let _elapsed = timeout(SAVE_INTERVAL, self.site_contacts.has_new_machine.notified()).await;

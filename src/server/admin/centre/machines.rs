@@ -7,7 +7,7 @@ use portcullis_model::auth::{Feature, Timestamp};
 use portcullis_store::sites::{SiteContact, SiteRecord, SiteRun};
 
 use super::contacts::SAVE_INTERVAL;
-use crate::admin::services::Admin;
+use super::service::CentreService;
 use crate::login::OUTAGE_WINDOW;
 
 /// Beyond this, the machine that has been silent the longest is dropped. The others last longer, so receipts still hold.
@@ -64,7 +64,7 @@ impl Machines {
     }
 }
 
-impl Admin {
+impl CentreService {
     /// The present machine of a site, followed by the others that can still admit devices.
     pub(in crate::admin) fn machines_of(&self, site: &SiteRecord) -> Vec<SiteContact> {
         let mut machines = self.site_contacts.of(site);

@@ -3,5 +3,6 @@
 pub(super) mod advice;
 pub(super) mod contacts;
 pub(crate) mod machines;
+pub(crate) mod service;
 pub(crate) mod tokens;
 pub(super) mod waiting;

@@ -14,9 +14,9 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{MissedTickBehavior, interval};
 
+use super::service::CentreService;
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::hidden_secrets::has_secrets;
-use crate::admin::services::Admin;
 
 /// During a series of writes, the waiting sites are compared this often.
 const COMPARE_INTERVAL: Duration = Duration::from_millis(400);
@@ -106,7 +106,7 @@ fn refresh_with_files(index: &mut ScopeIndex, store: &Store, reconciler: &Reconc
     }
 }
 
-impl Admin {
+impl CentreService {
     /// The running calls of the sites.
     pub(crate) fn site_feed(&self) -> &SiteFeed {
         &self.site_feed
@@ -135,7 +135,7 @@ impl Admin {
     }
 
     /// This task does nothing while no site waits.
-    pub async fn keep_waking_sites(self) {
+    pub async fn keep_waking_sites(self: Arc<Self>) {
         let mut applied = self.context.store.watch_applied();
         let mut files = self.context.reconciler.watch_files();
         let mut ticks = interval(COMPARE_INTERVAL);

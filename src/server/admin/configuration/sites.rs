@@ -87,7 +87,7 @@ impl Plan<'_> {
         admin.context.require_also(self.call, op::ManageSites)?;
         self.refuse(path, check_terms(name, &terms, old_terms, &self.after));
         if has_warnings {
-            let mut warnings = admin.site_warnings(name, &terms, &self.after);
+            let mut warnings = admin.centre.site_warnings(name, &terms, &self.after);
             if old.is_none() {
                 warnings.push(format!("it gets its token from `portcullis site rotate {name}`"));
             }

@@ -45,8 +45,8 @@ impl Admin {
             findings.extend(check_node(node, list, settings.max_staleness));
         }
         findings.extend(self.check_finalised(&list.nodes));
-        findings.extend(self.check_copy());
-        findings.extend(self.check_former_site());
+        findings.extend(self.own_copy.check_copy());
+        findings.extend(self.own_copy.check_former_site());
         findings.extend(self.check_sites());
 
         let open_warnings = self.chains.open_chain_warnings();
@@ -150,7 +150,7 @@ impl Admin {
     fn check_authenticators(&self, nodes: &[NodeStatus], reported: &[String]) -> Vec<Finding> {
         let mut rows = self.chains.chain_status_on(nodes, "");
         // A site lacks these on purpose, and has a finding of its own for them.
-        rows.retain(|(view, _)| !self.is_withheld(&view.record.key));
+        rows.retain(|(view, _)| !self.own_copy.is_withheld(&view.record.key));
         let mut findings = check_backends(&rows);
         for (view, _) in &rows {
             let about = view.name();

@@ -69,7 +69,7 @@ impl Admin {
         let namespace = call.namespace(&client.namespace)?;
         let chain = call.target.name();
         let client_id = client.client_id.clone();
-        let Some((user, login_name)) = self.own_user(chain, &namespace, client) else {
+        let Some((user, login_name)) = self.applied_rules.own_user(chain, &namespace, client) else {
             return Ok(OwnLoginTest::UnknownUser);
         };
         let mut login = LoginTest {

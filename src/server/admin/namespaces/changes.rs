@@ -44,7 +44,7 @@ impl Admin {
             .ok_or_else(|| already_applied(&call.options, outcome.revision))?;
         Ok(DeleteNamespaceResponse {
             users_deleted: counts.deleted,
-            warnings: self.sites_of_deleted_tenant(name, outcome.revision),
+            warnings: self.centre.sites_of_deleted_tenant(name, outcome.revision),
             revision: outcome.revision,
         })
     }

@@ -45,7 +45,7 @@ impl Admin {
             staleness: self.context.cluster.freshness().staleness,
             open_chains: self.chains.open_chains(),
             closed_chains: self.chains.closed_chains(),
-            copy: self.check_copy().into_iter().next(),
+            copy: self.own_copy.check_copy().into_iter().next(),
         }
     }
 

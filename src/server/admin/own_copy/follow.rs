@@ -11,10 +11,10 @@ use portcullis_store::{SecretText, command};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
+use super::service::OwnCopyService;
 use crate::admin::access::{Call, op};
 use crate::admin::centre::tokens::split_token;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 const MAX_ENDPOINTS: usize = 16;
 const MAX_ENDPOINT_BYTES: usize = 512;
@@ -127,7 +127,7 @@ pub(crate) fn own_chain_error(chain: &str) -> String {
     )
 }
 
-impl Admin {
+impl OwnCopyService {
     /// Asks the centre first, so that a wrong address or token changes nothing.
     pub async fn follow_centre(
         &self,

@@ -13,16 +13,16 @@ use portcullis_model::fields::rough_duration;
 use portcullis_store::Store;
 use portcullis_store::sites::{CLOCK_TOLERANCE_MS, SiteTerms};
 
+use super::service::OwnCopyService;
 use crate::admin::access::{Call, op};
 use crate::admin::centre::advice::declared_site;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 use crate::telemetry::CopyAgeSample;
 
 /// The `check` of the findings about the copy.
 pub(crate) const CHECK: &str = "centre";
 
-impl Admin {
+impl OwnCopyService {
     pub fn get_copy(&self, _: &Call<op::GetCopy>) -> Result<pb::SiteCopy, AdminError> {
         let mut copy = self
             .own_copy()

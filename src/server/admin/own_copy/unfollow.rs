@@ -11,10 +11,10 @@ use portcullis_store::command;
 use portcullis_store::sites::{CopiedChain, Following};
 
 use super::follow::{CONFIGURED, ask_centre};
+use super::service::OwnCopyService;
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 /// The command is for emergencies, in which the line is usually down.
 const LAST_CALL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -39,7 +39,7 @@ fn effects_of_scope(copy: &CopiedChain) -> Vec<String> {
     effects
 }
 
-impl Admin {
+impl OwnCopyService {
     pub async fn unfollow_centre(
         &self,
         call: &Call<op::FollowCentre>,

@@ -65,7 +65,7 @@ impl Admin {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let outcomes = loop {
             ticks.tick().await;
-            let knows_all = self.gather_contacts().await;
+            let knows_all = self.centre.gather_contacts().await;
             let outcome = |copy| self.outcome_at_site(copy, change, knows_all);
             let outcomes: Vec<_> = expected.iter().map(outcome).collect();
             if !outcomes.iter().any(|one| one.is_coming) || Instant::now() >= deadline {
@@ -85,32 +85,33 @@ impl Admin {
     async fn expected_copies(&self, caller: &KeyScope) -> Result<Vec<ExpectedCopy>, AdminError> {
         let store = self.context.store.clone();
         let caller = caller.clone();
-        self.with_index(move |index| {
-            let mut expected = Vec::new();
-            for site in store.sites().into_iter().chain(store.deleted_sites()) {
-                let scope = &site.terms.scope;
-                let is_in_namespace = caller.namespace.as_deref().is_none_or(|own| scope.has_namespace(own));
-                if !is_in_namespace || caller.chain.as_ref().is_some_and(|own| *own != scope.chain) {
-                    continue;
-                }
-                let mut digests = Vec::new();
-                if !site.is_deleted {
-                    for version in Feature::Sites.version()..=store.cluster_version() {
-                        digests.push(index.summary(&site, version)?.digest);
+        self.centre
+            .with_index(move |index| {
+                let mut expected = Vec::new();
+                for site in store.sites().into_iter().chain(store.deleted_sites()) {
+                    let scope = &site.terms.scope;
+                    let is_in_namespace = caller.namespace.as_deref().is_none_or(|own| scope.has_namespace(own));
+                    if !is_in_namespace || caller.chain.as_ref().is_some_and(|own| *own != scope.chain) {
+                        continue;
                     }
+                    let mut digests = Vec::new();
+                    if !site.is_deleted {
+                        for version in Feature::Sites.version()..=store.cluster_version() {
+                            digests.push(index.summary(&site, version)?.digest);
+                        }
+                    }
+                    expected.push(ExpectedCopy { site, digests });
                 }
-                expected.push(ExpectedCopy { site, digests });
-            }
-            Ok(expected)
-        })
-        .await
+                Ok(expected)
+            })
+            .await
     }
 
     /// Without `knows_all`, the site can have called a node that does not answer.
     fn outcome_at_site(&self, expected: &ExpectedCopy, change: AwaitedChange, knows_all: bool) -> SiteOutcome {
         let site = &expected.site;
         let now = self.context.clock.now();
-        let machines = self.machines_of(site);
+        let machines = self.centre.machines_of(site);
         let mut outcome = SiteOutcome::default();
         let has_lost_contacts = site.cluster_id != self.context.own_cluster_id() || site.epoch != site.created_at.0;
         if machines.is_empty() && site.key.is_some() && (has_lost_contacts || !knows_all) {
@@ -126,7 +127,7 @@ impl Admin {
                 let ahead = u64::try_from(contact.clock_ahead_ms).ok().filter(|ahead| *ahead > 0);
                 ahead.and_then(|ahead| change.end.missed_until(now, Duration::from_millis(ahead)))
             } else if knows_all || contact.has_unfollowed {
-                Some(self.end_of_machine(site, contact))
+                Some(self.centre.end_of_machine(site, contact))
             } else {
                 Some(self.end_after_unknown_call(site, contact.max_offline_ms))
             };
@@ -153,7 +154,7 @@ impl Admin {
         if site.is_deleted {
             confirmed_at = confirmed_at.min(site.updated_at.plus(UNKNOWN_CALLS));
         }
-        self.end_of_copy(site, confirmed_at, own_limit_ms)
+        self.centre.end_of_copy(site, confirmed_at, own_limit_ms)
     }
 }
 

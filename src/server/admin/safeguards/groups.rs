@@ -112,7 +112,7 @@ impl UserCheck<'_> {
             return is_put_first || *known;
         }
         let is_like_denying = [owner.namespace(), ""].into_iter().any(|namespace| {
-            let found = self.admin.client_group(owner.chain(), namespace, group);
+            let found = self.admin.applied_rules.client_group(owner.chain(), namespace, group);
             self.only_denies(
                 &UserOwner::new(&owner.authenticator(), namespace),
                 found.similar.as_deref().unwrap_or(group),
@@ -139,7 +139,11 @@ impl UserCheck<'_> {
         }
         let mut similar = None;
         if ChainName(owner.chain().to_owned()).is_within(self.scope) {
-            similar = self.admin.client_group(owner.chain(), owner.namespace(), group).similar;
+            similar = self
+                .admin
+                .applied_rules
+                .client_group(owner.chain(), owner.namespace(), group)
+                .similar;
         }
         let gap = Gap::GroupWithoutRules {
             group: group.to_owned(),

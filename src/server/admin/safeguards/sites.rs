@@ -29,7 +29,7 @@ impl Admin {
                 secrets_of: terms.secrets_of.clone(),
                 has_groups: !terms.scope.groups.is_empty(),
                 has_namespace: terms.scope.namespace.is_some(),
-                has_public_files: self.gets_public_files(&site),
+                has_public_files: self.centre.gets_public_files(&site),
             };
             let added = limits_by_kind.entry(kind).or_insert_with_key(|kind| {
                 let known = limits_with(terms, before, kind.has_public_files);

@@ -241,13 +241,15 @@ impl Admin {
         name: &str,
     ) -> Result<pb::DeleteSiteResponse, AdminError> {
         let site = self.current_site(name).await?;
-        self.gather_contacts().await;
+        self.centre.gather_contacts().await;
         let held = site.clone();
         let (count, users) = self
+            .centre
             .with_index(move |index| Ok(index.users(&held, MAX_LISTED_USERS)))
             .await?;
         let held = site.clone();
         let (possible_count, possible) = self
+            .centre
             .with_index(move |index| Ok(index.possible_users(&held, MAX_LISTED_USERS)))
             .await?;
         let warnings = gaps_in_list(&site, possible_count);
@@ -280,7 +282,7 @@ impl Admin {
         self.context.require_feature(Feature::Sites, "sites need").await?;
         let cluster_id = self.context.own_cluster_id();
         self.context.ensure_linearizable(ReadFor::Change).await?;
-        self.gather_contacts().await;
+        self.centre.gather_contacts().await;
         let sites = match &name {
             Some(name) => vec![self.stored_site(name)?],
             None => self.context.store.sites(),
@@ -290,7 +292,7 @@ impl Admin {
         for site in sites {
             if site.cluster_id != cluster_id {
                 names.insert(name.clone());
-            } else if self.machines_of(&site).iter().any(|contact| contact.is_held) {
+            } else if self.centre.machines_of(&site).iter().any(|contact| contact.is_held) {
                 names.insert(Some(site.name));
             }
         }
@@ -324,13 +326,13 @@ impl Admin {
             .require_feature(Feature::UnattendedSites, "forgetting a machine needs")
             .await?;
         self.context.ensure_linearizable(ReadFor::Change).await?;
-        self.gather_contacts().await;
+        self.centre.gather_contacts().await;
         let sites = self.context.store.sites_named(name);
         if sites.is_empty() {
             return Err(AdminError::not_found("site", name));
         }
         for site in sites {
-            let mut machines = self.machines_of(&site).into_iter();
+            let mut machines = self.centre.machines_of(&site).into_iter();
             let Some(contact) = machines.find(|contact| machine_id(contact).eq_ignore_ascii_case(id)) else {
                 continue;
             };

@@ -128,7 +128,7 @@ impl Admin {
                 &advice,
             );
         }
-        let left = time_between(now, self.end_of_machine(site, other));
+        let left = time_between(now, self.centre.end_of_machine(site, other));
         let found = format!("this earlier machine can admit devices for another {left} without a call");
         finding(Severity::Warning, &found, &advice)
     }

@@ -83,7 +83,7 @@ impl Admin {
     ) -> Result<pb::ListSitesResponse, AdminError> {
         // The order of the pages must not change between them.
         if filter.page_token.is_empty() {
-            self.gather_contacts().await;
+            self.centre.gather_contacts().await;
         }
         let mut sites = self.sites_with_contacts();
         let mut counts = BTreeMap::new();
@@ -110,15 +110,22 @@ impl Admin {
             self.context.ensure_linearizable(ReadFor::Response).await?;
         }
         let site = self.stored_site(name)?;
-        self.gather_contacts().await;
+        self.centre.gather_contacts().await;
         let mut shown = self.site_with_advice(&site);
         let version = self.context.store.cluster_version();
-        shown.users = Some(self.with_index(move |index| index.summary(&site, version)).await?.users);
+        shown.users = Some(
+            self.centre
+                .with_index(move |index| index.summary(&site, version))
+                .await?
+                .users,
+        );
         Ok(shown)
     }
 
     pub(super) fn site_with_advice(&self, site: &SiteRecord) -> pb::Site {
-        let mut warnings = self.site_warnings(&site.name, &site.terms, &self.context.store.authenticators());
+        let mut warnings = self
+            .centre
+            .site_warnings(&site.name, &site.terms, &self.context.store.authenticators());
         if site.key.is_none() {
             let name = &site.name;
             warnings.insert(
@@ -142,7 +149,7 @@ impl Admin {
         let is_restored = site.cluster_id != self.context.own_cluster_id();
         let mut shown = declared_site(&site.name, &site.terms);
         shown.revision = site.revision;
-        let machines = self.machines_of(site);
+        let machines = self.centre.machines_of(site);
         shown.findings = self.findings_of_site(site, &machines);
         shown.machines = machines.iter().map(|contact| shown_machine(contact, now)).collect();
         let Some(contact) = machines.into_iter().next() else {
@@ -223,7 +230,7 @@ impl Admin {
     /// Warns that users can look unused, because sites that can have them have not reported their logins.
     pub async fn missing_logins_warning(&self, call: &Call<op::ListUsers>) -> Option<String> {
         let owner = &call.target;
-        self.gather_contacts().await;
+        self.centre.gather_contacts().await;
         let mut silent = Vec::new();
         let mut since = Timestamp::NEVER;
         for site in self.context.store.sites() {
@@ -231,6 +238,7 @@ impl Admin {
             let shown = self.site_with_contact(&site);
             let is_reporting = match shown.state() {
                 State::Failing => self
+                    .centre
                     .machines_of(&site)
                     .first()
                     .is_some_and(|contact| contact.problem.is_none()),
@@ -279,7 +287,7 @@ impl Admin {
                 });
             }
         }
-        samples.ages.extend(self.own_copy_sample());
+        samples.ages.extend(self.own_copy.own_copy_sample());
         samples
     }
 }

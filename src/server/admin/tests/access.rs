@@ -313,8 +313,8 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- y-- y-- yyy yyy" Read ListSites => admin.list_sites(call, &Default::default()).await;
         "--- --- --- y-- --y" Change ManageSites => admin.rotate_site(call, "nobody", Duration::ZERO).await;
         "--- --- --- yyy --y" Change DeleteSite => admin.delete_site(call, "nobody").await;
-        "--- --- --- y-- --y" Change FollowCentre => admin.unfollow_centre(call, false).await;
-        "--- y-- y-- yyy yyy" Read GetCopy => admin.get_copy(call);
+        "--- --- --- y-- --y" Change FollowCentre => admin.own_copy.unfollow_centre(call, false).await;
+        "--- y-- y-- yyy yyy" Read GetCopy => admin.own_copy.get_copy(call);
         "--- --- --- --- ---" Unrecorded CopyScope => done(call);
 
         "--- y-- y-- yyy yyy" Read ListChanges => admin.list_changes(call, &Default::default()).await;
