@@ -98,7 +98,7 @@ async fn place_group(
         .form_call(op::UpdateUser, user.key.owner())?
         .twins(twins)?
         .if_revision(Some(user.revision));
-    let comes_first = place == GroupPlace::Automatic && session.admin().only_denies(&call, group);
+    let comes_first = place == GroupPlace::Automatic && session.admin().safeguards.only_denies(&call, group);
     let place = if comes_first { GroupPlace::Before(0) } else { place };
     let groups = place.apply(group, &user.groups);
     if groups == user.groups && twins == Twins::Untouched {
@@ -232,7 +232,7 @@ fn member_warnings(session: &Session, members: &[User], group: &str) -> Result<V
         let Some(first) = users.first() else { continue };
         let call = session.form_call(op::ListUsers, first.key.owner())?;
         let names = users.iter().map(|user| user.key.user_id.clone()).collect();
-        warnings.extend(session.admin().member_warnings(&call, names, group));
+        warnings.extend(session.admin().safeguards.member_warnings(&call, names, group));
     }
     Ok(warnings)
 }

@@ -120,6 +120,7 @@ pub use self::rules::chain_rules::ChainRulesPatch;
 pub use self::rules::rule_sets::RuleSetList;
 pub use self::safeguards::Consequence;
 pub use self::safeguards::ban_subjects::{ban_kind, ban_subject};
+pub use self::safeguards::service::SafeguardService;
 pub use self::services::{Admin, AdminParts};
 pub use self::settings::Settings;
 pub use self::sign_in::invitations::{Invitation, invitation_link};

@@ -28,6 +28,7 @@ use super::imports::jobs::ImportJobs;
 use super::key_holders::service::KeyHolderService;
 use super::nodes::first_admin::FirstAdmin;
 use super::own_copy::service::OwnCopyService;
+use super::safeguards::service::SafeguardService;
 use super::sign_in::rate_limit::RateLimit;
 use super::sign_in::single_sign_on::ProviderLimits;
 use crate::audit::AuditLog;
@@ -46,6 +47,7 @@ pub struct Admin {
     pub applied_rules: Arc<AppliedRuleService>,
     pub centre: Arc<CentreService>,
     pub own_copy: Arc<OwnCopyService>,
+    pub safeguards: Arc<SafeguardService>,
     pub(crate) bulk_changes: Arc<BulkJobs>,
     /// Imports that run on this node.
     pub(crate) imports: Arc<ImportJobs>,
@@ -104,6 +106,14 @@ impl Admin {
         let applied_rules = Arc::new(AppliedRuleService::new(&context, &chains));
         let centre = Arc::new(CentreService::new(&context, parts.site_contacts));
         let own_copy = Arc::new(OwnCopyService::new(&context));
+        let safeguards = Arc::new(SafeguardService::new(
+            &context,
+            &applied_rules,
+            &centre,
+            &chains,
+            &denials,
+            &directory,
+        ));
         Self {
             exports: Arc::new(Semaphore::new(MAX_EXPORTS)),
             used_keys: Arc::default(),
@@ -123,6 +133,7 @@ impl Admin {
             applied_rules,
             centre,
             own_copy,
+            safeguards,
         }
     }
 }

@@ -69,7 +69,7 @@ pub(super) fn response(admin: &Admin, caller: Caller, change: Change) -> Result<
         Change::AddBans(request) => {
             let call = admin.context.call(op::ChangeBans, caller, WholeCluster)?;
             let subjects = read_each(request.bans, |ban| ban_subject(ban.kind(), &ban.value))?;
-            admin.preview_bans(&call, &request.namespace, &subjects)?
+            admin.safeguards.preview_bans(&call, &request.namespace, &subjects)?
         }
         Change::DeleteOperator(request) => {
             let call = admin.context.call(op::DeleteKey, caller, WholeCluster)?;

@@ -105,8 +105,9 @@ impl BanDraft {
         let names_own_user = session.admin().names_own_user(call, &namespace, &subject);
         let consequences = session
             .admin()
+            .safeguards
             .preview_bans(call, &namespace, std::slice::from_ref(&subject))?;
-        let knows = |kind, name| session.admin().knows_name(call, kind, name, &namespace);
+        let knows = |kind, name| session.admin().safeguards.knows_name(call, kind, name, &namespace);
         Ok(Self {
             has_unknown_name: match &subject {
                 ClientSelector::Username(name) => !knows(NameKind::Username, name),

@@ -76,7 +76,7 @@ async fn plan(session: &Session, owner: UserOwner, input: &FormData) -> Result<P
     if let BulkAction::Edit(Edit::AddGroup(group)) = &mut action
         && input.text("place") == AUTOMATIC_PLACE.0
     {
-        group.first = admin.only_denies(&call, &group.name);
+        group.first = admin.safeguards.only_denies(&call, &group.name);
     }
     let warnings = match admin.check_bulk_action(&call, &action).await {
         Ok(warnings) => warnings,

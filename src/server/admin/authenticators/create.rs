@@ -119,7 +119,7 @@ impl Admin {
         self.check_precondition_version(&record.precondition)?;
         let chain = record.key.chain.clone();
         let command = command::CreateAuthenticator(Box::new(record));
-        let warnings = self.warnings_of(command.clone());
+        let warnings = self.safeguards.warnings_of(command.clone());
         let outcome = self.context.write(options, command).await?;
         self.chains.warn_if_open(options, &chain);
         let mut view = self.chains.authenticator_from_outcome(options, outcome, &settings)?;
@@ -173,7 +173,7 @@ impl Admin {
             settings: Some(draft.record.settings),
             ..AuthenticatorChange::default()
         };
-        warnings.extend(self.warnings_of(command::UpdateAuthenticator {
+        warnings.extend(self.safeguards.warnings_of(command::UpdateAuthenticator {
             key: draft.record.key,
             change,
         }));

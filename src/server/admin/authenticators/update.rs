@@ -94,7 +94,7 @@ impl Admin {
             key: before.key,
             change,
         };
-        let warnings = self.warnings_of(command.clone());
+        let warnings = self.safeguards.warnings_of(command.clone());
         let outcome = self.context.write(options, command).await?;
         self.chains.warn_if_open(options, &key.chain);
         let mut view =
@@ -161,8 +161,8 @@ impl Admin {
         let Some(records) = outcome.reply else {
             return Err(already_applied(options, outcome.revision));
         };
-        let mut consequences = self.consequences_at_sites(&before, &records);
-        consequences.extend(self.undone_quarantines(&[], &before, &records));
+        let mut consequences = self.safeguards.consequences_at_sites(&before, &records);
+        consequences.extend(self.safeguards.undone_quarantines(&[], &before, &records));
         let views = records
             .into_iter()
             .map(|record| self.chains.authenticator_view(record, Role::Editor));
@@ -182,7 +182,7 @@ impl Admin {
         let key = call.target.clone();
         let chain = key.chain.clone();
         let command = command::DeleteAuthenticator { key };
-        let mut warnings = self.warnings_of(command.clone());
+        let mut warnings = self.safeguards.warnings_of(command.clone());
         let outcome = self.context.write(options, command).await?;
         warnings.extend(self.chains.warn_if_open(options, &chain));
         let existed = outcome.reply.is_none_or(|deletion| deletion.existed);

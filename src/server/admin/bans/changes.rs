@@ -166,7 +166,7 @@ impl Admin {
         }
 
         let subjects: Vec<_> = bans.iter().map(|ban| ban.subject.clone()).collect();
-        let consequences = self.preview_bans(call, &namespace, &subjects)?;
+        let consequences = self.safeguards.preview_bans(call, &namespace, &subjects)?;
         let command = command::AddBans {
             namespace: namespace.clone(),
             bans: bans.clone(),
@@ -196,8 +196,8 @@ impl Admin {
         };
         let bans: Vec<_> = bans.into_iter().map(as_stored).collect();
         let mut warnings = Consequence::sentences(&consequences);
-        warnings.extend(self.warn_of_unknown_names(&call.scope, &bans));
-        warnings.extend(UserWarning::sentences(&self.missed_users(&bans)));
+        warnings.extend(self.safeguards.warn_of_unknown_names(&call.scope, &bans));
+        warnings.extend(UserWarning::sentences(&self.safeguards.missed_users(&bans)));
         let is_doubtful = consequences
             .iter()
             .any(|one| matches!(one, Consequence::DoubtfulBan(..)));

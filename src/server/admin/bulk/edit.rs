@@ -56,7 +56,7 @@ impl Admin {
         }
 
         let now = self.context.clock.now();
-        let mut check = UserCheck::new(self, owner, scope);
+        let mut check = UserCheck::new(&self.safeguards, owner, scope);
         let mut claim = claim_of_edit(&edit, owner, &mut check);
         let finder = TwinFinder::new(&self.directory, owner, *twins);
         let mut batch = BatchWithTwins::new(owner);

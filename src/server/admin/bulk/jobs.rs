@@ -227,7 +227,8 @@ impl Admin {
                 let mut deleted = self
                     .delete_users_of(&call.options, owner.clone(), names.to_vec(), call.twins)
                     .await?;
-                self.review_deletion(&call.scope, owner, names.to_vec(), &mut deleted);
+                self.safeguards
+                    .review_deletion(&call.scope, owner, names.to_vec(), &mut deleted);
                 Ok(BatchUsersResponse {
                     namesakes: self.count_namesakes(owner, names.iter()),
                     ..deleted.into()

@@ -123,7 +123,7 @@ impl Admin {
             response = with_outcome(response, options, self.context.write(options, command).await?)?;
         }
 
-        let mut check = UserCheck::new(self, owner, scope);
+        let mut check = UserCheck::new(&self.safeguards, owner, scope);
         let claim = claim_of_rotation(rotation, &accepted, &mut check).await;
         response.claim = claim_for(owner, names, claim);
         Ok(with_warnings(response, owner, check))

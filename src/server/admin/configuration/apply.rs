@@ -209,7 +209,7 @@ impl Admin {
         let commands: Vec<_> = plan.steps.iter().map(|step| &step.command).collect();
         let mut open_chains = Vec::new();
         let mut losses = Vec::new();
-        for consequence in self.consequences_of(&commands) {
+        for consequence in self.safeguards.consequences_of(&commands) {
             match consequence {
                 Consequence::OpensChain(chain) => open_chains.push(chain),
                 // A loss can stop a script, and no released one expects that here.

@@ -8,7 +8,7 @@ use crate::admin::services::Admin;
 
 impl Admin {
     pub(super) fn check_quarantines(&self) -> Vec<Finding> {
-        let groups = self.quarantines(|_| true);
+        let groups = self.safeguards.quarantines(|_| true);
         groups
             .iter()
             .filter_map(|group| self.quarantine_finding(group))
@@ -16,7 +16,7 @@ impl Admin {
     }
 
     fn quarantine_finding(&self, group: &RuleSetKey) -> Option<Finding> {
-        let advice = self.quarantine_warning(group)?;
+        let advice = self.safeguards.quarantine_warning(group)?;
         let mut found = format!("the group `{}` only denies, but not for all its members", group.name);
         if !group.namespace.is_empty() {
             found += &format!(" in the namespace `{}`", group.namespace);

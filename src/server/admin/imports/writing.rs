@@ -94,7 +94,7 @@ impl ImportTask {
         let options = self.options.clone();
         let algorithms = self.algorithms.clone();
         let reading = spawn_blocking(move || read_batches(file, &options, &algorithms, sender));
-        let mut check = UserCheck::new(&self.admin, &self.options.owner, &self.options.scope);
+        let mut check = UserCheck::new(&self.admin.safeguards, &self.options.owner, &self.options.scope);
         let written = self.write_all(batches, &mut check, &mut report).await;
         report.progress.warnings.extend(UserWarning::sentences(&check.finish()));
         if self.options.dry_run && self.options.all_or_nothing {

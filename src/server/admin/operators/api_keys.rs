@@ -312,7 +312,7 @@ impl Admin {
             return Err(AdminError::invalid("id", "must not be empty"));
         }
         let command = command::DeleteOperator { id: id.into() };
-        let warnings = self.warnings_of(command.clone());
+        let warnings = self.safeguards.warnings_of(command.clone());
         let revision = self.context.write(&call.options, command).await?.revision;
         Ok(DeleteOperatorResponse { revision, warnings })
     }

@@ -25,7 +25,7 @@ type Preview = Result<Vec<Consequence>, AdminError>;
 
 impl Admin {
     fn preview_of(&self, command: impl Into<Command>) -> Vec<Consequence> {
-        self.consequences_of(&[&command.into()])
+        self.safeguards.consequences_of(&[&command.into()])
     }
 
     pub fn preview_creation(&self, call: &Call<op::CreateAuthenticator>, draft: AuthenticatorDraft) -> Preview {
@@ -110,7 +110,9 @@ impl Admin {
             twin_authenticators: self
                 .directory
                 .twin_authenticators(call, &change.user_ids, &is_concerned),
-            late_groups: self.late_groups(call, &change.user_ids, &change.added_groups),
+            late_groups: self
+                .safeguards
+                .late_groups(call, &change.user_ids, &change.added_groups),
         })
     }
 
@@ -123,7 +125,7 @@ impl Admin {
         check_names(user_ids)?;
         let claim = claim_of_deletion();
         let prefixes = self.directory.prefix_reader(&call.target);
-        let mut check = UserCheck::new(self, &call.target, &call.scope);
+        let mut check = UserCheck::new(&self.safeguards, &call.target, &call.scope);
         let finder = TwinFinder::new(&self.directory, &call.target, call.twins);
         for name in user_ids {
             let key = match &prefixes {

@@ -68,7 +68,7 @@ impl Admin {
             ..Receipt::default()
         };
         if let Some(claim) = &wanted.claim {
-            receipt.exceptions = self.exceptions_to(call, claim)?;
+            receipt.exceptions = self.safeguards.exceptions_to(call, claim)?;
             receipt.checked = true;
             // All nodes have the same state at a revision. So the claim holds on each that has what this node has just read.
             revision = self.context.store.applied().index;

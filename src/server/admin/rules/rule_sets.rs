@@ -161,7 +161,7 @@ impl Admin {
                 sets,
                 only_new,
             };
-            warnings.extend(self.warnings_of(command.clone()));
+            warnings.extend(self.safeguards.warnings_of(command.clone()));
             revision = self
                 .context
                 .write(&options_of_part(&call.options, part), command)
@@ -172,7 +172,7 @@ impl Admin {
             warnings.extend(
                 self.directory
                     .empty_group_hint(&group)
-                    .or_else(|| self.quarantine_warning(&group)),
+                    .or_else(|| self.safeguards.quarantine_warning(&group)),
             );
         }
         Ok(SetRuleSetsResponse { revision, warnings })

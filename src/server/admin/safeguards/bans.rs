@@ -9,6 +9,7 @@ use portcullis_model::auth::{
 
 use super::Consequence;
 use super::ban_subjects::check_count;
+use super::service::SafeguardService;
 use crate::admin::access::twins::Twins;
 use crate::admin::access::{Call, op};
 use crate::admin::chains::effective::{EffectiveChain, effective_chain};
@@ -16,7 +17,6 @@ use crate::admin::denials::topics::ClusterTopicDenial;
 use crate::admin::directory::status::StatusReader;
 use crate::admin::directory::twins::TwinFinder;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 /// A name is looked up in every namespace, so a request has only its first ones checked.
 const MAX_CHECKED_NAMES: usize = 20;
@@ -24,7 +24,7 @@ const MAX_CHECKED_NAMES: usize = 20;
 const SITE_PREFIX_V4: u8 = 24;
 const SITE_PREFIX_V6: u8 = 56;
 
-impl Admin {
+impl SafeguardService {
     /// Call it before the bans are added, because a ban creates its namespace.
     pub fn preview_bans(
         &self,

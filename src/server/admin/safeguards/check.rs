@@ -11,18 +11,18 @@ use portcullis_model::text::first_chars;
 
 use super::gap::{Gap, TwinGap};
 use super::quarantines::PlannedRules;
+use super::service::SafeguardService;
 use crate::admin::access::Target as _;
 use crate::admin::access::twins::Twins;
 use crate::admin::chains::effective::{EffectiveChain, effective_chain};
 use crate::admin::directory::status::{StatusReader, UserStatus};
 use crate::admin::directory::twins::{Twin, TwinFinder};
-use crate::admin::services::Admin;
 
 const MAX_NAME_CHARS: usize = 64;
 
 /// The checks of the users of one authenticator. It reads the authenticators once, so it lives for one call.
 pub(in crate::admin) struct UserCheck<'a> {
-    pub(super) admin: &'a Admin,
+    pub(super) service: &'a SafeguardService,
     pub(super) scope: &'a KeyScope,
     pub(super) now: Timestamp,
     pub(super) source: UserSource,
@@ -45,14 +45,18 @@ pub(in crate::admin) struct UserCheck<'a> {
 }
 
 impl<'a> UserCheck<'a> {
-    pub(in crate::admin) fn new(admin: &'a Admin, owner: &UserOwner, scope: &'a KeyScope) -> Self {
-        let records = admin.context.store.authenticators();
-        let finder = TwinFinder::new(&admin.directory, owner, Twins::Included);
-        let chain = effective_chain(&records, owner.chain(), admin.context.store.settings().no_authenticator);
+    pub(in crate::admin) fn new(service: &'a SafeguardService, owner: &UserOwner, scope: &'a KeyScope) -> Self {
+        let records = service.context.store.authenticators();
+        let finder = TwinFinder::new(&service.directory, owner, Twins::Included);
+        let chain = effective_chain(
+            &records,
+            owner.chain(),
+            service.context.store.settings().no_authenticator,
+        );
         Self {
-            admin,
+            service,
             scope,
-            now: admin.context.clock.now(),
+            now: service.context.clock.now(),
             source: finder.own_source,
             is_chain_open: chain == EffectiveChain::Empty(NoAuthenticator::Allow),
             finder,
@@ -112,7 +116,7 @@ impl<'a> UserCheck<'a> {
 
     /// This only chooses the words of a warning.
     fn is_blocked(&self, twin: &Twin) -> bool {
-        let user = StatusReader::new(&self.admin.directory, &twin.key.owner()).user(twin.key.clone(), &twin.record);
+        let user = StatusReader::new(&self.service.directory, &twin.key.owner()).user(twin.key.clone(), &twin.record);
         !matches!(user.status, UserStatus::Active | UserStatus::Locked)
     }
 

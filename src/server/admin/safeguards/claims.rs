@@ -7,13 +7,12 @@ use portcullis_model::auth::{RequestedNamespace, UserKey, UserName, UserOwner, U
 use super::ban_subjects::ban_subject;
 use super::check::UserCheck;
 use super::gap::{Gap, TwinGap};
+use super::service::SafeguardService;
 use crate::admin::access::{Call, Target as _, op};
-use crate::admin::directory::limits::BATCH_USERS;
-use crate::admin::directory::limits::check_groups;
+use crate::admin::directory::limits::{BATCH_USERS, check_groups};
 use crate::admin::directory::names::user_database;
 use crate::admin::directory::twins::Twin;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 /// Names the users of a claim. `None` if the claim says nothing.
 pub(in crate::admin) fn claim_for(owner: &UserOwner, mut user_ids: Vec<String>, claim: Claim) -> Option<Claim> {
@@ -31,7 +30,7 @@ pub(in crate::admin) fn claim_for(owner: &UserOwner, mut user_ids: Vec<String>, 
     })
 }
 
-impl Admin {
+impl SafeguardService {
     /// Returns where a claim does not hold in the state of this node.
     pub(in crate::admin) fn exceptions_to(
         &self,
@@ -84,16 +83,16 @@ impl Admin {
 impl UserCheck<'_> {
     /// Checks all users that the claim names, as this node has them.
     pub(in crate::admin) fn verify_stored(&mut self, owner: &UserOwner, claim: &Claim) {
-        let prefixes = self.admin.directory.prefix_reader(owner);
+        let prefixes = self.service.directory.prefix_reader(owner);
         let mut missing = Vec::new();
         for name in &claim.user_ids {
             let mut key = owner.user(name);
-            if self.admin.directory.user_record(&key).is_none()
+            if self.service.directory.user_record(&key).is_none()
                 && let Some(of_tenant) = prefixes.as_ref().and_then(|prefixes| prefixes.claimed(name))
             {
                 key = of_tenant;
             }
-            let user = self.admin.directory.user_record(&key);
+            let user = self.service.directory.user_record(&key);
             // The caller has found no user, so it has looked in another namespace.
             if user.is_some() && claim.needs_recorded_deletion && !claim.deleted {
                 self.add_unknown_names(1);
@@ -104,7 +103,7 @@ impl UserCheck<'_> {
                 missing.push(key);
             }
         }
-        self.add_unknown_names(self.admin.count_never_deleted(&missing));
+        self.add_unknown_names(self.service.count_never_deleted(&missing));
     }
 
     /// Checks one user and its twins.
@@ -146,14 +145,14 @@ impl UserCheck<'_> {
         };
         sent_names.iter().any(|sent| {
             let found = self.source.locate(
-                &self.admin.context.store,
+                &self.service.context.store,
                 &key.chain,
                 owner.authenticator_id(),
                 &requested,
                 sent,
             );
             let other = UserOwner::new(&owner.authenticator(), "").user(found.user_id);
-            found.namespace.is_empty() && self.admin.directory.user_record(&other).is_some()
+            found.namespace.is_empty() && self.service.directory.user_record(&other).is_some()
         })
     }
 
@@ -196,7 +195,7 @@ impl UserCheck<'_> {
             let is_uncertain = record.old_password.hash.is_none()
                 && record.logins_valid_from().revision < rotated_at
                 && user.is_some_and(|user| user.revision != record.revision);
-            if is_uncertain && !self.admin.context.store.has_ended_overlap(record.revision) {
+            if is_uncertain && !self.service.context.store.has_ended_overlap(record.revision) {
                 return Some(TwinGap::MayKeepPassword);
             }
         }

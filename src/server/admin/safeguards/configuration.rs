@@ -11,8 +11,8 @@ use portcullis_store::command::SetRuleSets;
 use portcullis_store::{Command, Role};
 
 use super::Consequence;
+use super::service::SafeguardService;
 use crate::admin::chains::effective::{EffectiveChain, effective_chain};
-use crate::admin::services::Admin;
 
 /// What decides which clients can log in.
 #[derive(Clone)]
@@ -81,7 +81,7 @@ impl Chains {
     }
 }
 
-impl Admin {
+impl SafeguardService {
     /// What these commands would do together, in the state of this node.
     pub(in crate::admin) fn consequences_of(&self, commands: &[&Command]) -> Vec<Consequence> {
         let before = Chains {

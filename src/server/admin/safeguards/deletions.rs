@@ -9,7 +9,7 @@ use portcullis_model::auth::{KeyScope, UserKey, UserOwner};
 use super::check::UserCheck;
 use super::claims::claim_for;
 use super::gap::TwinGap;
-use crate::admin::services::Admin;
+use super::service::SafeguardService;
 
 pub(in crate::admin) fn claim_of_deletion() -> Claim {
     Claim {
@@ -19,7 +19,7 @@ pub(in crate::admin) fn claim_of_deletion() -> Claim {
     }
 }
 
-impl Admin {
+impl SafeguardService {
     /// Adds the claim and the warnings to the response of a deletion, which this node has applied.
     pub(in crate::admin) fn review_deletion(
         &self,

@@ -10,8 +10,8 @@ use portcullis_model::auth::{
 
 use super::check::UserCheck;
 use super::gap::{Gap, Override};
+use super::service::SafeguardService;
 use crate::admin::access::{Call, ChainName, Target as _, op};
-use crate::admin::services::Admin;
 
 /// A call warns about this many groups without rules.
 const MAX_NAMED_GROUPS: usize = 5;
@@ -20,7 +20,7 @@ const MAX_CACHED_GROUPS: usize = 1000;
 /// The rules of this many client IDs stand for those of all.
 const READ_CLIENT_IDS: usize = 100;
 
-impl Admin {
+impl SafeguardService {
     /// Where a group has no effect on these stored members.
     pub fn member_warnings(&self, call: &Call<op::ListUsers>, user_ids: Vec<String>, group: &str) -> Vec<String> {
         let owner = &call.target;
@@ -92,7 +92,7 @@ impl UserCheck<'_> {
         match planned {
             Some(rules) => rules.to_vec(),
             None => {
-                self.admin
+                self.service
                     .context
                     .store
                     .rule_set(chain, namespace, kind, name)
@@ -112,7 +112,7 @@ impl UserCheck<'_> {
             return is_put_first || *known;
         }
         let is_like_denying = [owner.namespace(), ""].into_iter().any(|namespace| {
-            let found = self.admin.applied_rules.client_group(owner.chain(), namespace, group);
+            let found = self.service.applied_rules.client_group(owner.chain(), namespace, group);
             self.only_denies(
                 &UserOwner::new(&owner.authenticator(), namespace),
                 found.similar.as_deref().unwrap_or(group),
@@ -140,7 +140,7 @@ impl UserCheck<'_> {
         let mut similar = None;
         if ChainName(owner.chain().to_owned()).is_within(self.scope) {
             similar = self
-                .admin
+                .service
                 .applied_rules
                 .client_group(owner.chain(), owner.namespace(), group)
                 .similar;
@@ -179,7 +179,7 @@ impl UserCheck<'_> {
         if let Some(earlier) = self.earlier_group(&owner, group, &user.groups) {
             return Some(Override::EarlierGroup(earlier));
         }
-        let chains = self.admin.context.reconciler.chains();
+        let chains = self.service.context.reconciler.chains();
         if !chains.skips_stored_rules(&key.chain) && overrides(&self.rules_of_names(key, user, source)) {
             return Some(Override::NameRules);
         }
@@ -212,7 +212,7 @@ impl UserCheck<'_> {
                 kind: RuleSetKind::ClientId,
                 name: String::new(),
             };
-            let sets = self.admin.context.store.rule_sets(&first, READ_CLIENT_IDS).sets;
+            let sets = self.service.context.store.rule_sets(&first, READ_CLIENT_IDS).sets;
             let planned = self.planned_rules.into_iter();
             let planned = planned.flat_map(|planned| planned.of_client_ids(owner.namespace()).take(READ_CLIENT_IDS));
             let stored = sets.into_iter().flat_map(|(_, set)| set.acl);

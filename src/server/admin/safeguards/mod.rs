@@ -18,6 +18,7 @@ mod groups;
 mod passwords;
 mod quarantine_members;
 mod quarantines;
+pub(crate) mod service;
 mod sites;
 mod writes;
 

@@ -6,13 +6,13 @@ use portcullis_model::text::is_unfilled;
 
 use super::check::UserCheck;
 use super::gap::TwinGap;
-use crate::admin::services::Admin;
+use super::service::SafeguardService;
 
 pub(super) fn is_placeholder(password: &Secret) -> bool {
     str::from_utf8(password.expose()).is_ok_and(is_unfilled)
 }
 
-impl Admin {
+impl SafeguardService {
     /// Whether the new credential admits a client with one that has worked before. `password` is the new one in plain text.
     pub(super) async fn keeps_credential(
         &self,
@@ -53,7 +53,7 @@ impl UserCheck<'_> {
     pub(in crate::admin) async fn twins_have(&mut self, key: &UserKey, password: &Secret) -> bool {
         let twins = self.twins(key);
         for twin in twins.iter().filter(|twin| twin.has_like_credential) {
-            if !self.admin.is_hash_of(&twin.record.password, password).await {
+            if !self.service.is_hash_of(&twin.record.password, password).await {
                 return false;
             }
         }
@@ -71,13 +71,13 @@ impl UserCheck<'_> {
 
     /// The overlap of a twin can be that of an earlier rotation. Its present password then outlasts both overlaps.
     pub(in crate::admin) async fn check_twins_in_overlap(&mut self, key: &UserKey, password: &Secret) {
-        let own_revision = self.admin.directory.user_record(key).map(|user| user.revision);
+        let own_revision = self.service.directory.user_record(key).map(|user| user.revision);
         for twin in self.twins(key) {
             let record = &twin.record;
             if twin.has_like_credential
                 && record.old_password_at(self.now).is_some()
                 && Some(record.old_password.since_revision) != own_revision
-                && !self.admin.is_hash_of(&record.password, password).await
+                && !self.service.is_hash_of(&record.password, password).await
             {
                 self.add_twin(&twin, TwinGap::MayKeepPassword);
             }

@@ -2,13 +2,13 @@
 
 use portcullis_model::auth::{AclRule, AuthenticatorFeed as _, RuleSetKey, UserOwner};
 
+use super::service::SafeguardService;
 use crate::admin::access::Call;
-use crate::admin::services::Admin;
 
 /// The check reads this many members of each group.
 const CHECKED_MEMBERS: usize = 100;
 
-impl Admin {
+impl SafeguardService {
     /// The first warning about the members of a group, if that group only denies.
     pub(in crate::admin) fn quarantine_warning(&self, group: &RuleSetKey) -> Option<String> {
         let set = self

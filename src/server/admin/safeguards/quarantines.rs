@@ -9,8 +9,8 @@ use portcullis_model::auth::{
 };
 use portcullis_store::{Command, UserQuery, UserSet};
 
+use super::service::SafeguardService;
 use super::{Consequence, UserCheck};
-use crate::admin::services::Admin;
 
 /// This many groups of each namespace are read.
 const READ_GROUPS: usize = 200;
@@ -43,7 +43,7 @@ impl PlannedRules {
     }
 }
 
-impl Admin {
+impl SafeguardService {
     /// The first quarantines that have members, in the chains and namespaces that `is_wanted` chooses.
     pub(in crate::admin) fn quarantines(&self, is_wanted: impl Fn(&RuleSetKey) -> bool) -> Vec<RuleSetKey> {
         let tables = self.context.store.rule_set_tables();

@@ -6,11 +6,11 @@ use portcullis_backends::{LimitCause, SiteLimit};
 use portcullis_model::auth::AuthenticatorRecord;
 
 use super::Consequence;
+use super::service::SafeguardService;
 use crate::admin::centre::advice::{SiteKind, limits_with};
 use crate::admin::grammar::some_sites;
-use crate::admin::services::Admin;
 
-impl Admin {
+impl SafeguardService {
     /// The limits that a change of the authenticators adds at sites.
     pub(in crate::admin) fn consequences_at_sites(
         &self,

@@ -12,8 +12,8 @@ use super::check::UserCheck;
 use super::claims::claim_for;
 use super::gap::{Gap, Override, TwinGap};
 use super::passwords::is_placeholder;
+use super::service::SafeguardService;
 use crate::admin::directory::list::User;
-use crate::admin::services::Admin;
 
 /// The creation or the change of one user.
 #[derive(Clone, Copy)]
@@ -71,7 +71,7 @@ impl UserWrite<'_> {
     }
 }
 
-impl Admin {
+impl SafeguardService {
     /// Adds the warnings to the response of a creation. Most creations need no lookup for that.
     pub(in crate::admin) fn review_creation(&self, scope: &KeyScope, user: &mut User, password: Option<&Secret>) {
         let has_placeholder = password.is_some_and(is_placeholder);

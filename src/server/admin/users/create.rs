@@ -91,7 +91,8 @@ impl Admin {
         }
         let command = command::CreateUsers { users };
         let mut user = self.write_user(options, command, &plain, generated).await?;
-        self.review_creation(&call.scope, &mut user, draft.password.password.as_ref());
+        self.safeguards
+            .review_creation(&call.scope, &mut user, draft.password.password.as_ref());
         Ok(user)
     }
 

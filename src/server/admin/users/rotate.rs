@@ -116,7 +116,8 @@ impl Admin {
                 wanted: &wanted,
                 named,
             };
-            self.review_change(&call.scope, &mut user, write, rotation.password.password.as_ref())
+            self.safeguards
+                .review_change(&call.scope, &mut user, write, rotation.password.password.as_ref())
                 .await;
         }
         Ok(user)

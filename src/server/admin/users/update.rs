@@ -128,7 +128,8 @@ impl Admin {
                 named,
             };
             let password = patch.password.and_then(|new| new.password);
-            self.review_change(&call.scope, &mut user, write, password.as_ref())
+            self.safeguards
+                .review_change(&call.scope, &mut user, write, password.as_ref())
                 .await;
         }
         Ok(user)
@@ -171,7 +172,8 @@ impl Admin {
         };
         let revision = self.context.write(&call.options, command).await?.revision;
         let mut reviewed = BatchDeleteUsersResponse::default();
-        self.review_deletion(&call.scope, &key.owner(), vec![key.user_id], &mut reviewed);
+        self.safeguards
+            .review_deletion(&call.scope, &key.owner(), vec![key.user_id], &mut reviewed);
         Ok(DeleteUserResponse {
             revision,
             warnings: reviewed.warnings,
@@ -275,7 +277,8 @@ impl Admin {
             total.missing += response.missing;
             total.revision = response.revision;
         }
-        self.review_deletion(&call.scope, &call.target, user_ids, &mut total);
+        self.safeguards
+            .review_deletion(&call.scope, &call.target, user_ids, &mut total);
         Ok(total)
     }
 

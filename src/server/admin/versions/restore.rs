@@ -87,7 +87,7 @@ impl Admin {
             options,
             mut warnings,
         } = self.plan_restore(options, object, revision)?;
-        warnings.extend(self.warnings_of(command.clone()));
+        warnings.extend(self.safeguards.warnings_of(command.clone()));
         let revision = self.context.write(&options, command).await?.revision;
         warnings.extend(self.chains.open_chain_warnings());
         Ok(RestoreResponse { revision, warnings })
