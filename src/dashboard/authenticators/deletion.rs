@@ -96,7 +96,7 @@ pub(crate) async fn delete(
         return Ok(confirmation_page(&session, &call, &authenticator, &errors));
     }
 
-    let deleted = session.admin().delete_authenticator(&call).await?;
+    let deleted = session.admin().authenticators.delete_authenticator(&call).await?;
     let name = authenticator.name();
     let text = match deleted.users_deleted {
         0 => format!("{name} is deleted."),

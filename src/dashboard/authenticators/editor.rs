@@ -122,7 +122,11 @@ pub(crate) async fn submit(editor: Editor, input: FormData) -> Result<Response, 
 
     let error = match action {
         EditorAction::Test => editor.test(&mut state).await.err(),
-        EditorAction::TryLogin => match session.admin().check_authenticator(state.draft.wanted.clone()) {
+        EditorAction::TryLogin => match session
+            .admin()
+            .authenticators
+            .check_authenticator(state.draft.wanted.clone())
+        {
             Ok(()) => return Ok(try_login::go_to_form(session, &session.seal_draft(&state.draft)?)),
             Err(error) => Some(error),
         },
@@ -271,7 +275,12 @@ impl Editor {
     async fn test(&self, state: &mut EditorState) -> Result<(), AdminError> {
         let wanted = state.draft.wanted.clone();
         let call = self.session.form_call(op::TestAuthenticator, wanted.key())?;
-        state.tests = self.session.admin().test_authenticator(&call, wanted).await?;
+        state.tests = self
+            .session
+            .admin()
+            .authenticators
+            .test_authenticator(&call, wanted)
+            .await?;
         Ok(())
     }
 
@@ -297,6 +306,7 @@ impl Editor {
         if self
             .session
             .admin()
+            .authenticators
             .is_unchanged_by(&call, draft_patch(&state.draft.wanted))
         {
             let flash = Flash::new("Nothing has changed, so nothing was saved.");
@@ -313,7 +323,12 @@ impl Editor {
     async fn create(&self, wanted: AuthenticatorDraft, request_id: String) -> Result<Response, AdminError> {
         let call = self.session.form_call(op::CreateAuthenticator, wanted.key())?;
         let call = call.request_id(request_id);
-        let created = self.session.admin().create_authenticator(&call, wanted).await?;
+        let created = self
+            .session
+            .admin()
+            .authenticators
+            .create_authenticator(&call, wanted)
+            .await?;
 
         let name = words::authenticator(&created.record.key.id);
         let switched_off = if created.record.enabled {
@@ -334,7 +349,11 @@ impl Editor {
         wanted: &AuthenticatorDraft,
     ) -> Result<Response, AdminError> {
         let admin = self.session.admin();
-        let after = admin.update_authenticator(call, draft_patch(wanted)).await?.record;
+        let after = admin
+            .authenticators
+            .update_authenticator(call, draft_patch(wanted))
+            .await?
+            .record;
 
         let undo = format!("/changes/{}/restore/{}", after.revision, before.revision);
         let flash = Flash::new(format!("{} is saved.", words::authenticator(&before.key.id))).with_undo(undo, &[]);

@@ -155,7 +155,7 @@ pub(crate) async fn check_again(
     let call = session.call(op::TestAuthenticator, key.clone())?;
     let step = session.authenticator(&key)?;
     let draft = stored_draft(&step.view.record);
-    let tests = session.admin().test_authenticator(&call, draft).await?;
+    let tests = session.admin().authenticators.test_authenticator(&call, draft).await?;
 
     let (failed, passed): (Vec<_>, Vec<_>) = tests
         .iter()
@@ -181,7 +181,7 @@ pub(crate) async fn reset_counters(
     AuthenticatorInUrl(key): AuthenticatorInUrl,
 ) -> Result<Response, PageError> {
     let call = session.call(op::ResetMetrics, key.clone())?;
-    let outcomes = session.admin().reset_metrics(&call).await?;
+    let outcomes = session.admin().authenticators.reset_metrics(&call).await?;
     Ok(summarize("Counters reset", &outcomes).redirect(&urls::authenticator(&key, "")))
 }
 
@@ -191,7 +191,7 @@ pub(crate) async fn clear_cache(
     AuthenticatorInUrl(key): AuthenticatorInUrl,
 ) -> Result<Response, PageError> {
     let call = session.call(op::PurgeCache, key.clone())?;
-    let outcomes = session.admin().purge_cache(&call).await?;
+    let outcomes = session.admin().authenticators.purge_cache(&call).await?;
     Ok(summarize("Cache cleared", &outcomes).redirect(&urls::authenticator(&key, "")))
 }
 

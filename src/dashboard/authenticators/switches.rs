@@ -52,7 +52,11 @@ pub(crate) async fn set_enabled(
             return Ok(confirm_disabling(&session, &key, name, &consequences));
         }
     }
-    session.admin().set_authenticator_enabled(&call, enabled).await?;
+    session
+        .admin()
+        .authenticators
+        .set_authenticator_enabled(&call, enabled)
+        .await?;
 
     let text = if enabled {
         format!("{name} is enabled.")
@@ -158,7 +162,11 @@ pub(crate) async fn skip(session: Session, AuthenticatorInUrl(key): Authenticato
         on_failure: Some(OnFailure::Next),
         ..AuthenticatorPatch::default()
     };
-    session.admin().update_authenticator(&call, patch).await?;
+    session
+        .admin()
+        .authenticators
+        .update_authenticator(&call, patch)
+        .await?;
     Ok(Flash::new(format!(
         "{} is skipped while it is down.",
         words::authenticator(&key.id)

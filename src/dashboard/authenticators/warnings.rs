@@ -45,7 +45,7 @@ pub(super) fn of_change(
     stored: &AuthenticatorDetails,
     wanted: &AuthenticatorDraft,
 ) -> Vec<String> {
-    let mut warnings = admin.draft_warnings(wanted.clone());
+    let mut warnings = admin.authenticators.draft_warnings(wanted.clone());
     warnings.retain(|warning| !stored.view.warnings.contains(warning));
 
     let users = admin.count_users(stored.key());

@@ -76,10 +76,11 @@ pub(crate) async fn reorder(session: Session, input: FormData) -> Result<Respons
 
     let stored = StoredOrder::read(&session, input.text("chain"), &shown);
     let consequences = session.admin().preview_order(&call, stored.with_part(&order));
-    let reordered =
-        session
-            .admin()
-            .reorder_authenticators(&call, Some(stored.with_part(&shown)), stored.with_part(&order));
+    let reordered = session.admin().authenticators.reorder_authenticators(
+        &call,
+        Some(stored.with_part(&shown)),
+        stored.with_part(&order),
+    );
     match reordered.await {
         Ok(_) => Ok(redirect_with_undo(&session, &input, &order, &consequences)),
         Err(AdminError::Invalid(_)) => Ok(conflict_page(&session, &input, &order)),

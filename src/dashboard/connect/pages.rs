@@ -109,6 +109,7 @@ impl<'a> Guide<'a> {
         let groups = call.and_then(|call| {
             self.session
                 .admin()
+                .rules
                 .list_rule_sets(&call, "", RuleSetKind::Group, 1, "")
         });
         groups.is_ok_and(|groups| groups.total_size > 0)
@@ -202,7 +203,7 @@ impl<'a> Guide<'a> {
             acl: Some(FIRST_RULE.parse::<AclRule>().into_iter().collect()),
             ..ChainRulesPatch::default()
         };
-        admin.update_chain_rules(&call, patch).await?;
+        admin.rules.update_chain_rules(&call, patch).await?;
         Ok(())
     }
 

@@ -77,6 +77,7 @@ pub(crate) async fn save(
         }
         errors = match session
             .admin()
+            .rules
             .set_rule_sets(&call, &query.namespace, sets, false)
             .await
         {
@@ -136,6 +137,7 @@ impl<'a> SetPage<'a> {
         query.namespace = call.namespace(&query.namespace)?;
         let set = match session
             .admin()
+            .rules
             .get_rule_set(&call, &query.namespace, query.kind(), &query.name)
         {
             Err(AdminError::NotFound { .. }) => RuleSet::default(),

@@ -121,7 +121,15 @@ impl StepList<'_> {
     /// The numbered steps that this operator sees.
     pub(super) fn steps(&self) -> Vec<Step> {
         let mut steps = vec![Step::Own, Step::Names, Step::Groups];
-        if !self.namespace.is_empty() || self.session.admin().list_namespace_rule_sets(self.call, 0).total_size > 0 {
+        if !self.namespace.is_empty()
+            || self
+                .session
+                .admin()
+                .rules
+                .list_namespace_rule_sets(self.call, 0)
+                .total_size
+                > 0
+        {
             steps.push(Step::Namespaces);
         }
         steps.push(Step::Chain);
@@ -219,7 +227,9 @@ impl StepList<'_> {
         let mut sets = Vec::new();
         let mut more = Vec::new();
         for &kind in kinds {
-            let list = admin.list_rule_sets(self.call, self.namespace, kind, SHOWN_SETS as i32, "")?;
+            let list = admin
+                .rules
+                .list_rule_sets(self.call, self.namespace, kind, SHOWN_SETS as i32, "")?;
             let room = SHOWN_SETS - sets.len();
             if list.total_size > room as u64 {
                 let label = format!("Show all {}", format::count_of(list.total_size, kind.noun()));
@@ -243,7 +253,7 @@ impl StepList<'_> {
         if let Some(row) = deciding
             && let Some(kind) = row.kind
             && !sets.iter().any(|set| set.kind == kind && set.name == row.name)
-            && let Ok(set) = admin.get_rule_set(self.call, self.namespace, kind, &row.name)
+            && let Ok(set) = admin.rules.get_rule_set(self.call, self.namespace, kind, &row.name)
         {
             sets.push(ShownSet {
                 kind,
@@ -301,7 +311,11 @@ impl StepList<'_> {
     }
 
     fn all_namespaces(&self) -> Markup {
-        let list = self.session.admin().list_namespace_rule_sets(self.call, SHOWN_SETS);
+        let list = self
+            .session
+            .admin()
+            .rules
+            .list_namespace_rule_sets(self.call, SHOWN_SETS);
         let all = action_link("/namespaces", "All namespaces", None);
         html! {
             (heading(Step::Namespaces.title(), "For every client of one tenant.", &all))

@@ -96,6 +96,7 @@ pub(crate) async fn list(session: Session, Query(mut query): Query<RuleSetQuery>
     query.namespace = call.namespace(&query.namespace)?;
     let sets = session
         .admin()
+        .rules
         .list_rule_sets(&call, &query.namespace, query.kind(), PAGE_SIZE, &query.after)?
         .page;
     let is_groups = query.kind() == RuleSetKind::Group;

@@ -139,7 +139,7 @@ pub(crate) async fn save(
 
     if errors.is_empty() {
         let call = call.if_revision(Some(revision));
-        let updated = session.admin().update_chain_rules(&call, patch);
+        let updated = session.admin().rules.update_chain_rules(&call, patch);
         errors = match updated.await {
             Ok(rules) => {
                 let flash = Flash::new("Permissions saved.").with_warnings(&Consequence::of_rules(chain, &rules));

@@ -19,14 +19,21 @@ pub(super) fn section(session: &Session, user: &User) -> Result<Markup, AdminErr
     let namespace = owner.namespace();
     let admin = session.admin();
     let call = session.form_call(op::ListRuleSets, ChainName(owner.chain().to_owned()))?;
-    let known = admin.list_rule_sets(&call, namespace, RuleSetKind::Group, SUGGESTED_GROUPS, "")?;
+    let known = admin
+        .rules
+        .list_rule_sets(&call, namespace, RuleSetKind::Group, SUGGESTED_GROUPS, "")?;
     let suggestions = known
         .page
         .items
         .iter()
         .map(|(name, _)| name)
         .filter(|name| !user.groups.contains(name));
-    let lacks_rules = |group: &&String| admin.get_rule_set(&call, namespace, RuleSetKind::Group, group).is_err();
+    let lacks_rules = |group: &&String| {
+        admin
+            .rules
+            .get_rule_set(&call, namespace, RuleSetKind::Group, group)
+            .is_err()
+    };
 
     let why_disabled = session.why_disabled(op::UpdateUser);
     let action = change_url(owner.chain(), namespace);

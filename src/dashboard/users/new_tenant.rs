@@ -39,6 +39,7 @@ impl MissingParts {
         let call = session.call(op::ListRuleSets, chain_of(owner))?;
         let own_rules = session
             .admin()
+            .rules
             .get_rule_set(&call, owner.namespace(), RuleSetKind::Namespace, "");
         let has_shared_rule = rules
             .acl
@@ -60,7 +61,9 @@ fn chain_of(owner: &UserOwner) -> ChainName {
 fn rule_of_others(session: &Session, owner: &UserOwner) -> Result<Option<AclRule>, PageError> {
     let admin = session.admin();
     let call = session.call(op::ListRuleSets, chain_of(owner))?;
-    let groups = admin.list_rule_sets(&call, "", RuleSetKind::Group, SEARCHED_GROUPS, "")?;
+    let groups = admin
+        .rules
+        .list_rule_sets(&call, "", RuleSetKind::Group, SEARCHED_GROUPS, "")?;
     let mut rules = admin.chain_rules(owner.chain())?.acl.clone();
     rules.extend(groups.page.items.into_iter().flat_map(|(_, set)| set.acl));
     let is_below_name = |rule: &AclRule| rule.is_inside(owner.namespace()) && !rule.topic.starts_with("${");
@@ -172,7 +175,7 @@ async fn set_up(
         };
         let call = session.form_call(op::SetRuleSets, chain_of(owner))?;
         let only_new = true;
-        admin.set_rule_sets(&call, name, vec![set], only_new).await?;
+        admin.rules.set_rule_sets(&call, name, vec![set], only_new).await?;
         done.push(format!("A rule allows {name}/#."));
     }
     if missing.client_id_prefix && input.has("client_id_prefix") {
@@ -181,6 +184,7 @@ async fn set_up(
             ..ChainRulesPatch::default()
         };
         admin
+            .rules
             .update_chain_rules(&session.form_call(op::UpdateRules, chain_of(owner))?, patch)
             .await?;
         done.push(format!("Client IDs begin with “{name}:”."));
@@ -195,6 +199,7 @@ async fn set_up(
         };
         let call = session.form_call(op::UpdateAuthenticator, record.key.clone())?;
         admin
+            .authenticators
             .update_authenticator(&call.if_revision(Some(record.revision)), patch)
             .await?;
         done.push(format!("The user ada logs in as {name}:ada."));

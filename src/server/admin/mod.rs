@@ -53,6 +53,7 @@ pub use self::applied_rules::{
 };
 pub use self::audit::service::AuditService;
 pub use self::authenticators::create::AuthenticatorDraft;
+pub use self::authenticators::service::AuthenticatorService;
 pub use self::authenticators::trials::{NodeTest, test_warnings};
 pub use self::authenticators::update::AuthenticatorPatch;
 pub use self::bans::changes::{AddedBans, BanFilter, BanKind};
@@ -118,6 +119,7 @@ pub use self::paging::ListPage;
 pub use self::receipts::nodes::CLOCK_WARNING;
 pub use self::rules::chain_rules::ChainRulesPatch;
 pub use self::rules::rule_sets::RuleSetList;
+pub use self::rules::service::RuleService;
 pub use self::safeguards::Consequence;
 pub use self::safeguards::ban_subjects::{ban_kind, ban_subject};
 pub use self::safeguards::service::SafeguardService;

@@ -14,6 +14,7 @@ use tokio::sync::Semaphore;
 
 use super::applied_rules::service::AppliedRuleService;
 use super::audit::service::AuditService;
+use super::authenticators::service::AuthenticatorService;
 use super::bulk::jobs::BulkJobs;
 use super::centre::contacts::ContactBook;
 use super::centre::service::CentreService;
@@ -28,6 +29,7 @@ use super::imports::jobs::ImportJobs;
 use super::key_holders::service::KeyHolderService;
 use super::nodes::first_admin::FirstAdmin;
 use super::own_copy::service::OwnCopyService;
+use super::rules::service::RuleService;
 use super::safeguards::service::SafeguardService;
 use super::sign_in::rate_limit::RateLimit;
 use super::sign_in::single_sign_on::ProviderLimits;
@@ -48,6 +50,8 @@ pub struct Admin {
     pub centre: Arc<CentreService>,
     pub own_copy: Arc<OwnCopyService>,
     pub safeguards: Arc<SafeguardService>,
+    pub rules: Arc<RuleService>,
+    pub authenticators: Arc<AuthenticatorService>,
     pub(crate) bulk_changes: Arc<BulkJobs>,
     /// Imports that run on this node.
     pub(crate) imports: Arc<ImportJobs>,
@@ -114,6 +118,8 @@ impl Admin {
             &denials,
             &directory,
         ));
+        let rules = Arc::new(RuleService::new(&context, &directory, &safeguards));
+        let authenticators = Arc::new(AuthenticatorService::new(&context, &chains, &history, &safeguards));
         Self {
             exports: Arc::new(Semaphore::new(MAX_EXPORTS)),
             used_keys: Arc::default(),
@@ -134,6 +140,8 @@ impl Admin {
             centre,
             own_copy,
             safeguards,
+            rules,
+            authenticators,
         }
     }
 }

@@ -276,7 +276,12 @@ async fn a_missing_bootstrap_file_is_imported_once_it_exists() {
         ..AuthenticatorDraft::default()
     };
     let call = Call::system(draft.key());
-    let created = node.admin.create_authenticator(&call, draft).await.unwrap();
+    let created = node
+        .admin
+        .authenticators
+        .create_authenticator(&call, draft)
+        .await
+        .unwrap();
     let folder = tempfile::tempdir().unwrap();
     let mut bootstrapper = Bootstrapper::new(node.admin.clone(), folder.path().to_owned());
     for _ in 0..2 {

@@ -197,7 +197,7 @@ impl ClusterView {
 
     same_for_all! {
         [chains] chains() -> Vec<String>;
-        check_new_chain(name: &str) -> Result<(), AdminError>;
+        [authenticators] check_new_chain(name: &str) -> Result<(), AdminError>;
         [chains] effective_chain(chain: &str) -> EffectiveChain;
         [chains] effective_chain_if_disabled(key: &AuthenticatorKey) -> EffectiveChain;
         [chains] chain_rules(chain: &str) -> Result<Arc<ChainRules>, AdminError>;

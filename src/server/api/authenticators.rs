@@ -49,7 +49,7 @@ impl Authenticators for Admin {
             .call(op::CreateAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
         let call = call.request_id(request.request_id);
         let draft = draft(required(request.authenticator, "authenticator").map_err(AdminError::from)?);
-        Ok(with_author(self, self.create_authenticator(&call, draft).await?).into())
+        Ok(with_author(self, self.authenticators.create_authenticator(&call, draft).await?).into())
     }
 
     async fn update(&self, request: Request<pb::UpdateAuthenticatorRequest>) -> RpcResult<pb::Authenticator> {
@@ -63,7 +63,7 @@ impl Authenticators for Admin {
         let sent = required(request.authenticator, "authenticator").map_err(AdminError::from)?;
         authenticator_key(&sent.chain, &sent.id)?;
         let patch = patch(sent, &request.update_mask.unwrap_or_default().paths);
-        Ok(with_author(self, self.update_authenticator(&call, patch).await?).into())
+        Ok(with_author(self, self.authenticators.update_authenticator(&call, patch).await?).into())
     }
 
     async fn delete(
@@ -75,7 +75,7 @@ impl Authenticators for Admin {
         let call = call
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
-        Ok(self.delete_authenticator(&call).await?.into())
+        Ok(self.authenticators.delete_authenticator(&call).await?.into())
     }
 
     async fn list_versions(&self, request: Request<pb::ListVersionsRequest>) -> RpcResult<pb::ListVersionsResponse> {
@@ -122,7 +122,7 @@ impl Authenticators for Admin {
             .if_revision(revision_from(request.if_revision));
         let sent = required(request.rules, "rules").map_err(AdminError::from)?;
         let patch = rules_patch(sent, &request.update_mask.unwrap_or_default().paths)?;
-        let rules = self.update_chain_rules(&call, patch).await?;
+        let rules = self.rules.update_chain_rules(&call, patch).await?;
         let ChainName(chain) = call.target();
         Ok(rules_with_author(self, &rules, chain.clone()).into())
     }
@@ -133,7 +133,13 @@ impl Authenticators for Admin {
         let call = call
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
-        Ok(with_author(self, self.set_authenticator_enabled(&call, request.enabled).await?).into())
+        Ok(with_author(
+            self,
+            self.authenticators
+                .set_authenticator_enabled(&call, request.enabled)
+                .await?,
+        )
+        .into())
     }
 
     async fn r#move(
@@ -149,7 +155,7 @@ impl Authenticators for Admin {
         let position = position(request.position).map_err(AdminError::from)?;
         Ok(list(
             self,
-            self.move_authenticator(&call, &key.id, position).await?,
+            self.authenticators.move_authenticator(&call, &key.id, position).await?,
             String::new(),
         )
         .into())
@@ -164,7 +170,10 @@ impl Authenticators for Admin {
             .context
             .call(op::ReorderChain, caller, ChainName(chain_or_global(&request.chain)))?;
         let call = call.request_id(request.request_id);
-        let chain = self.reorder_authenticators(&call, None, request.ids).await?;
+        let chain = self
+            .authenticators
+            .reorder_authenticators(&call, None, request.ids)
+            .await?;
         Ok(list(self, chain, String::new()).into())
     }
 
@@ -175,13 +184,13 @@ impl Authenticators for Admin {
             .call(op::TestAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
         let draft = draft(required(request.authenticator, "authenticator").map_err(AdminError::from)?);
         let nodes = if request.warnings_only {
-            self.check_authenticator(draft.clone())?;
+            self.authenticators.check_authenticator(draft.clone())?;
             Vec::new()
         } else {
-            Box::pin(self.test_authenticator(&call, draft.clone())).await?
+            Box::pin(self.authenticators.test_authenticator(&call, draft.clone())).await?
         };
         let response = pb::TestAuthenticatorResponse {
-            warnings: [self.draft_warnings(draft), test_warnings(&nodes)].concat(),
+            warnings: [self.authenticators.draft_warnings(draft), test_warnings(&nodes)].concat(),
             nodes: nodes.into_iter().map(node_test).collect(),
         };
         Ok(response.into())
@@ -190,13 +199,13 @@ impl Authenticators for Admin {
     async fn reset_metrics(&self, request: Request<pb::ResetMetricsRequest>) -> RpcResult<pb::EveryNodeResponse> {
         let (caller, request) = with_caller(request)?;
         let call = call_by_id(self, op::ResetMetrics, caller, &request.chain, &request.id)?;
-        Ok(every_node(self.reset_metrics(&call).await?).into())
+        Ok(every_node(self.authenticators.reset_metrics(&call).await?).into())
     }
 
     async fn purge_cache(&self, request: Request<pb::PurgeCacheRequest>) -> RpcResult<pb::EveryNodeResponse> {
         let (caller, request) = with_caller(request)?;
         let call = call_by_id(self, op::PurgeCache, caller, &request.chain, &request.id)?;
-        Ok(every_node(self.purge_cache(&call).await?).into())
+        Ok(every_node(self.authenticators.purge_cache(&call).await?).into())
     }
 
     async fn get_status(

@@ -24,7 +24,8 @@ impl RuleSets for Admin {
         let kind = kind_from(request.kind)?;
         self.context.ensure_linearizable(ReadFor::Response).await?;
         let RuleSetList { page, total_size } =
-            self.list_rule_sets(&call, &request.namespace, kind, request.page_size, &request.page_token)?;
+            self.rules
+                .list_rule_sets(&call, &request.namespace, kind, request.page_size, &request.page_token)?;
         let sets = page
             .items
             .into_iter()
@@ -50,7 +51,9 @@ impl RuleSets for Admin {
             .call(op::ListRuleSets, caller, ChainName(chain_or_global(&request.chain)))?;
         let kind = kind_from(request.kind)?;
         self.context.ensure_linearizable(ReadFor::Response).await?;
-        let set = self.get_rule_set(&call, &request.namespace, kind, &request.name)?;
+        let set = self
+            .rules
+            .get_rule_set(&call, &request.namespace, kind, &request.name)?;
         let mut members = 0;
         if kind == RuleSetKind::Group {
             members = self.directory.count_group(&call, &request.namespace, &request.name)?;
@@ -96,6 +99,7 @@ impl RuleSets for Admin {
             .if_revision(revision_from(request.if_revision));
         let sets = request.sets.into_iter().map(new_set).collect::<Result<Vec<_>, _>>()?;
         let response = self
+            .rules
             .set_rule_sets(&call, &request.namespace, sets, request.only_new)
             .await?;
         Ok(response.into())

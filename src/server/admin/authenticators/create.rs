@@ -13,13 +13,13 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::service::AuthenticatorService;
 use crate::admin::access::{Call, op};
 use crate::admin::chains::effective::chain_or_global;
 use crate::admin::chains::list::{AuthenticatorView, DEFAULT_TIMEOUT};
 use crate::admin::context::handle::WriteOptions;
 use crate::admin::error::AdminError;
 use crate::admin::hidden_secrets::{check_settings, redirected_reference};
-use crate::admin::services::Admin;
 use crate::audit;
 use crate::audit::AuditClass;
 
@@ -97,7 +97,7 @@ pub(crate) struct CheckedDraft {
     pub(crate) before: Option<ParsedSettings>,
 }
 
-impl Admin {
+impl AuthenticatorService {
     /// Adds an authenticator at the end of its chain.
     pub async fn create_authenticator(
         &self,

@@ -7,11 +7,11 @@ use portcullis_model::auth::{Feature, Health, ProviderStatus};
 use portcullis_store::command;
 
 use super::create::AuthenticatorDraft;
+use super::service::AuthenticatorService;
 use crate::admin::access::{Call, op};
 use crate::admin::context::auditing::audit_authenticator;
 use crate::admin::context::handle::{NodeResult, ReadFor};
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 const RESET_TIMEOUT: Duration = Duration::from_secs(1);
 /// A backend can be slow.
@@ -27,7 +27,7 @@ impl NodeTest {
     }
 }
 
-impl Admin {
+impl AuthenticatorService {
     /// Sets the metrics of an authenticator to zero on all nodes.
     pub async fn reset_metrics(&self, call: &Call<op::ResetMetrics>) -> Result<Vec<NodeResult<()>>, AdminError> {
         let key = call.target.clone();

@@ -10,6 +10,7 @@ use portcullis_store::{AuthenticatorChange, Position, Role, TypedCommand, comman
 use serde_json::{Map, Value};
 
 use super::create::{check_timeout, merge_setting};
+use super::service::AuthenticatorService;
 use crate::admin::access::{Call, op};
 use crate::admin::chains::effective::chain_or_global;
 use crate::admin::chains::list::{AuthenticatorView, authenticator_key};
@@ -18,7 +19,6 @@ use crate::admin::context::handle::{ReadFor, WriteOptions, already_applied};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::hidden_secrets::check_settings;
 use crate::admin::safeguards::Consequence;
-use crate::admin::services::Admin;
 
 /// The fields of an authenticator to change. No `Debug`, because the settings may hold secrets.
 #[derive(Clone, Default)]
@@ -52,7 +52,7 @@ struct CheckedPatch {
     has_stored_secrets: bool,
 }
 
-impl Admin {
+impl AuthenticatorService {
     /// Changes an authenticator. If nothing would differ, nothing is written or recorded.
     pub async fn update_authenticator(
         &self,

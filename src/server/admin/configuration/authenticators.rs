@@ -78,11 +78,16 @@ impl Plan<'_> {
             return Ok(());
         }
 
-        admin.check_precondition_version(&record.precondition)?;
+        admin.authenticators.check_precondition_version(&record.precondition)?;
         if has_new_settings {
-            admin.check_references(self.call.options.by.name(), &record.key, before.as_ref(), &settings)?;
-            admin.check_hash_cost(&settings)?;
-            admin.check_cluster_version(&settings)?;
+            admin.authenticators.check_references(
+                self.call.options.by.name(),
+                &record.key,
+                before.as_ref(),
+                &settings,
+            )?;
+            admin.authenticators.check_hash_cost(&settings)?;
+            admin.authenticators.check_cluster_version(&settings)?;
         }
         let name = object_name(&object);
         let weaker = before.and_then(|before| settings.weaker_passwords(&before));

@@ -36,7 +36,11 @@ impl Plan<'_> {
 
         let mut differences = Vec::from_iter(rule_difference(&old.acl, patch.acl.get_or_insert_default()));
         let mut violations = patch.check();
-        violations.extend(self.admin.check_rule_versions(patch.acl.as_deref().unwrap_or_default()));
+        violations.extend(
+            self.admin
+                .rules
+                .check_rule_versions(patch.acl.as_deref().unwrap_or_default()),
+        );
         let command = patch.into_command(chain).without_unchanged(&old);
         differences.extend(setting_differences(&old, &command));
         let object = VersionedObject::Rules(chain.to_owned());
@@ -125,7 +129,7 @@ impl Plan<'_> {
             Some(_) => Action::Update,
         };
         self.refuse(path, check_rules(&acl));
-        self.refuse(path, self.admin.check_rule_versions(&acl));
+        self.refuse(path, self.admin.rules.check_rule_versions(&acl));
         let owner = match (key.name.as_str(), key.namespace.as_str()) {
             ("", namespace) => format!("namespace `{namespace}`"),
             (group, "") => format!("group `{group}`"),

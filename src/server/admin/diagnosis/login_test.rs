@@ -54,7 +54,9 @@ impl Admin {
         }
         let operator = call.options.by.name();
         self.admit_test(operator, &login)?;
-        login.draft = draft.map(|draft| self.record_to_test(operator, draft)).transpose()?;
+        login.draft = draft
+            .map(|draft| self.authenticators.record_to_test(operator, draft))
+            .transpose()?;
         let request = request::TestLogin { login: Box::new(login) };
         Ok(self.context.ask_nodes(node, request, TIMEOUT).await)
     }

@@ -35,7 +35,7 @@ impl ImportTarget {
             return Vec::new();
         }
         let rules = check_rules_inside(&self.scope, &user.acl);
-        let client_id = self.admin.check_tenants_client_id(&self.owner, &user.client_id);
+        let client_id = self.admin.rules.check_tenants_client_id(&self.owner, &user.client_id);
         rules.into_iter().chain(client_id).collect()
     }
 }

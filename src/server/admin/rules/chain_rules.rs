@@ -10,10 +10,10 @@ use portcullis_model::fields::Violation;
 use portcullis_model::rule_limits::check_chain_rules;
 use portcullis_store::command;
 
+use super::service::RuleService;
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::{ReadFor, already_applied};
 use crate::admin::error::{AdminError, nothing_to_change};
-use crate::admin::services::Admin;
 use crate::permissions::{Separator, Tenant};
 
 /// New values for the rules of a chain. `None` keeps a value.
@@ -50,7 +50,7 @@ impl ChainRulesPatch {
     }
 }
 
-impl Admin {
+impl RuleService {
     /// Older nodes would decide differently with these placeholders and topics.
     pub(crate) async fn require_placeholders(&self, acl: &[AclRule]) -> Result<(), AdminError> {
         AdminError::unless_empty(Vec::from_iter(self.check_rule_versions(acl)))?;

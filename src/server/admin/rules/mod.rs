@@ -2,3 +2,4 @@
 
 pub(super) mod chain_rules;
 pub(super) mod rule_sets;
+pub(crate) mod service;

@@ -10,12 +10,12 @@ use portcullis_store::command::NewRuleSet;
 use portcullis_store::{RuleSetPage, command};
 
 use super::chain_rules::check_rules_inside;
+use super::service::RuleService;
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::ReadFor;
 use crate::admin::directory::prefixes::options_of_part;
 use crate::admin::error::AdminError;
 use crate::admin::paging::{ListPage, name_before, page_size, token_after};
-use crate::admin::services::Admin;
 
 /// One request changes at most this many sets.
 const MAX_SETS: usize = 1000;
@@ -28,7 +28,7 @@ pub struct RuleSetList {
     pub total_size: u64,
 }
 
-impl Admin {
+impl RuleService {
     /// A page of the sets of one kind, and their number, as this node has them.
     pub fn list_rule_sets(
         &self,

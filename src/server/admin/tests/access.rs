@@ -60,7 +60,11 @@ fn narrow() -> KeyScope {
 /// A key can be limited only to an authenticator that exists.
 async fn create_own(admin: &Admin) {
     let call = Call::system(key("shop", "own"));
-    admin.create_authenticator(&call, database()).await.unwrap();
+    admin
+        .authenticators
+        .create_authenticator(&call, database())
+        .await
+        .unwrap();
 }
 
 async fn new_key(admin: &Admin, role: Role, scope: KeyScope) -> Caller {
@@ -241,16 +245,16 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- y-- y-- yyy yyy" Unrecorded ViewCluster => done(call);
 
         "--- yyy yyy yyy yyy" Read ListBackends => done(call);
-        "--- --- y21 yyy -yy" Change CreateAuthenticator => admin.create_authenticator(call, database()).await;
+        "--- --- y21 yyy -yy" Change CreateAuthenticator => admin.authenticators.create_authenticator(call, database()).await;
         "--- y1- y1- yyy yyy" Read ListAuthenticators => admin.chains.list_authenticators(call).await;
         "--- y21 y21 yyy yyy" Read GetAuthenticator => admin.chains.get_authenticator(call).await;
-        "--- --- y21 yyy -yy" Sensitive TestAuthenticator => admin.test_authenticator(call, database()).await;
-        "--- --- y21 yyy -yy" Change ResetMetrics => admin.reset_metrics(call).await;
-        "--- --- y21 yyy -yy" Change PurgeCache => admin.purge_cache(call).await;
-        "--- --- y21 yyy -yy" Change UpdateAuthenticator => admin.update_authenticator(call, AuthenticatorPatch::default()).await;
-        "--- --- y1- yyy -yy" Change ReorderChain => admin.reorder_authenticators(call, None, Vec::new()).await;
+        "--- --- y21 yyy -yy" Sensitive TestAuthenticator => admin.authenticators.test_authenticator(call, database()).await;
+        "--- --- y21 yyy -yy" Change ResetMetrics => admin.authenticators.reset_metrics(call).await;
+        "--- --- y21 yyy -yy" Change PurgeCache => admin.authenticators.purge_cache(call).await;
+        "--- --- y21 yyy -yy" Change UpdateAuthenticator => admin.authenticators.update_authenticator(call, AuthenticatorPatch::default()).await;
+        "--- --- y1- yyy -yy" Change ReorderChain => admin.authenticators.reorder_authenticators(call, None, Vec::new()).await;
         "--- y1- y1- yyy yyy" Read GetRules => admin.chains.get_rules(call).await;
-        "--- --- y1- yyy -yy" Change UpdateRules => admin.update_chain_rules(call, crate::admin::ChainRulesPatch { allows_no_match: Some(false), ..Default::default() }).await;
+        "--- --- y1- yyy -yy" Change UpdateRules => admin.rules.update_chain_rules(call, crate::admin::ChainRulesPatch { allows_no_match: Some(false), ..Default::default() }).await;
         "--- y21 y21 yyy yyy" Read ListVersions => admin.list_versions(call, part, None).await;
         "--- --- y21 yyy -yy" Change RestoreVersion => admin.restore_version(call, part, 1).await;
 
@@ -267,8 +271,8 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- y-- y-- yyy yyy" Read ListNamespaces => done(admin.list_namespaces(call));
         "--- --- --- yyy --y" Change DeleteNamespace => admin.delete_namespace(call, "acme").await;
         "--- yyy yyy yyy yyy" Read GetReceipt => admin.receipt(call, &Default::default()).await;
-        "--- y1- y1- yyy yyy" Read ListRuleSets => admin.get_rule_set(call, "", portcullis_model::auth::RuleSetKind::Group, "a");
-        "--- --- y1- yyy -yy" Change SetRuleSets => admin.set_rule_sets(call, "", Vec::new(), false).await;
+        "--- y1- y1- yyy yyy" Read ListRuleSets => admin.rules.get_rule_set(call, "", portcullis_model::auth::RuleSetKind::Group, "a");
+        "--- --- y1- yyy -yy" Change SetRuleSets => admin.rules.set_rule_sets(call, "", Vec::new(), false).await;
         "--- y-- y-- yyy yyy" Read DumpConfiguration => admin.dump(call).await;
         "--- --- y-- yyy -yy" Change ApplyConfiguration => admin.apply_configuration(call, Default::default(), &Default::default()).await;
         "--- --- yyy yyy -yy" Read Preview => done(call);
@@ -278,7 +282,7 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- --- y21 yyy -yy" Change ImportUsers => import(call).await;
         "--- --- yyy yyy -yy" Unrecorded AddToImport => admin.add_to_import(call, Default::default()).await;
         "--- --- --- yyy --y" Sensitive ExportUsers => admin.export_users(call, String::new(), csv).await;
-        "--- --- y21 yyy -yy" Change DeleteAuthenticator => admin.delete_authenticator(call).await;
+        "--- --- y21 yyy -yy" Change DeleteAuthenticator => admin.authenticators.delete_authenticator(call).await;
 
         "--- --- --- yyy --y" Sensitive ListKeys => admin.list_operators(call).await;
         "--- --- --- yyy --y" Change CreateKey => admin.create_operator(call, "next", Role::Client, narrow(), None).await;
@@ -333,6 +337,7 @@ async fn the_arguments_of_a_call_cannot_widen_it() {
     let own = key("shop", "own");
     let other = key("global", "other");
     admin
+        .authenticators
         .create_authenticator(&Call::system(other.clone()), database())
         .await
         .unwrap();
@@ -352,7 +357,7 @@ async fn the_arguments_of_a_call_cannot_widen_it() {
         id: "new".into(),
         ..database()
     };
-    let refused = admin.create_authenticator(&create, elsewhere).await;
+    let refused = admin.authenticators.create_authenticator(&create, elsewhere).await;
     assert!(matches!(refused, Err(AdminError::AlreadyExists { .. })), "{refused:?}");
 
     let list = admin

@@ -54,7 +54,12 @@ impl<'a> Editor<'a> {
             .context
             .call(op::UpdateRules, self.caller.clone(), ChainName("global".into()))
             .unwrap();
-        admin.update_chain_rules(&call, rules(rule)).await.unwrap().revision
+        admin
+            .rules
+            .update_chain_rules(&call, rules(rule))
+            .await
+            .unwrap()
+            .revision
     }
 }
 

@@ -70,6 +70,7 @@ async fn the_user_of_a_client_is_looked_up_in_its_namespace() {
     let creation = Call::system(draft.key());
     let key = node
         .admin
+        .authenticators
         .create_authenticator(&creation, draft)
         .await
         .unwrap()
@@ -171,6 +172,7 @@ async fn values_that_were_filled_in_follow_the_setting_that_they_came_from() {
         };
         let key = draft(first).key();
         admin
+            .authenticators
             .create_authenticator(&Call::system(key.clone()), draft(first))
             .await
             .unwrap();
@@ -181,13 +183,14 @@ async fn values_that_were_filled_in_follow_the_setting_that_they_came_from() {
             .unwrap()
             .extend(change.as_object().cloned().unwrap());
 
-        let tested = admin.record_to_test("ann", draft(&settings)).unwrap();
+        let tested = admin.authenticators.record_to_test("ann", draft(&settings)).unwrap();
         assert_eq!(read(&tested.settings).pointer(field), Some(&expected), "{change}");
         let patch = AuthenticatorPatch {
             settings: settings.as_object().cloned(),
             ..AuthenticatorPatch::default()
         };
         admin
+            .authenticators
             .update_authenticator(&Call::system(key.clone()), patch)
             .await
             .unwrap();

@@ -16,7 +16,12 @@ async fn create_database(node: &TestNode) -> UserOwner {
         ..AuthenticatorDraft::default()
     };
     let creation = Call::system(draft.key());
-    let created = node.admin.create_authenticator(&creation, draft).await.unwrap();
+    let created = node
+        .admin
+        .authenticators
+        .create_authenticator(&creation, draft)
+        .await
+        .unwrap();
     created.record.key.into()
 }
 

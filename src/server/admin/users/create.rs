@@ -66,7 +66,7 @@ impl Admin {
                 .require_finalised("namespaces need", ReadFor::Change)
                 .await?;
         }
-        self.require_placeholders(&draft.acl).await?;
+        self.rules.require_placeholders(&draft.acl).await?;
 
         let generated = self.generate(&mut draft.password).await?;
         let databases = self.databases(owner, &draft.also_in, &draft.password).await?;
@@ -101,7 +101,7 @@ impl Admin {
         let mut violations = check_attributes(&draft.attributes);
         violations.extend(check_rules(&draft.acl));
         violations.extend(check_client_id(&draft.client_id));
-        violations.extend(self.check_tenants_client_id(owner, &draft.client_id));
+        violations.extend(self.rules.check_tenants_client_id(owner, &draft.client_id));
         violations.extend(check_groups(&draft.groups));
         violations.extend(check_rules_inside(scope, &draft.acl));
         violations.extend(check_in_namespace(

@@ -66,7 +66,8 @@ impl Admin {
             self.context.ensure_linearizable(ReadFor::Change).await?;
         }
         let algorithm = self.directory.algorithm_of(owner)?;
-        self.require_placeholders(patch.acl.as_deref().unwrap_or_default())
+        self.rules
+            .require_placeholders(patch.acl.as_deref().unwrap_or_default())
             .await?;
         let generated = match &mut patch.password {
             Some(password) => self.generate(password).await?,
@@ -140,7 +141,10 @@ impl Admin {
         let mut violations = change.attributes.as_ref().map(check_attributes).unwrap_or_default();
         violations.extend(check_rules(acl));
         violations.extend(change.client_id.as_deref().and_then(check_client_id));
-        violations.extend(self.check_tenants_client_id(owner, change.client_id.as_deref().unwrap_or_default()));
+        violations.extend(
+            self.rules
+                .check_tenants_client_id(owner, change.client_id.as_deref().unwrap_or_default()),
+        );
         violations.extend(change.groups.as_deref().and_then(check_groups));
         violations.extend(check_rules_inside(scope, acl));
         violations.extend(check_in_namespace(

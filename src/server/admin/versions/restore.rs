@@ -172,10 +172,11 @@ impl Admin {
     ) -> Result<Command, AdminError> {
         let before = present.as_ref().map(ParsedSettings::stored);
         let after = ParsedSettings::stored(&old);
-        self.check_references(options.by.name(), &old.key, before.as_ref(), &after)?;
-        self.check_hash_cost(&after)?;
+        self.authenticators
+            .check_references(options.by.name(), &old.key, before.as_ref(), &after)?;
+        self.authenticators.check_hash_cost(&after)?;
         if before.as_ref().is_none_or(|before| before.json() != after.json()) {
-            self.check_cluster_version(&after)?;
+            self.authenticators.check_cluster_version(&after)?;
         }
         AdminError::unless_empty(after.unfilled_secrets())?;
         let Some(present) = present else {
