@@ -110,6 +110,7 @@ async fn place_group(
     };
     session
         .admin()
+        .users
         .update_user(&call, &user.key.user_id, patch)
         .await
         .map(Some)

@@ -71,6 +71,7 @@ pub(crate) async fn list(session: Session, Query(query): Query<FormData>) -> Res
     };
     let bans = session
         .admin()
+        .bans
         .list_bans(&call, filter, PAGE_SIZE, query.text("after"))
         .await?;
     let body = html! {
@@ -170,6 +171,7 @@ pub(crate) async fn remove(session: Session, input: FormData) -> Result<Response
     let subject = BanInput::read(&input).subject().map_err(AdminError::from)?;
     session
         .admin()
+        .bans
         .remove_bans(&call, input.text("namespace"), vec![subject.clone()])
         .await?;
     Ok(Flash::new(format!(

@@ -42,7 +42,7 @@ pub(crate) async fn delete_with_undo(
     twins: Twins,
 ) -> Result<Flash, PageError> {
     let call = session.call(op::DeleteUsers, owner.clone())?.twins(twins)?;
-    let deletion = session.admin().delete_user(&call, user_id).await?;
+    let deletion = session.admin().users.delete_user(&call, user_id).await?;
     let flash = session
         .flash_with_receipt(format!("{user_id} is deleted."), deletion.revision, deletion.claim)
         .await;
@@ -61,7 +61,7 @@ pub(crate) async fn restore(
     let call = session.call(op::RestoreUser, owner.clone())?;
     let user_id = input.text("user_id");
     let deletion = input.number("deletion").unwrap_or_default();
-    let restored = session.admin().restore_user(&call, user_id, deletion).await;
+    let restored = session.admin().users.restore_user(&call, user_id, deletion).await;
     let flash = match restored {
         Ok(_) => Flash::new(format!("{user_id} is restored.")),
         Err(AdminError::NotFound { kind, .. }) if kind == "deleted user" => {

@@ -125,7 +125,7 @@ pub(crate) async fn create(
         ..UserDraft::default()
     };
     if errors.is_empty() {
-        errors = match session.admin().create_user(&call, draft).await {
+        errors = match session.admin().users.create_user(&call, draft).await {
             Ok(user) if user.generated.is_some() => {
                 let hints = with_hints(Flash::new(""), &user);
                 return Ok(password_page(&session, &authenticator, &user, &hints));
@@ -257,7 +257,7 @@ async fn save(
     let saved = if changes_nothing(&patch) {
         stored
     } else {
-        session.admin().update_user(call, user_id, patch).await?
+        session.admin().users.update_user(call, user_id, patch).await?
     };
     Ok(session.flash_about(format!("{user_id} is saved."), &saved).await)
 }

@@ -177,7 +177,7 @@ pub(crate) async fn rotate(
         keeps_old: input.has("keep").then(|| input.text("keep") == "old"),
     };
 
-    let user = match session.admin().rotate_user(&call, &user_id, rotation).await {
+    let user = match session.admin().users.rotate_user(&call, &user_id, rotation).await {
         Ok(user) => user,
         Err(error) => {
             return page(
@@ -244,7 +244,7 @@ pub(crate) async fn end(
         ends_overlap: true,
         ..UserPatch::default()
     };
-    let user = session.admin().update_user(&call, &user_id, patch).await?;
+    let user = session.admin().users.update_user(&call, &user_id, patch).await?;
     let flash = session.flash_about("The rotation has ended.".to_owned(), &user).await;
     Ok(flash.redirect(&urls::user(&owner, &user_id, "")))
 }

@@ -95,7 +95,7 @@ fn confirm_deletion(session: &Session, names: &[String], url: &str) -> Response 
 
 async fn delete(session: &Session, owner: &UserOwner, names: &[String], twins: Twins) -> Result<Flash, PageError> {
     let call = session.call(op::DeleteUsers, owner.clone())?.twins(twins)?;
-    let deleted = session.admin().delete_users(&call, names.to_vec()).await?;
+    let deleted = session.admin().users.delete_users(&call, names.to_vec()).await?;
 
     let text = format!("{} deleted.", format::count_of(deleted.deleted, "user"));
     let flash = session.flash_with_receipt(text, deleted.revision, deleted.claim).await;
@@ -112,7 +112,7 @@ async fn set_disabled(session: &Session, call: &Call<op::UpdateUser>, names: &[S
             disabled: Some(disabled),
             ..UserPatch::default()
         };
-        match session.admin().update_user(call, name, patch).await {
+        match session.admin().users.update_user(call, name, patch).await {
             Ok(user) => {
                 last = Some(user);
                 changed.push(name.clone());

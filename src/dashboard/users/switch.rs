@@ -42,7 +42,7 @@ pub(crate) async fn set_disabled(
         disabled: Some(disabled),
         ..UserPatch::default()
     };
-    let user = session.admin().update_user(&call, &name, patch).await?;
+    let user = session.admin().users.update_user(&call, &name, patch).await?;
     let state = if disabled { "disabled" } else { "enabled" };
     let flash = session.flash_about(format!("{name} is {state}."), &user).await;
     Ok(flash.redirect(&page))

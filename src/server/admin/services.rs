@@ -15,6 +15,7 @@ use tokio::sync::Semaphore;
 use super::applied_rules::service::AppliedRuleService;
 use super::audit::service::AuditService;
 use super::authenticators::service::AuthenticatorService;
+use super::bans::service::BanService;
 use super::bulk::jobs::BulkJobs;
 use super::centre::contacts::ContactBook;
 use super::centre::service::CentreService;
@@ -33,6 +34,7 @@ use super::rules::service::RuleService;
 use super::safeguards::service::SafeguardService;
 use super::sign_in::rate_limit::RateLimit;
 use super::sign_in::single_sign_on::ProviderLimits;
+use super::users::service::UserService;
 use crate::audit::AuditLog;
 use crate::login::LoginCaches;
 
@@ -52,6 +54,8 @@ pub struct Admin {
     pub safeguards: Arc<SafeguardService>,
     pub rules: Arc<RuleService>,
     pub authenticators: Arc<AuthenticatorService>,
+    pub users: Arc<UserService>,
+    pub bans: Arc<BanService>,
     pub(crate) bulk_changes: Arc<BulkJobs>,
     /// Imports that run on this node.
     pub(crate) imports: Arc<ImportJobs>,
@@ -120,6 +124,8 @@ impl Admin {
         ));
         let rules = Arc::new(RuleService::new(&context, &directory, &safeguards));
         let authenticators = Arc::new(AuthenticatorService::new(&context, &chains, &history, &safeguards));
+        let users = Arc::new(UserService::new(&context, &directory, &rules, &safeguards));
+        let bans = Arc::new(BanService::new(&context, &safeguards));
         Self {
             exports: Arc::new(Semaphore::new(MAX_EXPORTS)),
             used_keys: Arc::default(),
@@ -142,6 +148,8 @@ impl Admin {
             safeguards,
             rules,
             authenticators,
+            users,
+            bans,
         }
     }
 }

@@ -22,12 +22,13 @@ impl Bans for Admin {
             contains: request.contains,
         };
         let page = self
+            .bans
             .list_bans(&call, filter, request.page_size, &request.page_token)
             .await?;
         let response = pb::ListBansResponse {
             bans: page.items.into_iter().map(|ban| message(self, ban)).collect(),
             next_page_token: page.next_page_token,
-            has_files: self.records_ban_files(),
+            has_files: self.bans.records_ban_files(),
         };
         Ok(response.into())
     }
@@ -40,7 +41,8 @@ impl Bans for Admin {
             .request_id(request.request_id);
         let bans = read_each(request.bans, |ban| {
             let subject = ban_subject(ban.kind(), &ban.value)?;
-            let spares_namesakes = request.spare_namesakes && self.names_own_user(&call, &request.namespace, &subject);
+            let spares_namesakes =
+                request.spare_namesakes && self.bans.names_own_user(&call, &request.namespace, &subject);
             Ok(NewBan {
                 spares_tenants: ban.spares_tenants() || spares_namesakes,
                 subject,
@@ -54,6 +56,7 @@ impl Bans for Admin {
             warnings,
             is_doubtful,
         } = self
+            .bans
             .add_bans_of_file(&call, &request.namespace, bans, request.only_new, request.file_of)
             .await?;
         let response = pb::AddBansResponse {
@@ -72,7 +75,7 @@ impl Bans for Admin {
             .call(op::ChangeBans, caller, WholeCluster)?
             .request_id(request.request_id);
         let subjects = read_each(request.bans, |ban| ban_subject(ban.kind(), &ban.value))?;
-        let response = self.remove_bans(&call, &request.namespace, subjects).await?;
+        let response = self.bans.remove_bans(&call, &request.namespace, subjects).await?;
         Ok(response.into())
     }
 }

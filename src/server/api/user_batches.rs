@@ -70,5 +70,5 @@ pub(super) async fn delete(
         .call(op::DeleteUsers, caller, owner)?
         .twins(twins)?
         .request_id(request.request_id);
-    Ok(admin.delete_users(&call, request.user_ids).await?.into())
+    Ok(admin.users.delete_users(&call, request.user_ids).await?.into())
 }

@@ -25,7 +25,7 @@ pub(super) async fn update(
     let user = required(request.user, "user").map_err(AdminError::from)?;
     let user_id = user.user_id.clone();
     let patch = patch(user, request.password, &request.update_mask.unwrap_or_default().paths)?;
-    Ok(message(admin.update_user(&call, &user_id, patch).await?).into())
+    Ok(message(admin.users.update_user(&call, &user_id, patch).await?).into())
 }
 
 pub(super) async fn rotate(
@@ -52,7 +52,7 @@ pub(super) async fn rotate(
             Keep::Old => Some(true),
         },
     };
-    Ok(message(admin.rotate_user(&call, &request.user_id, rotation).await?).into())
+    Ok(message(admin.users.rotate_user(&call, &request.user_id, rotation).await?).into())
 }
 
 pub(super) async fn delete(
@@ -68,5 +68,5 @@ pub(super) async fn delete(
         .twins(twins)?
         .request_id(request.request_id)
         .if_revision(revision_from(request.if_revision));
-    Ok(admin.delete_user(&call, &request.user_id).await?.into())
+    Ok(admin.users.delete_user(&call, &request.user_id).await?.into())
 }

@@ -96,7 +96,7 @@ impl Users for Admin {
             .call(op::CreateUser, caller, database_of(request.user.as_ref()))?;
         let call = call.request_id(std::mem::take(&mut request.request_id));
         let draft = draft(request).map_err(AdminError::from)?;
-        Ok(message(self.create_user(&call, draft).await?).into())
+        Ok(message(self.users.create_user(&call, draft).await?).into())
     }
 
     async fn update(&self, request: Request<pb::UpdateUserRequest>) -> RpcResult<pb::User> {
@@ -168,7 +168,7 @@ impl Users for Admin {
             .context
             .call(op::RestoreUser, caller, owner)?
             .request_id(request.request_id);
-        Ok(message(self.restore_last_deleted_user(&call, &request.user_id).await?).into())
+        Ok(message(self.users.restore_last_deleted_user(&call, &request.user_id).await?).into())
     }
 
     async fn unlock(&self, request: Request<pb::UnlockUserRequest>) -> RpcResult<pb::UnlockUserResponse> {

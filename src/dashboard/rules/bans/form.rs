@@ -102,7 +102,7 @@ impl BanDraft {
         let shown_namespace = if session.namespace().is_some() { "" } else { &namespace };
         let subject = BanInput::read(form).subject()?;
         let lifetime = form.filled("lifetime").map(parse_duration).transpose();
-        let names_own_user = session.admin().names_own_user(call, &namespace, &subject);
+        let names_own_user = session.admin().bans.names_own_user(call, &namespace, &subject);
         let consequences = session
             .admin()
             .safeguards
@@ -169,6 +169,7 @@ async fn add_or_ask(session: &Session, call: &Call<op::ChangeBans>, input: &Form
     let only_new = false;
     let added = session
         .admin()
+        .bans
         .add_bans(call, &draft.namespace, vec![ban], only_new)
         .await?;
     let reach = if added

@@ -9,13 +9,13 @@ use portcullis_store::command;
 use portcullis_store::command::{BanKey, NewBan};
 use tokio::task::spawn_blocking;
 
+use super::service::BanService;
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::{ReadFor, already_applied};
 use crate::admin::error::AdminError;
 use crate::admin::paging::{ListPage, name_before, page_size, token_after};
 use crate::admin::safeguards::Consequence;
 use crate::admin::safeguards::ban_subjects::{ban_kind, check_count};
-use crate::admin::services::Admin;
 
 pub use portcullis_client::pb::v1::ban::Kind as BanKind;
 
@@ -63,7 +63,7 @@ impl BanFilter {
     }
 }
 
-impl Admin {
+impl BanService {
     /// The bans that have not expired, as this node has them.
     pub async fn list_bans(
         &self,

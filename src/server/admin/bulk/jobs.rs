@@ -225,6 +225,7 @@ impl Admin {
             BulkAction::Delete if names.is_empty() => Ok(BatchUsersResponse::default()),
             BulkAction::Delete => {
                 let mut deleted = self
+                    .users
                     .delete_users_of(&call.options, owner.clone(), names.to_vec(), call.twins)
                     .await?;
                 self.safeguards

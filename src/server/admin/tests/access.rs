@@ -259,14 +259,14 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- --- y21 yyy -yy" Change RestoreVersion => admin.restore_version(call, part, 1).await;
 
         "--- yyy yyy yyy yyy" Read GetImportTemplate => admin.get_import_template(call, csv, plain);
-        "--- --- y21 yyy -yy" Change CreateUser => admin.create_user(call, user()).await;
+        "--- --- y21 yyy -yy" Change CreateUser => admin.users.create_user(call, user()).await;
         "--- y21 y21 yyy yyy" Read ListUsers => admin.directory.list_users(call, UserListRequest::default()).await;
         "--- y21 y21 yyy yyy" Read GetUser => admin.directory.get_user(call, "ada").await;
-        "--- --- y21 yyy -yy" Change UpdateUser => admin.update_user(call, "ada", disable()).await;
-        "--- --- y21 yyy -yy" Change DeleteUsers => admin.delete_user(call, "ada").await;
-        "--- --- y21 yyy -yy" Change RestoreUser => admin.restore_last_deleted_user(call, "ada").await;
+        "--- --- y21 yyy -yy" Change UpdateUser => admin.users.update_user(call, "ada", disable()).await;
+        "--- --- y21 yyy -yy" Change DeleteUsers => admin.users.delete_user(call, "ada").await;
+        "--- --- y21 yyy -yy" Change RestoreUser => admin.users.restore_last_deleted_user(call, "ada").await;
         "--- --- y-- yyy -yy" Change UnlockUser => admin.directory.unlock_user(call, "", "ada").await;
-        "--- --- y21 yyy -yy" Change RotateUser => admin.rotate_user(call, "ada", Default::default()).await;
+        "--- --- y21 yyy -yy" Change RotateUser => admin.users.rotate_user(call, "ada", Default::default()).await;
         "--- yyy yyy yyy yyy" Unrecorded ListDatabases => done(admin.list_databases(call));
         "--- y-- y-- yyy yyy" Read ListNamespaces => done(admin.list_namespaces(call));
         "--- --- --- yyy --y" Change DeleteNamespace => admin.delete_namespace(call, "acme").await;
@@ -276,8 +276,8 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- y-- y-- yyy yyy" Read DumpConfiguration => admin.dump(call).await;
         "--- --- y-- yyy -yy" Change ApplyConfiguration => admin.apply_configuration(call, Default::default(), &Default::default()).await;
         "--- --- yyy yyy -yy" Read Preview => done(call);
-        "--- y-- y-- yyy yyy" Read ListBans => admin.list_bans(call, Default::default(), 0, "").await;
-        "--- --- y-- yyy -yy" Change ChangeBans => admin.add_bans(call, "", Vec::new(), false).await;
+        "--- y-- y-- yyy yyy" Read ListBans => admin.bans.list_bans(call, Default::default(), 0, "").await;
+        "--- --- y-- yyy -yy" Change ChangeBans => admin.bans.add_bans(call, "", Vec::new(), false).await;
         "yy- --- yy- yyy -yy" Unrecorded WatchRevocations => done(call);
         "--- --- y21 yyy -yy" Change ImportUsers => import(call).await;
         "--- --- yyy yyy -yy" Unrecorded AddToImport => admin.add_to_import(call, Default::default()).await;
@@ -342,6 +342,7 @@ async fn the_arguments_of_a_call_cannot_widen_it() {
         .await
         .unwrap();
     admin
+        .users
         .create_user(&Call::system(other.clone().into()), user())
         .await
         .unwrap();
@@ -386,7 +387,7 @@ async fn the_arguments_of_a_call_cannot_widen_it() {
         also_in: vec!["other".into()],
         ..user()
     };
-    assert!(!is_allowed(admin.create_user(&create, in_two).await));
+    assert!(!is_allowed(admin.users.create_user(&create, in_two).await));
 
     let restore = admin.context.call(op::RestoreVersion, editor.clone(), own).unwrap();
     assert_eq!(

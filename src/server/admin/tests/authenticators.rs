@@ -86,7 +86,7 @@ async fn the_user_of_a_client_is_looked_up_in_its_namespace() {
             ..UserDraft::default()
         };
         let creation = Call::system(UserOwner::new(&key, namespace));
-        node.admin.create_user(&creation, user).await.unwrap();
+        node.admin.users.create_user(&creation, user).await.unwrap();
     }
 
     let caller = node.admin.session(cookie.reveal()).unwrap().caller();

@@ -11,6 +11,7 @@ use portcullis_model::rule_limits::check_rules;
 use portcullis_store::{NewUser, command};
 
 use super::passwords::{CheckedPassword, NewPassword};
+use super::service::UserService;
 use crate::admin::access::{Call, ChainName, op};
 use crate::admin::context::handle::ReadFor;
 use crate::admin::directory::limits::check_groups;
@@ -18,7 +19,6 @@ use crate::admin::directory::list::User;
 use crate::admin::directory::names::stored_name;
 use crate::admin::error::AdminError;
 use crate::admin::rules::chain_rules::check_rules_inside;
-use crate::admin::services::Admin;
 
 const MAX_FURTHER_DATABASES: usize = 7;
 /// A login has the same limit.
@@ -45,7 +45,7 @@ pub struct UserDraft {
     pub groups: Vec<String>,
 }
 
-impl Admin {
+impl UserService {
     /// Creates a user in the database of the call and in those that the draft names, or in none. Returns the user in the first one.
     pub async fn create_user(&self, call: &Call<op::CreateUser>, mut draft: UserDraft) -> Result<User, AdminError> {
         let options = &call.options;

@@ -4,5 +4,6 @@ pub(super) mod batch;
 pub(super) mod create;
 pub(super) mod passwords;
 pub(super) mod rotate;
+pub(crate) mod service;
 mod twin_updates;
 pub(super) mod update;

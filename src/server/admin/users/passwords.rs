@@ -9,10 +9,10 @@ use portcullis_model::fields::Violation;
 use portcullis_store::{TypedCommand, WrittenUser};
 use serde_json::Value;
 
+use super::service::UserService;
 use crate::admin::context::handle::{ReadFor, WriteOptions};
 use crate::admin::directory::list::User;
 use crate::admin::error::{AdminError, LostSecret};
-use crate::admin::services::Admin;
 
 /// A plain password, a hash, or the keys of a SCRAM user. Exactly one must be given.
 #[derive(Clone, Debug, Default)]
@@ -225,7 +225,7 @@ pub(crate) fn choose_algorithm(requested: &str, default: &Algorithm) -> Result<A
     algorithm.map_err(|violations| violations.into_iter().map(|fault| fault.within("algorithm")).collect())
 }
 
-impl Admin {
+impl UserService {
     /// Fills in the password if the request asks for a generated one, and returns it.
     pub(crate) async fn generate(&self, new: &mut NewPassword) -> Result<Option<Secret>, AdminError> {
         let text = new

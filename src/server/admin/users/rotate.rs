@@ -9,13 +9,13 @@ use portcullis_model::auth::{
 use portcullis_store::command::{RotatePasswords, Rotation};
 
 use super::passwords::{CheckedPassword, NewPassword};
+use super::service::UserService;
 use crate::admin::access::{Call, ChainName, op};
 use crate::admin::context::handle::ReadFor;
 use crate::admin::directory::list::User;
 use crate::admin::directory::twins::TwinFinder;
 use crate::admin::error::AdminError;
 use crate::admin::safeguards::UserWrite;
-use crate::admin::services::Admin;
 
 const MAX_OVERLAP: Duration = Duration::from_secs(366 * 24 * 3600);
 
@@ -30,7 +30,7 @@ pub struct UserRotation {
     pub keeps_old: Option<bool>,
 }
 
-impl Admin {
+impl UserService {
     /// Rotates in all databases or in none. Returns the user in the first one.
     pub async fn rotate_user(
         &self,

@@ -4,12 +4,12 @@ use portcullis_model::auth::{UserKey, UserRecord};
 use portcullis_store::{Command, UserChange, command};
 
 use super::passwords::{CheckedPassword, NewPassword};
+use super::service::UserService;
 use crate::admin::access::twins::Twins;
 use crate::admin::directory::twins::{Twin, TwinFinder};
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
-impl Admin {
+impl UserService {
     /// `password` is what the hash in `own` was made from.
     pub(super) async fn twin_updates(
         &self,

@@ -12,6 +12,7 @@ use portcullis_store::{ChangeRecord, Command, UserChange, WriteOptions, command}
 use super::batch::BatchWithTwins;
 use super::create::{check_attributes, check_client_id, check_in_namespace};
 use super::passwords::NewPassword;
+use super::service::UserService;
 use crate::admin::access::twins::Twins;
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::{ReadFor, already_applied};
@@ -23,7 +24,6 @@ use crate::admin::directory::twins::TwinFinder;
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::rules::chain_rules::check_rules_inside;
 use crate::admin::safeguards::{UserWrite, fields_of};
-use crate::admin::services::Admin;
 
 /// Users that can be deleted in one request.
 const MAX_DELETED: usize = 1000;
@@ -47,7 +47,7 @@ pub struct UserPatch {
     pub ends_overlap: bool,
 }
 
-impl Admin {
+impl UserService {
     /// Changes a user.
     pub async fn update_user(
         &self,
