@@ -67,6 +67,7 @@ pub(crate) async fn download(
     }
     let file = session
         .admin()
+        .imports
         .take_import_passwords(&call, &import, session_id)
         .await?;
     Ok(csv_file(

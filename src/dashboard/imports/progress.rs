@@ -55,6 +55,7 @@ pub(crate) async fn repeat(
     if errors.is_empty() {
         match session
             .admin()
+            .imports
             .repeat_import(&call, &import, &session.operator.session_id, &options)
             .await
         {
@@ -302,7 +303,7 @@ pub(crate) async fn stop(
     let call = session.call(op::ImportUsers, key)?;
     let key = call.target().clone();
     let import = find(&session, &key, &import)?;
-    session.admin().stop_import(&call, &import).await?;
+    session.admin().imports.stop_import(&call, &import).await?;
     Ok(
         Flash::new("The import was asked to stop. It finishes the rows that it is writing.").redirect(&import_url(
             &key,

@@ -137,6 +137,7 @@ pub(crate) async fn submit(
     let admin = session.admin();
     // The permit is taken before the file is received, so that the number of uploaded files is limited.
     let permit = admin
+        .imports
         .reserve_import(&call)
         .map_err(|why| PageError::too_many(format!("The upload was refused: {why}.")))?;
     deadline.extend_for_upload();
@@ -154,7 +155,7 @@ pub(crate) async fn submit(
 
     options.format = ImportFormat::of_file(&file.name);
     let call = call.twins(options.twins)?;
-    let import = admin.import_in_background(&call, permit, options, file).await?;
+    let import = admin.imports.import_in_background(&call, permit, options, file).await?;
     Ok(redirect(&import_url(owner, &import, "")))
 }
 

@@ -61,7 +61,7 @@ pub(crate) async fn download(
         "json" => (ImportFormat::Json, "application/json"),
         _ => (ImportFormat::Csv, "text/csv; charset=utf-8"),
     };
-    let chunks = admin.export_users(&call, String::new(), format).await?;
+    let chunks = admin.imports.export_users(&call, String::new(), format).await?;
     let headers = [
         (CONTENT_TYPE, media_type.to_owned()),
         (

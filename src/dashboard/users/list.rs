@@ -169,7 +169,7 @@ async fn find_users(session: &Session, owner: &UserOwner, query: &UserListQuery)
     let mut users = admin.local_users(query.request(owner), true).await?;
     if users.total_size == 0 && !users.next_page_token.is_empty() {
         let call = session.call(op::ListUsers, owner.clone())?;
-        let total = admin.count_selected_users(&call, query.request(owner)).await?;
+        let total = admin.bulk.count_selected_users(&call, query.request(owner)).await?;
         users.total_size = total.unwrap_or(0);
     }
     Ok(users)

@@ -10,13 +10,13 @@ use portcullis_cluster::Cluster;
 use portcullis_hash::Hasher;
 use portcullis_model::auth::Clock;
 use portcullis_store::{SecretHash, Store};
-use tokio::sync::Semaphore;
 
 use super::applied_rules::service::AppliedRuleService;
 use super::audit::service::AuditService;
 use super::authenticators::service::AuthenticatorService;
 use super::bans::service::BanService;
 use super::bulk::jobs::BulkJobs;
+use super::bulk::service::BulkService;
 use super::centre::contacts::ContactBook;
 use super::centre::service::CentreService;
 use super::chains::service::ChainService;
@@ -25,8 +25,8 @@ use super::denials::service::DenialService;
 use super::diagnosis::login_test::MAX_LOGIN_TESTS;
 use super::directory::service::DirectoryService;
 use super::history::service::HistoryService;
-use super::imports::export::MAX_EXPORTS;
 use super::imports::jobs::ImportJobs;
+use super::imports::service::ImportService;
 use super::key_holders::service::KeyHolderService;
 use super::nodes::first_admin::FirstAdmin;
 use super::own_copy::service::OwnCopyService;
@@ -55,12 +55,9 @@ pub struct Admin {
     pub rules: Arc<RuleService>,
     pub authenticators: Arc<AuthenticatorService>,
     pub users: Arc<UserService>,
+    pub bulk: Arc<BulkService>,
+    pub imports: Arc<ImportService>,
     pub bans: Arc<BanService>,
-    pub(crate) bulk_changes: Arc<BulkJobs>,
-    /// Imports that run on this node.
-    pub(crate) imports: Arc<ImportJobs>,
-    /// One permit for each export that may run at once.
-    pub(crate) exports: Arc<Semaphore>,
     /// Ids of API keys that were used for the first time today.
     pub(crate) used_keys: Arc<RwLock<BTreeSet<String>>>,
     /// Sessions that are being renewed.
@@ -125,15 +122,27 @@ impl Admin {
         let rules = Arc::new(RuleService::new(&context, &directory, &safeguards));
         let authenticators = Arc::new(AuthenticatorService::new(&context, &chains, &history, &safeguards));
         let users = Arc::new(UserService::new(&context, &directory, &rules, &safeguards));
+        let bulk = Arc::new(BulkService::new(
+            &context,
+            &directory,
+            &safeguards,
+            &users,
+            parts.bulk_changes,
+        ));
+        let imports = Arc::new(ImportService::new(
+            &context,
+            &bulk,
+            &directory,
+            &rules,
+            &safeguards,
+            parts.imports,
+        ));
         let bans = Arc::new(BanService::new(&context, &safeguards));
         Self {
-            exports: Arc::new(Semaphore::new(MAX_EXPORTS)),
             used_keys: Arc::default(),
             renewals: Arc::default(),
             provider_limits: Arc::default(),
             login_test_limit: Arc::new(RateLimit::new(MAX_LOGIN_TESTS)),
-            bulk_changes: parts.bulk_changes,
-            imports: parts.imports,
             first_admin: Arc::new(parts.first_admin),
             history,
             key_holders,
@@ -149,6 +158,8 @@ impl Admin {
             rules,
             authenticators,
             users,
+            bulk,
+            imports,
             bans,
         }
     }

@@ -92,7 +92,7 @@ impl ClusterView {
 
     /// A change of many users that the caller may list.
     pub fn find_bulk_change(&self, id: &str) -> Option<NodeBulkChange> {
-        let change = self.admin.find_bulk_change(id)?;
+        let change = self.admin.bulk.find_bulk_change(id)?;
         let owner = change.owner();
         (self.within_scope(&owner).ok()? == owner).then_some(change)
     }
@@ -204,10 +204,10 @@ impl ClusterView {
         [chains] chain_status(chain: &str) -> Vec<(AuthenticatorView, AuthenticatorStatus)>;
         [chains] authenticator_status(key: &AuthenticatorKey) -> Result<AuthenticatorStatus, AdminError>;
         [directory] count_users(authenticator: &AuthenticatorKey) -> u64;
-        check_import(options: &ImportOptions) -> Result<(), AdminError>;
-        find_import(id: &str) -> Option<NodeImport>;
-        imports_with_passwords(session: &str) -> Vec<NodeImport>;
-        import_template(owner: Option<&UserOwner>, format: ImportFormat, password_type: PasswordType)
+        [imports] check_import(options: &ImportOptions) -> Result<(), AdminError>;
+        [imports] find_import(id: &str) -> Option<NodeImport>;
+        [imports] imports_with_passwords(session: &str) -> Vec<NodeImport>;
+        [imports] import_template(owner: Option<&UserOwner>, format: ImportFormat, password_type: PasswordType)
             -> Result<ImportTemplate, AdminError>;
         cluster_health() -> ClusterHealth;
         voters_without(node: u64) -> portcullis_cluster::VoterCount;
@@ -350,7 +350,7 @@ impl ClusterView {
 
     /// The bad rows of an import as CSV, without a header: line, user, column, reason.
     pub async fn import_bad_rows(&self, import: &NodeImport) -> Result<Vec<u8>, AdminError> {
-        self.admin.import_bad_rows(import).await
+        self.admin.imports.import_bad_rows(import).await
     }
 
     /// All recorded changes without their differences, newest first.

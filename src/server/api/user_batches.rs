@@ -24,7 +24,7 @@ pub(super) async fn update(
         .twins(twins)?
         .request_id(request.request_id);
     let edit = required(request.edit, "edit").map_err(AdminError::from)?;
-    Ok(admin.edit_users(&call, request.user_ids, &edit).await?.into())
+    Ok(admin.bulk.edit_users(&call, request.user_ids, &edit).await?.into())
 }
 
 pub(super) async fn rotate(
@@ -55,7 +55,7 @@ pub(super) async fn rotate(
     let length = PasswordLength::or_default(request.password_length)
         .map_err(|why| AdminError::invalid("password_length", why))?;
     let rotation = BatchRotation { overlap, kept, length };
-    Ok(admin.rotate_users(&call, passwords, rotation).await?.into())
+    Ok(admin.bulk.rotate_users(&call, passwords, rotation).await?.into())
 }
 
 pub(super) async fn delete(

@@ -43,9 +43,9 @@ pub(super) async fn import(
         return Err(AdminError::invalid("password_seed", "must have 32 bytes").into());
     }
 
-    let permit = admin.reserve_import(&call)?;
-    let (incoming, file) = admin.receive_file(&call);
-    let progress = admin.import_users(&call, permit, options, file).await?;
+    let permit = admin.imports.reserve_import(&call)?;
+    let (incoming, file) = admin.imports.receive_file(&call);
+    let progress = admin.imports.import_users(&call, permit, options, file).await?;
     let mut name = incoming.upload.clone();
     let upload = while_key_works(admin, caller, upload);
     tokio::spawn(async move {
@@ -97,7 +97,7 @@ pub(super) async fn export(
     let owner = user_database(&request.chain, &request.authenticator).in_namespace(&request.namespace);
     let format = file_format(request.format());
     let call = admin.context.call(op::ExportUsers, caller.clone(), owner)?;
-    let chunks = admin.export_users(&call, request.prefix, format).await?;
+    let chunks = admin.imports.export_users(&call, request.prefix, format).await?;
     let chunks = ReceiverStream::new(chunks).map(|chunk| Ok(chunk?));
     Ok(Box::pin(while_key_works(admin, caller, chunks)))
 }
@@ -108,7 +108,7 @@ pub(super) fn template(
     caller: Caller,
     request: &pb::GetImportTemplateRequest,
 ) -> Result<pb::ImportTemplate, AdminError> {
-    admin.get_import_template(
+    admin.imports.get_import_template(
         &admin.context.call(op::GetImportTemplate, caller, ())?,
         file_format(request.format()),
         password_type(request.password_type()),

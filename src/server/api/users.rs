@@ -246,7 +246,7 @@ impl Users for Admin {
     async fn add_to_import(&self, request: Request<pb::AddToImportRequest>) -> RpcResult<pb::AddToImportResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::AddToImport, caller, ())?;
-        Ok(self.add_to_import(&call, request).await?.into())
+        Ok(self.imports.add_to_import(&call, request).await?.into())
     }
 
     type ImportWithTwinsStream = Self::ImportStream;

@@ -149,7 +149,7 @@ impl Bootstrapper {
             }),
             ..ImportOptions::default()
         };
-        let result = self.admin.import_bootstrap_file(options, file, opened).await?;
+        let result = self.admin.imports.import_bootstrap_file(options, file, opened).await?;
         log_result(owner, file, &result);
         Ok(true)
     }

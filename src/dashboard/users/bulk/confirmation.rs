@@ -78,12 +78,12 @@ async fn plan(session: &Session, owner: UserOwner, input: &FormData) -> Result<P
     {
         group.first = admin.safeguards.only_denies(&call, &group.name);
     }
-    let warnings = match admin.check_bulk_action(&call, &action).await {
+    let warnings = match admin.bulk.check_bulk_action(&call, &action).await {
         Ok(warnings) => warnings,
         Err(error) => return refuse(&FormErrors::from(&error).at_controls(&action::CONTROLS)),
     };
     let list = session.call(op::ListUsers, owner.clone())?;
-    let users = admin.select_users(&list, query.request(&owner)).await?;
+    let users = admin.bulk.select_users(&list, query.request(&owner)).await?;
     if users.names.is_empty() {
         return refuse(&FormErrors::general("No user matches. Change the filters."));
     }
@@ -324,7 +324,7 @@ pub(crate) async fn start(
         names: change.users.names.clone(),
         action: change.action.clone(),
     };
-    match session.admin().start_bulk_change(&change.call, confirmed).await {
+    match session.admin().bulk.start_bulk_change(&change.call, confirmed).await {
         Ok(id) => Ok(redirect(&change_url(change.call.target(), &id, ""))),
         // The page keeps the seed, so the saved passwords stay the right ones.
         Err(error) => change.page(&session, &input, &FormErrors::from(&error)),

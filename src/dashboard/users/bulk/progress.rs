@@ -162,7 +162,7 @@ async fn old_passwords(session: &Session, change: &NodeBulkChange) -> Result<Mar
         ..UserListRequest::default()
     };
     let call = session.call(op::ListUsers, owner.clone())?;
-    let users = session.admin().count_selected_users(&call, filter).await?;
+    let users = session.admin().bulk.count_selected_users(&call, filter).await?;
     let query = [("group", report.group.as_str()), ("logins", "rotating")];
     let list = urls::with(&urls::of_owner(&owner, "/users"), &query);
     Ok(html! {
@@ -179,7 +179,7 @@ async fn old_passwords(session: &Session, change: &NodeBulkChange) -> Result<Mar
 pub(crate) async fn stop(session: Session, Path(path): Path<ChangePath>) -> Result<Response, PageError> {
     let change = find(&session, &path.change)?;
     let call = session.call(op::UpdateUser, change.owner())?;
-    session.admin().stop_bulk_change(&call, &change).await?;
+    session.admin().bulk.stop_bulk_change(&call, &change).await?;
     let flash = Flash::new("The change was asked to stop. It finishes the users that it is writing.");
     Ok(flash.redirect(&change_url(&change.owner(), &path.change, "")))
 }
@@ -188,6 +188,6 @@ pub(crate) async fn stop(session: Session, Path(path): Path<ChangePath>) -> Resu
 pub(crate) async fn resume(session: Session, Path(path): Path<ChangePath>) -> Result<Response, PageError> {
     let change = find(&session, &path.change)?;
     let call = session.call(op::UpdateUser, change.owner())?;
-    session.admin().continue_bulk_change(&call, &change).await?;
+    session.admin().bulk.continue_bulk_change(&call, &change).await?;
     Ok(redirect(&change_url(&change.owner(), &path.change, "")))
 }

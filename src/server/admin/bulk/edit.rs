@@ -14,6 +14,7 @@ use portcullis_model::fields::Violation;
 use portcullis_store::command::{EditCounts, EditUsers, UserEdit};
 use portcullis_store::{TypedOutcome, UserChange};
 
+use super::service::BulkService;
 use crate::admin::access::twins::Twins;
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::{ReadFor, WriteOptions, already_applied};
@@ -21,11 +22,10 @@ use crate::admin::directory::limits::{BATCH_USERS, check_groups};
 use crate::admin::directory::twins::{Twin, TwinFinder};
 use crate::admin::error::AdminError;
 use crate::admin::safeguards::{UserCheck, UserWrite, claim_for, fields_of};
-use crate::admin::services::Admin;
 use crate::admin::users::batch::{BatchCall, BatchWithTwins};
 use crate::admin::users::create::{check_attributes, check_in_namespace};
 
-impl Admin {
+impl BulkService {
     /// Edits the users with these stored names in one write.
     pub async fn edit_users(
         &self,

@@ -17,10 +17,10 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::rotation::BatchRotation;
+use super::service::BulkService;
 use crate::admin::access::{Call, op};
 use crate::admin::directory::limits::BATCH_USERS;
 use crate::admin::error::{AdminError, UnavailableReason};
-use crate::admin::services::Admin;
 use crate::admin::users::batch::BatchCall;
 
 /// Jobs that may run at once on a node. Tenants share one place less, so that they cannot keep other operators waiting.
@@ -146,7 +146,7 @@ impl BulkJobs {
 }
 
 struct BulkTask {
-    admin: Admin,
+    service: BulkService,
     id: String,
     call: BatchCall,
     action: BulkAction,
@@ -159,7 +159,7 @@ impl BulkTask {
             loop {
                 let mut error = None;
                 if *self.may_run.borrow() {
-                    match self.admin.run_batch(&self.call, batch, &self.action).await {
+                    match self.service.run_batch(&self.call, batch, &self.action).await {
                         Ok(counts) => {
                             self.update(|job| job.report.counts.get_or_insert_default().add(counts));
                             break;
@@ -173,11 +173,11 @@ impl BulkTask {
             }
         }
         self.update(|job| job.report.set_state(ImportState::Done));
-        self.admin.context.cluster.publish_report().await;
+        self.service.context.cluster.publish_report().await;
     }
 
     fn update(&self, change: impl FnOnce(&mut BulkJob)) {
-        self.admin.bulk_changes.update(&self.id, change);
+        self.service.bulk_changes.update(&self.id, change);
     }
 
     /// Returns whether the job continues.
@@ -191,7 +191,7 @@ impl BulkTask {
                 job.report.error = error.to_string();
             }
         });
-        self.admin.context.cluster.publish_report().await;
+        self.service.context.cluster.publish_report().await;
         let order = async { self.may_run.wait_for(|may_run| *may_run).await.is_ok() };
         let _ = timeout(CONTINUES_FOR, order).await;
         // The lock decides between the end of the wait and an order to continue.
@@ -204,7 +204,7 @@ impl BulkTask {
     }
 }
 
-impl Admin {
+impl BulkService {
     async fn run_batch(
         &self,
         job: &BatchCall,
@@ -274,7 +274,7 @@ impl Admin {
         };
         let may_run = self.bulk_changes.add(report, call.scope.namespace.is_some());
         let task = BulkTask {
-            admin: self.clone(),
+            service: self.clone(),
             id: id.clone(),
             call: BatchCall::of(call),
             action: change.action,

@@ -12,3 +12,4 @@ mod node_jobs;
 pub(super) mod password_file;
 pub(super) mod rotation;
 pub(super) mod selection;
+pub(crate) mod service;

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use portcullis_cluster::TypedRequest;
 
+use super::service::BulkService;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl Admin {
+impl BulkService {
     pub(in crate::admin) async fn ask_node_of_job<R: TypedRequest>(
         &self,
         node: u64,

@@ -10,12 +10,12 @@ use portcullis_model::fields::Violation;
 use portcullis_store::command::{KeptPassword, RotateUsers};
 
 use super::edit::{count_unwritten_user, refuse, with_outcome, with_warnings};
+use super::service::BulkService;
 use crate::admin::access::twins::Twins;
 use crate::admin::access::{Call, op};
 use crate::admin::directory::twins::TwinFinder;
 use crate::admin::error::AdminError;
 use crate::admin::safeguards::{UserCheck, claim_for};
-use crate::admin::services::Admin;
 use crate::admin::users::batch::{BatchCall, BatchWithTwins};
 use crate::admin::users::rotate::overlap_millis;
 
@@ -31,7 +31,7 @@ pub struct BatchRotation {
     pub length: PasswordLength,
 }
 
-impl Admin {
+impl BulkService {
     /// `passwords` has the new password for each stored name.
     pub async fn rotate_users(
         &self,

@@ -6,12 +6,12 @@ use portcullis_model::auth::{UserKey, UserRecord};
 use portcullis_store::{Role, UserQuery};
 use tokio::time::Instant;
 
+use super::service::BulkService;
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::ReadFor;
 use crate::admin::directory::list::UserListRequest;
 use crate::admin::directory::status::{StatusReader, UserStatus};
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 /// A change in the dashboard has at most this many users, because its node holds their names.
 const MAX_SELECTED: usize = 1_000_000;
@@ -30,7 +30,7 @@ pub struct SelectedUsers {
     pub on_old_password: u64,
 }
 
-impl Admin {
+impl BulkService {
     pub async fn select_users(
         &self,
         call: &Call<op::ListUsers>,

@@ -13,8 +13,8 @@ use portcullis_store::{LiftedRestrictions, NewUser, OnConflict, Store};
 use super::batches::{Batch, with_fields};
 use super::options::ImportOptions;
 use super::rows::{ImportedUser, PasswordSource};
+use super::service::ImportService;
 use crate::admin::directory::twins::TwinFinder;
-use crate::admin::services::Admin;
 
 pub(super) struct ImportComparison<'a> {
     store: &'a Store,
@@ -28,12 +28,12 @@ pub(super) struct ImportComparison<'a> {
 }
 
 impl<'a> ImportComparison<'a> {
-    pub(super) fn new(admin: &'a Admin, options: &'a ImportOptions) -> Self {
+    pub(super) fn new(service: &'a ImportService, options: &'a ImportOptions) -> Self {
         Self {
-            store: &admin.context.store,
+            store: &service.context.store,
             options,
-            twins: TwinFinder::new(&admin.directory, &options.owner, options.twins),
-            now: admin.context.clock.now(),
+            twins: TwinFinder::new(&service.directory, &options.owner, options.twins),
+            now: service.context.clock.now(),
             lifted_users: HashSet::new(),
             cleared_users: HashSet::new(),
             hasher: RandomState::new(),

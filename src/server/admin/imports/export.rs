@@ -14,11 +14,11 @@ use tokio::task::spawn_blocking;
 
 use super::file::UserFile;
 use super::options::PasswordType;
+use super::service::ImportService;
 use crate::admin::access::{Call, op};
 use crate::admin::context::auditing::audit_object;
 use crate::admin::context::handle::ReadFor;
 use crate::admin::error::{AdminError, UnavailableReason};
-use crate::admin::services::Admin;
 
 /// Exports that may run at once on a node.
 pub(crate) const MAX_EXPORTS: usize = 2;
@@ -32,7 +32,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// The next chunk of the file, and how many users it has up to there.
 type ExportResult = Result<ExportUsersResponse, AdminError>;
 
-impl Admin {
+impl ImportService {
     /// Exports the users whose names begin with `prefix`, by namespace and name. Users that exist during the whole export are in
     /// the file once; users that are created or deleted meanwhile may be missing. The file is complete if the channel ends without an
     /// error.

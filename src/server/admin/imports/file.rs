@@ -15,10 +15,10 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::options::PasswordType;
+use super::service::ImportService;
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
 use crate::admin::grammar::time;
-use crate::admin::services::Admin;
 
 /// The users of a template.
 const SAMPLE_NAMES: [&str; 2] = ["user-1", "user-2"];
@@ -248,7 +248,7 @@ fn cell(value: &Value) -> String {
     }
 }
 
-impl Admin {
+impl ImportService {
     /// A file with two sample users that this authenticator accepts; `None`: that every database for passwords accepts.
     pub(crate) fn import_template(
         &self,

@@ -8,10 +8,10 @@ use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 use super::jobs::NodeImport;
+use super::service::ImportService;
 use crate::admin::access::{Call, op};
 use crate::admin::bulk::password_file::PasswordColumns;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 /// An import stops when its file of passwords has this size, which is enough for about 500,000 users.
 const MAX_PASSWORD_FILE_BYTES: usize = 32 << 20;
@@ -71,7 +71,7 @@ impl GeneratedPasswords {
     }
 }
 
-impl Admin {
+impl ImportService {
     /// Fetches the file with the generated passwords from the node of an import. That works once.
     pub async fn take_import_passwords(
         &self,
@@ -87,7 +87,7 @@ impl Admin {
                 session: session.to_owned(),
                 offset: rows.len() as u64,
             };
-            let part = self.ask_node_of_job(import.node, request).await?;
+            let part = self.bulk.ask_node_of_job(import.node, request).await?;
             if part.is_empty() {
                 return Ok([PasswordColumns::WithNamespace.header().as_bytes(), &rows].concat());
             }

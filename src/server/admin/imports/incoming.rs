@@ -14,9 +14,9 @@ use tokio::time::timeout;
 
 use super::jobs::ImportJobs;
 use super::options::ImportFile;
+use super::service::ImportService;
 use crate::admin::access::{Call, op};
 use crate::admin::error::{AdminError, UnavailableReason};
-use crate::admin::services::Admin;
 
 /// Chunks of the file that are received ahead of the import.
 const CHUNKS_AHEAD: usize = 4;
@@ -84,7 +84,7 @@ impl ImportJobs {
     }
 }
 
-impl Admin {
+impl ImportService {
     /// Returns the two ends of a new file: the one that takes its bytes, and the one that the import reads.
     pub fn receive_file(&self, call: &Call<op::ImportUsers>) -> (Arc<IncomingFile>, ImportFile) {
         let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
@@ -94,7 +94,7 @@ impl Admin {
             chunks: sender,
             received_bytes: watch::Sender::new(0),
         });
-        let mut incoming = self.imports.incoming.lock();
+        let mut incoming = self.jobs.incoming.lock();
         incoming.retain(|other| other.strong_count() > 0);
         incoming.push(Arc::downgrade(&file));
         let chunk = Bytes::new();

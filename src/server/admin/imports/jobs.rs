@@ -18,11 +18,11 @@ use super::incoming::IncomingFile;
 use super::kept::{RepeatRequest, WaitingImports};
 use super::options::ImportOptions;
 use super::run::ImportPermit;
+use super::service::ImportService;
 use super::upload::{JobFile, UploadTask};
 use crate::admin::access::twins::Twins;
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 /// Imports that may run at once on a node.
 const MAX_RUNNING: usize = 2;
@@ -257,7 +257,7 @@ impl NodeImport {
     }
 }
 
-impl Admin {
+impl ImportService {
     /// Starts an import in the background. Its id finds it on every node.
     pub fn import_in_background<'a>(
         &'a self,
@@ -278,7 +278,7 @@ impl Admin {
                 ..ImportReport::default()
             };
             let mut task = UploadTask {
-                admin: self.clone(),
+                service: self.clone(),
                 author: call.options.clone(),
                 session: upload.session,
                 options,
@@ -356,14 +356,16 @@ impl Admin {
     /// The bad rows of an import as CSV, without a header: line, user, column, reason.
     pub(crate) async fn import_bad_rows(&self, import: &NodeImport) -> Result<Vec<u8>, AdminError> {
         let id = import.report.id.clone();
-        self.ask_node_of_job(import.node, request::ImportBadRows { id }).await
+        self.bulk
+            .ask_node_of_job(import.node, request::ImportBadRows { id })
+            .await
     }
 
     /// Asks an import to stop. Its report shows when it has.
     pub async fn stop_import(&self, call: &Call<op::ImportUsers>, import: &NodeImport) -> Result<(), AdminError> {
         call.require_within(&import.owner())?;
         let id = import.report.id.clone();
-        self.ask_node_of_job(import.node, request::StopImport { id }).await
+        self.bulk.ask_node_of_job(import.node, request::StopImport { id }).await
     }
 }
 

@@ -15,6 +15,7 @@ mod passwords;
 mod report;
 mod rows;
 mod run;
+pub(crate) mod service;
 mod target;
 #[cfg(test)]
 mod tests;

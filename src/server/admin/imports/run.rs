@@ -11,6 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::options::{Algorithms, ImportFile, ImportOptions};
 use super::report::ProgressReporter;
+use super::service::ImportService;
 use super::target::ImportTarget;
 use super::writing::ImportTask;
 use crate::admin::access::twins::Twins;
@@ -18,7 +19,6 @@ use crate::admin::access::{Call, op};
 use crate::admin::context::auditing::audit_object;
 use crate::admin::context::handle::{ReadFor, WriteOptions};
 use crate::admin::error::{AdminError, UnavailableReason};
-use crate::admin::services::Admin;
 
 /// Messages that wait for a caller who does not read them.
 const MESSAGES_AHEAD: usize = 4;
@@ -31,7 +31,7 @@ pub(super) type ImportPermit = OwnedSemaphorePermit;
 /// Receives the progress at least every second. An error is the last message.
 pub(super) type ImportMessages = mpsc::Receiver<Result<ImportUsersProgress, AdminError>>;
 
-impl Admin {
+impl ImportService {
     /// Reserves one of the few imports that may run at once on this node. Call it before the file is received.
     pub fn reserve_import(&self, call: &Call<op::ImportUsers>) -> Result<ImportPermit, AdminError> {
         self.reserve_import_in(&call.scope)
@@ -41,7 +41,7 @@ impl Admin {
     pub(super) fn reserve_import_in(&self, scope: &KeyScope) -> Result<ImportPermit, AdminError> {
         let overloaded =
             || AdminError::unavailable(UnavailableReason::Overloaded, "other imports are running on this node");
-        let permits = &self.imports.permits;
+        let permits = &self.jobs.permits;
         let permit = permits.clone().try_acquire_owned().map_err(|_| overloaded())?;
         if scope.namespace.is_some() && permits.available_permits() == 0 {
             return Err(overloaded());
@@ -105,7 +105,7 @@ impl Admin {
         file: File,
     ) -> Result<ImportUsersProgress, AdminError> {
         let stopping = |_| AdminError::Internal("this node is stopping".into());
-        let permit = self.imports.permits.clone().acquire_owned().await.map_err(stopping)?;
+        let permit = self.jobs.permits.clone().acquire_owned().await.map_err(stopping)?;
         let write_options = WriteOptions::system();
         let last = Command::from(command::BootstrapUsers {
             owner: options.owner.clone(),
@@ -154,7 +154,7 @@ impl Admin {
         let algorithms = Algorithms::new(&options, self.directory.algorithm_of(&options.owner)?)?;
         options.column_choices(&algorithms)?;
         options.target = Some(ImportTarget {
-            admin: self.clone(),
+            service: self.clone(),
             owner: options.owner.clone(),
             scope: options.scope.clone(),
         });
@@ -166,7 +166,7 @@ impl Admin {
             given => given.to_owned(),
         };
         let task = ImportTask {
-            admin: self.clone(),
+            service: self.clone(),
             id,
             author,
             algorithms,

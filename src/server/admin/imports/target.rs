@@ -6,12 +6,12 @@ use std::sync::Arc;
 use portcullis_model::auth::{KeyScope, NewUser, UserDirectory as _, UserOwner, UserRecord};
 use portcullis_model::fields::Violation;
 
+use super::service::ImportService;
 use crate::admin::rules::chain_rules::check_rules_inside;
-use crate::admin::services::Admin;
 
 #[derive(Clone)]
 pub struct ImportTarget {
-    pub(super) admin: Admin,
+    pub(super) service: ImportService,
     pub(super) owner: UserOwner,
     pub(super) scope: KeyScope,
 }
@@ -26,7 +26,10 @@ impl ImportTarget {
     /// `namespace` is empty if it is that of the import.
     pub(super) fn stored_user(&self, namespace: &str, user_id: &str) -> Option<Arc<UserRecord>> {
         let owner = self.owner.in_namespace(namespace);
-        self.admin.context.store.user(owner.chain(), owner.stored_id(), user_id)
+        self.service
+            .context
+            .store
+            .user(owner.chain(), owner.stored_id(), user_id)
     }
 
     /// Refuses what a tenant could not give to a single user either. Other operators can import every export as it is.
@@ -35,7 +38,7 @@ impl ImportTarget {
             return Vec::new();
         }
         let rules = check_rules_inside(&self.scope, &user.acl);
-        let client_id = self.admin.rules.check_tenants_client_id(&self.owner, &user.client_id);
+        let client_id = self.service.rules.check_tenants_client_id(&self.owner, &user.client_id);
         rules.into_iter().chain(client_id).collect()
     }
 }

@@ -48,9 +48,9 @@ impl ImportTask {
         let options = &self.options;
         let only_offers = options.dry_run && options.twins == Twins::Untouched;
         let finder = if only_offers {
-            TwinFinder::for_offer(&self.admin.directory, &options.owner, &options.scope)
+            TwinFinder::for_offer(&self.service.directory, &options.owner, &options.scope)
         } else {
-            TwinFinder::new(&self.admin.directory, &options.owner, options.twins)
+            TwinFinder::new(&self.service.directory, &options.owner, options.twins)
         };
         if finder.others.is_empty() || options.on_conflict == OnConflict::Skip {
             return Ok(());
@@ -98,7 +98,7 @@ impl ImportTask {
         if !user.sets_password || !twin.has_like_credential {
             return Ok(None);
         }
-        let algorithm = self.admin.directory.algorithm_of(&twin.key.owner())?;
+        let algorithm = self.service.directory.algorithm_of(&twin.key.owner())?;
         let Some(password) = &user.plain_password else {
             let shares_hashes = algorithm.is_scram() == self.algorithms.of_hashes.is_scram();
             return Ok(shares_hashes.then(|| user.record.password.clone()));

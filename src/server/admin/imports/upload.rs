@@ -13,10 +13,10 @@ use super::jobs::in_words;
 use super::kept::{KEPT_FOR, KeptFile, RepeatRequest};
 use super::options::{ImportFile, ImportOptions};
 use super::run::{ImportMessages, ImportPermit};
+use super::service::ImportService;
 use crate::admin::access::twins::Twins;
 use crate::admin::context::handle::WriteOptions;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 /// The file of an import in the dashboard.
 pub(super) enum JobFile {
@@ -40,7 +40,7 @@ impl JobFile {
 
 /// An uploaded file, through its first import and those that repeat it.
 pub(super) struct UploadTask {
-    pub(super) admin: Admin,
+    pub(super) service: ImportService,
     pub(super) author: WriteOptions,
     pub(super) session: String,
     pub(super) options: ImportOptions,
@@ -59,16 +59,16 @@ impl UploadTask {
         self.options.stop = CancellationToken::new();
         let author = self.author.clone();
         let options = self.options.clone();
-        let messages = self.admin.import_as(permit, author, options, file).await?;
+        let messages = self.service.import_as(permit, author, options, file).await?;
         self.report.id = id;
         self.report.dry_run = self.options.dry_run;
         self.report.with_twins = self.options.twins == Twins::Included;
         self.report.choices = Some(self.options.choices());
-        self.admin
-            .imports
+        self.service
+            .jobs
             .add(self.report.clone(), &self.session, self.options.stop.clone());
         // The next request can go to another node.
-        self.admin.context.cluster.publish_report().await;
+        self.service.context.cluster.publish_report().await;
         Ok(messages)
     }
 
@@ -88,7 +88,7 @@ impl UploadTask {
         mut messages: ImportMessages,
         file: JobFile,
     ) -> Option<(KeptFile, mpsc::Receiver<RepeatRequest>)> {
-        let jobs = &self.admin.imports;
+        let jobs = &self.service.jobs;
         let id = &self.report.id;
         let mut has_stored = false;
         let mut has_choices = false;
@@ -146,7 +146,7 @@ impl UploadTask {
                 twins: Twins::included_if(repetition.with_twins),
                 ..ImportOptions::from(repetition.choices.unwrap_or_default())
             };
-            let started = match self.admin.reserve_import_in(&self.options.scope) {
+            let started = match self.service.reserve_import_in(&self.options.scope) {
                 Ok(permit) => {
                     self.start(permit, repetition.new_id, Box::new(Cursor::new(kept.clone())))
                         .await

@@ -86,7 +86,7 @@ impl MissingPasswords {
         };
         let compared = Handle::current().block_on(
             target
-                .admin
+                .service
                 .context
                 .hasher
                 .is_current_hash(stored, algorithm, generated),

@@ -19,11 +19,11 @@ use super::comparison::ImportComparison;
 use super::options::{Algorithms, ImportFile, ImportOptions};
 use super::report::ProgressReporter;
 use super::rows::{ImportedUser, PasswordSource};
+use super::service::ImportService;
 use super::twins::{TwinRow, twin_commands};
 use crate::admin::context::handle::{ReadFor, WriteOptions, accepted};
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::safeguards::{UserCheck, UserWrite};
-use crate::admin::services::Admin;
 
 /// The reader of the file is at most this many batches ahead.
 const BATCHES_AHEAD: usize = 2;
@@ -77,7 +77,7 @@ impl HashedUser {
 
 /// An import that is running.
 pub(super) struct ImportTask {
-    pub(super) admin: Admin,
+    pub(super) service: ImportService,
     pub(super) id: String,
     pub(super) author: WriteOptions,
     pub(super) algorithms: Algorithms,
@@ -94,7 +94,7 @@ impl ImportTask {
         let options = self.options.clone();
         let algorithms = self.algorithms.clone();
         let reading = spawn_blocking(move || read_batches(file, &options, &algorithms, sender));
-        let mut check = UserCheck::new(&self.admin.safeguards, &self.options.owner, &self.options.scope);
+        let mut check = UserCheck::new(&self.service.safeguards, &self.options.owner, &self.options.scope);
         let written = self.write_all(batches, &mut check, &mut report).await;
         report.progress.warnings.extend(UserWarning::sentences(&check.finish()));
         if self.options.dry_run && self.options.all_or_nothing {
@@ -119,7 +119,7 @@ impl ImportTask {
         report: &mut ProgressReporter,
     ) -> Result<(), AdminError> {
         let permits = Semaphore::new(MAX_WRITES as usize);
-        let mut comparison = ImportComparison::new(&self.admin, &self.options);
+        let mut comparison = ImportComparison::new(&self.service, &self.options);
         let prepared = ReceiverStream::new(batches).then(|batch| self.prepare(comparison.compare(batch)));
         // The batches that are being written are still counted.
         let prepared = prepared.take_until(self.options.stop.cancelled());
@@ -149,7 +149,7 @@ impl ImportTask {
                 },
                 _ = ticks.tick() => {
                     report.progress.hashed_passwords = self.hashed.load(Ordering::Relaxed);
-                    if let Some(node) = self.admin.context.cluster.slow_node() {
+                    if let Some(node) = self.service.context.cluster.slow_node() {
                         report.warn_of_slow_node(node);
                     }
                     report.send();
@@ -166,7 +166,7 @@ impl ImportTask {
             return;
         }
         let key = self.options.owner.in_namespace(&user.namespace).user(&user.user_id);
-        let before = self.admin.directory.user_record(&key);
+        let before = self.service.directory.user_record(&key);
         let mut named = if self.options.merges {
             user.stated
         } else {
@@ -178,17 +178,17 @@ impl ImportTask {
                 return;
             }
             if wanted.password == before.password
-                || self.admin.context.store.has_upgraded(&key, before, &wanted.password)
+                || self.service.context.store.has_upgraded(&key, before, &wanted.password)
             {
                 named.remove(UserField::Password);
             }
             wanted = named.merge(&wanted, before);
-            if before.old_password_at(self.admin.context.clock.now()).is_none() {
+            if before.old_password_at(self.service.context.clock.now()).is_none() {
                 named.remove(UserField::OldPassword);
             }
         }
         // The row will get a later revision than any stored user has.
-        let wanted = &wanted.into_record(u64::MAX, self.admin.context.clock.now());
+        let wanted = &wanted.into_record(u64::MAX, self.service.context.clock.now());
         check.plan_twins(user.twins.iter().map(TwinRow::planned).collect());
         check.review(UserWrite {
             key: &key,
@@ -200,7 +200,10 @@ impl ImportTask {
 
     fn stored_user(&self, namespace: &str, user_id: &str) -> Option<Arc<UserRecord>> {
         let owner = self.options.owner.in_namespace(namespace);
-        self.admin.context.store.user(owner.chain(), owner.stored_id(), user_id)
+        self.service
+            .context
+            .store
+            .user(owner.chain(), owner.stored_id(), user_id)
     }
 
     async fn prepare(&self, mut batch: Batch) -> Result<(Batch, Vec<HashedUser>), AdminError> {
@@ -227,7 +230,7 @@ impl ImportTask {
             return Ok(users.into_iter().map(HashedUser::from).collect());
         }
         // Each thread has its next password waiting.
-        let at_once = 2 * self.admin.context.hasher.max_running();
+        let at_once = 2 * self.service.context.hasher.max_running();
         let users = stream::iter(users).map(|user| self.hash(user)).buffered(at_once);
         users.try_collect().await
     }
@@ -251,7 +254,7 @@ impl ImportTask {
         }
         if record.password != stored.password {
             let name = self.options.owner.in_namespace(&user.namespace).user(&user.user_id);
-            if self.admin.context.store.has_upgraded(&name, stored, &record.password) {
+            if self.service.context.store.has_upgraded(&name, stored, &record.password) {
                 record.password.clone_from(&stored.password);
             }
         }
@@ -310,7 +313,7 @@ impl ImportTask {
         algorithm: &Algorithm,
         user: Option<&UserRecord>,
     ) -> Result<String, HashError> {
-        let hasher = &self.admin.context.hasher;
+        let hasher = &self.service.context.hasher;
         if let Some(present) = user.map(|user| user.password.expose())
             && hasher.is_current_hash(present, algorithm, password.expose()).await?
         {
@@ -321,7 +324,7 @@ impl ImportTask {
 
     /// Merges for a cluster that is not finalised. A change of a user between this read and the write of its batch is lost.
     async fn merge_with_stored(&self, users: &mut [HashedUser]) -> Result<(), AdminError> {
-        self.admin.context.ensure_linearizable(ReadFor::Change).await?;
+        self.service.context.ensure_linearizable(ReadFor::Change).await?;
         for user in users {
             if let Some(stored) = self.stored_user(&user.namespace, &user.user_id) {
                 user.record = user.stated.merge(&user.record, &stored);
@@ -408,7 +411,7 @@ impl ImportTask {
         // The first attempt can have waited long for a slow member.
         let mut deadline = None;
         let WriteResponse { outcome, first_attempt } = loop {
-            let result = self.admin.context.cluster.write_once(options, command.clone()).await;
+            let result = self.service.context.cluster.write_once(options, command.clone()).await;
             let error = match result {
                 Ok(response) => break response,
                 Err(error) => AdminError::from(error),
@@ -420,7 +423,10 @@ impl ImportTask {
             tokio::time::sleep(QUORUM_RETRY).await;
         };
         if let Some(first) = first_attempt {
-            self.admin.context.check_retry(first, &outcome, command, plain).await?;
+            self.service
+                .context
+                .check_retry(first, &outcome, command, plain)
+                .await?;
         }
         accepted(outcome)
     }

@@ -222,9 +222,10 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
             ..ImportOptions::default()
         };
         admin
+            .imports
             .import_users(
                 call,
-                admin.reserve_import(call).unwrap(),
+                admin.imports.reserve_import(call).unwrap(),
                 options,
                 Box::new(std::io::empty()),
             )
@@ -258,7 +259,7 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- y21 y21 yyy yyy" Read ListVersions => admin.list_versions(call, part, None).await;
         "--- --- y21 yyy -yy" Change RestoreVersion => admin.restore_version(call, part, 1).await;
 
-        "--- yyy yyy yyy yyy" Read GetImportTemplate => admin.get_import_template(call, csv, plain);
+        "--- yyy yyy yyy yyy" Read GetImportTemplate => admin.imports.get_import_template(call, csv, plain);
         "--- --- y21 yyy -yy" Change CreateUser => admin.users.create_user(call, user()).await;
         "--- y21 y21 yyy yyy" Read ListUsers => admin.directory.list_users(call, UserListRequest::default()).await;
         "--- y21 y21 yyy yyy" Read GetUser => admin.directory.get_user(call, "ada").await;
@@ -280,8 +281,8 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- --- y-- yyy -yy" Change ChangeBans => admin.bans.add_bans(call, "", Vec::new(), false).await;
         "yy- --- yy- yyy -yy" Unrecorded WatchRevocations => done(call);
         "--- --- y21 yyy -yy" Change ImportUsers => import(call).await;
-        "--- --- yyy yyy -yy" Unrecorded AddToImport => admin.add_to_import(call, Default::default()).await;
-        "--- --- --- yyy --y" Sensitive ExportUsers => admin.export_users(call, String::new(), csv).await;
+        "--- --- yyy yyy -yy" Unrecorded AddToImport => admin.imports.add_to_import(call, Default::default()).await;
+        "--- --- --- yyy --y" Sensitive ExportUsers => admin.imports.export_users(call, String::new(), csv).await;
         "--- --- y21 yyy -yy" Change DeleteAuthenticator => admin.authenticators.delete_authenticator(call).await;
 
         "--- --- --- yyy --y" Sensitive ListKeys => admin.list_operators(call).await;

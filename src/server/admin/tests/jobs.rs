@@ -62,7 +62,7 @@ async fn a_stopped_change_of_many_users_can_continue_for_an_hour() {
         names: (0..100_000).map(|number| format!("meter-{number}")).collect(),
         action: BulkAction::Delete,
     };
-    let id = node.admin.start_bulk_change(&call, change).await.unwrap();
+    let id = node.admin.bulk.start_bulk_change(&call, change).await.unwrap();
     let jobs = &node.bulk_changes;
     jobs.stop(&id);
     assert_waits_for(60, || jobs.reports()[0].can_continue).await;
@@ -86,8 +86,9 @@ async fn the_file_of_a_check_is_kept_for_a_quarter_of_an_hour() {
         dry_run: true,
         ..ImportOptions::default()
     };
-    let permit = node.admin.reserve_import(&call).unwrap();
+    let permit = node.admin.imports.reserve_import(&call).unwrap();
     node.admin
+        .imports
         .import_in_background(&call, permit, options, upload)
         .await
         .unwrap();
