@@ -11,6 +11,7 @@ use portcullis_server::admin::Admin;
 use portcullis_server::admin::AuditService;
 use portcullis_server::admin::CentreService;
 use portcullis_server::admin::DenialService;
+use portcullis_server::admin::OperatorService;
 use portcullis_server::audit::AuditLog;
 use portcullis_server::login::{LoginCaches, LoginService};
 use portcullis_server::upkeep::{Bootstrapper, RehashWorker};
@@ -77,7 +78,11 @@ pub(super) fn start(
         admin.audit.clone(),
         AuditService::audit_other_nodes,
     ));
-    set.spawn(supervise("key-use", admin.clone(), Admin::keep_recording_key_use));
+    set.spawn(supervise(
+        "key-use",
+        admin.operators.clone(),
+        OperatorService::keep_recording_key_use,
+    ));
     set.spawn(supervise(
         "denials",
         admin.denials.clone(),

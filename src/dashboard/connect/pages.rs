@@ -177,7 +177,7 @@ impl<'a> Guide<'a> {
         let scope = KeyScope {
             adapter: self.program.adapter,
             chain: form.filled("chain").map(str::to_owned),
-            expires_at: Some(admin.default_expiry(&call)),
+            expires_at: Some(admin.operators.default_expiry(&call)),
             ..KeyScope::default()
         };
         // The rule is added first, because only a successful response can show the key.
@@ -185,6 +185,7 @@ impl<'a> Guide<'a> {
             self.add_first_rule(&chain).await?;
         }
         admin
+            .operators
             .create_operator(&call, form.text("key_name").trim(), Role::Client, scope, None)
             .await
     }

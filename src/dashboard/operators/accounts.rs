@@ -162,6 +162,7 @@ pub(crate) async fn add_account(session: Session, input: FormData) -> Result<Res
     };
     let created = session
         .admin()
+        .operators
         .create_account(&call, name, role, Secret::new(password), namespace)
         .await;
     Ok(match created {
@@ -256,9 +257,9 @@ pub(crate) async fn update_account(
         return account_page(&session, &name, &input, &errors);
     }
     let call = call.if_revision(input.number("revision"));
-    match session.admin().update_account(&call, &name, patch).await {
+    match session.admin().operators.update_account(&call, &name, patch).await {
         Ok(_) => {
-            let warnings = session.admin().secrets_exposed_to(&call, &name);
+            let warnings = session.admin().operators.secrets_exposed_to(&call, &name);
             let message = Flash::new(format!("{name} is saved.")).with_warnings(&warnings);
             Ok(message.redirect("/operators"))
         }

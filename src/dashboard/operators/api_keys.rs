@@ -199,7 +199,7 @@ async fn create(
     let typed = |name| input.text(name).trim();
     let expires_at = match typed("key_expiry") {
         never if never.eq_ignore_ascii_case("never") => None,
-        text => Some(read_expiry(session, text)?.unwrap_or_else(|| admin.default_expiry(call))),
+        text => Some(read_expiry(session, text)?.unwrap_or_else(|| admin.operators.default_expiry(call))),
     };
     let networks = typed("key_networks")
         .split([',', ';', ' '])
@@ -216,6 +216,7 @@ async fn create(
     let scope = key_scope(limits, expires_at).map_err(invalid)?;
     let certificate = certificate_fingerprint(typed("certificate")).map_err(invalid)?;
     admin
+        .operators
         .create_operator(call, typed("key_name"), role, scope, certificate)
         .await
 }
@@ -340,5 +341,9 @@ async fn rotate_key(
         text => parse_duration(text).map_err(|why| AdminError::invalid("overlap", why))?,
     };
     let expires_at = read_expiry(session, input.text("key_expiry").trim())?;
-    session.admin().rotate_operator(call, id, overlap, expires_at).await
+    session
+        .admin()
+        .operators
+        .rotate_operator(call, id, overlap, expires_at)
+        .await
 }

@@ -36,7 +36,7 @@ impl Deletion {
         let sessions = session.admin().sessions_of(name).len() as u64;
         let call = session.call(op::DeleteAccount, WholeCluster)?;
         Ok(Self {
-            keys: session.admin().keys_of_account(&call, name),
+            keys: session.admin().operators.keys_of_account(&call, name),
             effects: html! {
                 (name) " (" (role_name(account.role)) ") will be signed out of " strong { (format::count_of(sessions, "open session")) } "."
                 @if account.provider.is_some() { " The account comes back with the next sign-in, unless the provider refuses it or gives no role." }
@@ -146,8 +146,8 @@ pub(crate) async fn delete_account(
     let chosen = deletion.keys.iter().filter(|key| input.has(&key_control(key)));
     let key_ids = chosen.map(|key| key.id.clone()).collect();
     let delete = async {
-        session.admin().delete_account(&call, &name, key_ids).await?;
-        Ok(session.admin().secrets_exposed_to(&call, &name))
+        session.admin().operators.delete_account(&call, &name, key_ids).await?;
+        Ok(session.admin().operators.secrets_exposed_to(&call, &name))
     };
     Ok(deletion.run(&session, &input, delete).await)
 }
@@ -170,6 +170,13 @@ pub(crate) async fn delete_key(
     let call = session.call(op::DeleteKey, WholeCluster)?;
     let deletion = Deletion::of_key(&session, &id)?;
     // The page has shown the warnings of this deletion already.
-    let delete = async { session.admin().delete_operator(&call, &id).await.map(|_| Vec::new()) };
+    let delete = async {
+        session
+            .admin()
+            .operators
+            .delete_operator(&call, &id)
+            .await
+            .map(|_| Vec::new())
+    };
     Ok(deletion.run(&session, &input, delete).await)
 }

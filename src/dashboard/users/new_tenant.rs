@@ -136,6 +136,7 @@ pub(crate) async fn create(
         let password = Secret::new(input.text("new_password"));
         let created = session
             .admin()
+            .operators
             .create_account(&call, name, Role::Editor, password, owner.namespace());
         if let Err(error) = created.await {
             let errors = FormErrors::from(&error).at_controls(&[("name", "name"), ("password", "new_password")]);

@@ -125,13 +125,14 @@ impl Adapters {
     /// Path and certificate come first, because the visitors of a proxy can add headers.
     fn caller(&self, adapter: Adapter, path_key: &str, request: &Request) -> Option<Caller> {
         let address = client_address(request.extensions())?;
-        let with_key = |key: &str| self.admin.authenticate_request(key, request.extensions());
+        let with_key = |key: &str| self.admin.operators.authenticate_request(key, request.extensions());
         if !path_key.is_empty() {
             return with_key(path_key);
         }
         let certificate = request.extensions().get::<ClientCertificate>();
         let in_header = |name: &HeaderName| with_key(&header(request.headers(), name));
-        let caller = certificate.and_then(|certificate| self.admin.authenticate_certificate(certificate.0, address));
+        let caller =
+            certificate.and_then(|certificate| self.admin.operators.authenticate_certificate(certificate.0, address));
         let caller = caller.or_else(|| in_header(&KEY_HEADER));
         // Behind a proxy, the other headers belong to the visitor.
         if caller.is_some() || adapter == Adapter::ForwardAuth {

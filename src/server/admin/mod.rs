@@ -113,6 +113,7 @@ pub(crate) use self::operators::api_keys::shown_key_id;
 pub use self::operators::exposed_secrets::{Departure, FormerAdmin};
 pub use self::operators::key_holders::SeenKeys;
 pub use self::operators::key_limits::{KeyLimits, certificate_fingerprint, key_scope};
+pub use self::operators::service::OperatorService;
 pub use self::own_copy::service::OwnCopyService;
 pub use self::own_copy::settings::SiteSettings;
 #[cfg(test)]

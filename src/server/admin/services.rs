@@ -1,10 +1,10 @@
 //! Builds the services of administration, each after those that it uses.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use portcullis_backends::{GuessLimiter, Reconciler};
 use portcullis_cluster::Cluster;
 use portcullis_hash::Hasher;
@@ -29,6 +29,7 @@ use super::imports::jobs::ImportJobs;
 use super::imports::service::ImportService;
 use super::key_holders::service::KeyHolderService;
 use super::nodes::first_admin::FirstAdmin;
+use super::operators::service::OperatorService;
 use super::own_copy::service::OwnCopyService;
 use super::rules::service::RuleService;
 use super::safeguards::service::SafeguardService;
@@ -58,8 +59,7 @@ pub struct Admin {
     pub bulk: Arc<BulkService>,
     pub imports: Arc<ImportService>,
     pub bans: Arc<BanService>,
-    /// Ids of API keys that were used for the first time today.
-    pub(crate) used_keys: Arc<RwLock<BTreeSet<String>>>,
+    pub operators: Arc<OperatorService>,
     /// Sessions that are being renewed.
     pub(crate) renewals: Arc<Mutex<HashSet<SecretHash>>>,
     pub(crate) provider_limits: Arc<ProviderLimits>,
@@ -138,8 +138,8 @@ impl Admin {
             parts.imports,
         ));
         let bans = Arc::new(BanService::new(&context, &safeguards));
+        let operators = Arc::new(OperatorService::new(&context, &directory, &key_holders, &safeguards));
         Self {
-            used_keys: Arc::default(),
             renewals: Arc::default(),
             provider_limits: Arc::default(),
             login_test_limit: Arc::new(RateLimit::new(MAX_LOGIN_TESTS)),
@@ -161,6 +161,7 @@ impl Admin {
             bulk,
             imports,
             bans,
+            operators,
         }
     }
 }

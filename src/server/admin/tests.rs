@@ -197,7 +197,10 @@ impl TestNode {
 
     async fn create_account(&self, name: &str, role: Role) {
         let call = call();
-        let made = self.admin.create_account(&call, name, role, secret(PASSWORD), "");
+        let made = self
+            .admin
+            .operators
+            .create_account(&call, name, role, secret(PASSWORD), "");
         made.await.unwrap();
     }
 

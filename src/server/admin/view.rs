@@ -221,9 +221,9 @@ impl ClusterView {
         [history] setting_changes() -> impl Iterator<Item = ObjectEdit>;
         [history] changed_nothing(revision: u64) -> bool;
         [history] changed_objects(revision: u64) -> Vec<VersionedObject>;
-        author_name(by: &str) -> String;
+        [operators] author_name(by: &str) -> String;
         [key_holders] colleague_behind(key: &OperatorRecord) -> Option<Colleague>;
-        former_holder(key: &OperatorRecord, accounts: &[Arc<AccountRecord>]) -> Option<FormerAdmin>;
+        [operators] former_holder(key: &OperatorRecord, accounts: &[Arc<AccountRecord>]) -> Option<FormerAdmin>;
     }
 
     /// The authenticators of a chain as a viewer sees them. An empty name means all chains.
@@ -374,16 +374,16 @@ impl ClusterView {
 
     /// Empty unless the caller may list API keys.
     pub fn operators(&self) -> Vec<Arc<OperatorRecord>> {
-        self.only_for(op::ListKeys::POLICY, self.admin.operators())
+        self.only_for(op::ListKeys::POLICY, self.admin.operators.operators())
     }
 
     pub fn has_key_named(&self, name: &str) -> bool {
-        self.admin.operators().iter().any(|key| key.name == name)
+        self.admin.operators.operators().iter().any(|key| key.name == name)
     }
 
     /// Empty unless the caller may list accounts.
     pub fn accounts(&self) -> Vec<Arc<AccountRecord>> {
-        self.only_for(op::ListAccounts::POLICY, self.admin.accounts())
+        self.only_for(op::ListAccounts::POLICY, self.admin.operators.accounts())
     }
 
     /// The open sessions, newest first. For another account, empty unless the caller may list accounts.

@@ -55,7 +55,7 @@ impl Guard {
         let path = request.uri().path();
         let headers = request.headers();
         let address = client_address(request.extensions());
-        let find_caller = |key: &str| self.admin.authenticate_request(key, request.extensions());
+        let find_caller = |key: &str| self.admin.operators.authenticate_request(key, request.extensions());
         let name = |id: &str| self.admin.history.event_by(id).actor;
         let policy = admin::Policy::of_method(method(path));
         // Our own client moves to another node at once, so a node that stops need not wait for it.
@@ -214,7 +214,7 @@ pub(super) fn while_key_works<T, S: Stream<Item = Result<T, Status>>>(
     let admin = admin.clone();
     let caller = caller.clone();
     messages.map(move |message| {
-        if admin.is_still_valid(&caller) {
+        if admin.operators.is_still_valid(&caller) {
             message
         } else {
             Err(unauthenticated("the API key was deleted or rotated, or has expired"))

@@ -28,11 +28,11 @@ impl Operators for Admin {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::ListKeys, caller, WholeCluster)?;
         let page = ListPage::new(
-            self.list_operators(&call).await?,
+            self.operators.list_operators(&call).await?,
             request.page_size,
             &request.page_token,
         )?;
-        let seen = self.seen_keys(&call);
+        let seen = self.operators.seen_keys(&call);
         let response = pb::ListOperatorsResponse {
             operators: page.items.iter().map(|record| operator(self, record, &seen)).collect(),
             next_page_token: page.next_page_token,
@@ -52,14 +52,15 @@ impl Operators for Admin {
             return Err(AdminError::invalid("never_expires", "contradicts `expires_at`").into());
         }
         if !request.never_expires && expires_at.is_none() {
-            expires_at = Some(self.default_expiry(&call));
+            expires_at = Some(self.operators.default_expiry(&call));
         }
         let scope = key_scope(request.scope.unwrap_or_default(), expires_at).map_err(AdminError::from)?;
         let certificate = certificate_fingerprint(&request.certificate_sha256).map_err(AdminError::from)?;
         let operator = self
+            .operators
             .create_operator(&call, &request.name, role, scope, certificate)
             .await?;
-        Ok(with_key(self, operator, &self.seen_keys(&call)).into())
+        Ok(with_key(self, operator, &self.operators.seen_keys(&call)).into())
     }
 
     async fn rotate(&self, request: Request<pb::RotateOperatorRequest>) -> RpcResult<pb::CreateOperatorResponse> {
@@ -74,8 +75,11 @@ impl Operators for Admin {
             return Err(AdminError::invalid("never_expires", "contradicts `expires_at`").into());
         }
         let expires_at = expires_at.or(request.never_expires.then_some(Timestamp::NEVER));
-        let operator = self.rotate_operator(&call, &request.id, overlap, expires_at).await?;
-        Ok(with_key(self, operator, &self.seen_keys(&call)).into())
+        let operator = self
+            .operators
+            .rotate_operator(&call, &request.id, overlap, expires_at)
+            .await?;
+        Ok(with_key(self, operator, &self.operators.seen_keys(&call)).into())
     }
 
     async fn delete(&self, request: Request<pb::DeleteOperatorRequest>) -> RpcResult<pb::DeleteOperatorResponse> {
@@ -85,14 +89,14 @@ impl Operators for Admin {
             .call(op::DeleteKey, caller, WholeCluster)?
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
-        Ok(self.delete_operator(&call, &request.id).await?.into())
+        Ok(self.operators.delete_operator(&call, &request.id).await?.into())
     }
 
     async fn list_accounts(&self, request: Request<pb::ListAccountsRequest>) -> RpcResult<pb::ListAccountsResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::ListAccounts, caller, WholeCluster)?;
-        let accounts = self.list_accounts(&call).await?;
-        let seen = self.seen_keys(&call);
+        let accounts = self.operators.list_accounts(&call).await?;
+        let seen = self.operators.seen_keys(&call);
         let mut former = seen.of_former_accounts(&accounts);
         let page = ListPage::new(accounts, request.page_size, &request.page_token)?;
         if !page.next_page_token.is_empty() {
@@ -121,6 +125,7 @@ impl Operators for Admin {
         let role = role_from(sent.role).map_err(AdminError::from)?;
         let password = Secret::new(request.password);
         let created = self
+            .operators
             .create_account(&call, &sent.name, role, password, &sent.namespace)
             .await?;
         Ok(account(self, &call, &created).into())
@@ -154,9 +159,9 @@ impl Operators for Admin {
         let mut mask = UpdateMask::new(&request.update_mask, &UPDATABLE);
         let patch = account_patch(&mut mask, sent.role, request.password);
         AdminError::unless_empty(mask.violations)?;
-        let updated = self.update_account(&call, &sent.name, patch).await?;
+        let updated = self.operators.update_account(&call, &sent.name, patch).await?;
         let response = pb::Account {
-            warnings: self.secrets_exposed_to(&call, &updated.name),
+            warnings: self.operators.secrets_exposed_to(&call, &updated.name),
             ..account(self, &call, &updated)
         };
         Ok(response.into())
@@ -179,13 +184,14 @@ impl Operators for Admin {
             .call(op::DeleteAccount, caller, WholeCluster)?
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
-        let mut kept_key_ids = ids_of(&self.keys_of_account(&call, &request.name));
+        let mut kept_key_ids = ids_of(&self.operators.keys_of_account(&call, &request.name));
         kept_key_ids.retain(|id| !request.delete_key_ids.contains(id));
         let revision = self
+            .operators
             .delete_account(&call, &request.name, request.delete_key_ids)
             .await?;
         // The account can have created a key until the moment of its deletion.
-        for id in ids_of(&self.keys_of_account(&call, &request.name)) {
+        for id in ids_of(&self.operators.keys_of_account(&call, &request.name)) {
             if !kept_key_ids.contains(&id) {
                 kept_key_ids.push(id);
             }
@@ -193,7 +199,7 @@ impl Operators for Admin {
         let response = pb::DeleteAccountResponse {
             revision,
             kept_key_ids,
-            warnings: self.secrets_exposed_to(&call, &request.name),
+            warnings: self.operators.secrets_exposed_to(&call, &request.name),
         };
         Ok(response.into())
     }
@@ -318,7 +324,7 @@ fn ids_of(keys: &[Arc<OperatorRecord>]) -> Vec<String> {
 }
 
 fn account<O: Operation>(admin: &Admin, call: &Call<O>, record: &AccountRecord) -> pb::Account {
-    account_with(admin, call, record, &admin.seen_keys(call))
+    account_with(admin, call, record, &admin.operators.seen_keys(call))
 }
 
 fn account_with<O: Operation>(admin: &Admin, call: &Call<O>, record: &AccountRecord, seen: &SeenKeys) -> pb::Account {

@@ -44,7 +44,7 @@ impl Admin {
     /// Whether a broker or proxy has a key of its own, or has called a node. Otherwise advice on brokers would only confuse.
     pub(super) fn has_brokers(&self, reports: &[&NodeReport]) -> bool {
         reports.iter().any(|report| report.has_brokers)
-            || self.operators().iter().any(|key| key.scope.adapter.is_some())
+            || self.operators.operators().iter().any(|key| key.scope.adapter.is_some())
     }
 
     pub(super) fn check_brokers(&self, reports: &[&NodeReport]) -> Vec<Finding> {
@@ -58,7 +58,7 @@ impl Admin {
         if troubles.is_empty() {
             return Vec::new();
         }
-        let keys = self.operators();
+        let keys = self.operators.operators();
         let finding = |(broker, trouble): (&str, BrokerTrouble<'_>)| {
             let name = keys.iter().find(|key| key.id == broker).map_or(broker, |key| &key.name);
             let advice = "`portcullis denials` names clients and causes. This warning ends after five quiet minutes.";

@@ -79,7 +79,7 @@ impl Admin {
         findings.extend(reports.into_iter().flat_map(weaknesses));
         findings.extend(self.check_refused_keys(&list.nodes));
         findings.extend(self.check_key_expiry());
-        findings.extend(self.check_exposed_secrets());
+        findings.extend(self.operators.check_exposed_secrets());
         findings.extend(self.check_sign_in());
         findings.extend(self.check_authenticators(&list.nodes, &open_warnings));
         findings
@@ -131,7 +131,7 @@ impl Admin {
     fn check_key_expiry(&self) -> Vec<Finding> {
         let now = self.context.clock.now();
         let mut findings = Vec::new();
-        for key in self.operators() {
+        for key in self.operators.operators() {
             let found = if key.scope.has_expired(now) {
                 "it has expired"
             } else if key.scope.has_expired(now.plus(KEY_WARNING)) {

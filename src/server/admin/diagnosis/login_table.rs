@@ -27,7 +27,7 @@ impl Admin {
             ));
         }
         let caches = &self.context.login_caches;
-        for key in self.operators() {
+        for key in self.operators.operators() {
             if caches.memory.table.has_dropped_limits_of(&key.id) {
                 let found = "its clients without a login record are denied, because a full table has dropped a record with deny rules, groups or an expiry";
                 let advice = "They must log in again. If its broker admits clients by itself, give it a new API key and restart it.";

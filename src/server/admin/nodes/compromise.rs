@@ -128,7 +128,7 @@ impl Admin {
             }
             response.deleted_keys.push(id);
         }
-        for key in self.operators() {
+        for key in self.operators.operators() {
             let is_recovered = key.name == RECOVERED_KEY_NAME && key.created_by == Actor::SYSTEM_NAME;
             if is_recovered && !traces.known_keys.contains(&key.id) {
                 let id = &key.id;

@@ -150,6 +150,7 @@ impl Admin {
         let created = self.context.audit.record_call(AuditClass::Change, event, async {
             let call = Call::system(WholeCluster);
             let created = self
+                .operators
                 .create_operator(&call, RECOVERED_KEY_NAME, Role::Admin, KeyScope::default(), None)
                 .await;
             let outcome = match created {

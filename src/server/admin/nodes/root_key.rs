@@ -40,7 +40,12 @@ impl Admin {
             }
             secrets_to_change.push("the secret in `cluster.secret_file`, if the nodes have one".to_owned());
             secrets_to_change.push("the API keys and passwords of operators who used the node".to_owned());
-            if self.accounts().iter().any(|account| account.second_factor.is_some()) {
+            if self
+                .operators
+                .accounts()
+                .iter()
+                .any(|account| account.second_factor.is_some())
+            {
                 secrets_to_change.push("the second factors of all accounts".to_owned());
             }
             if self.context.store.sign_in().provider.is_some() {

@@ -10,10 +10,10 @@ use portcullis_store::{
     AccountChange, AccountRecord, Command, NewAccount, OperatorRecord, Role, TypedOutcome, account_name_error, command,
 };
 
+use super::service::OperatorService;
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::{ReadFor, WriteOptions, already_applied};
 use crate::admin::error::{AdminError, nothing_to_change};
-use crate::admin::services::Admin;
 
 /// Hashes the passwords of accounts. Sign-in with an unknown name costs the same, so a change must also apply to stored hashes.
 pub(crate) const ALGORITHM: Algorithm = Algorithm::recommended();
@@ -29,7 +29,7 @@ pub struct AccountPatch {
     pub password: Option<Secret>,
 }
 
-impl Admin {
+impl OperatorService {
     /// All accounts, sorted by name.
     pub(crate) fn accounts(&self) -> Vec<Arc<AccountRecord>> {
         self.context.store.accounts()

@@ -13,12 +13,12 @@ use portcullis_model::fields::Violation;
 use portcullis_store::{OperatorRecord, Role, SecretHash, command};
 use sha2::{Digest as _, Sha256};
 
+use super::service::OperatorService;
 use crate::admin::access::caller::{Caller, CallerKind};
 use crate::admin::access::{Call, Operation, op};
 use crate::admin::context::handle::{ReadFor, WriteOptions, already_applied};
 use crate::admin::error::{AdminError, LostSecret};
 use crate::admin::key_holders::colleagues::{ID_BYTES, is_generated_key_id};
-use crate::admin::services::Admin;
 use crate::admin::tokens::{SecretToken, random_bytes};
 
 const PREFIX: &str = "pck_";
@@ -85,7 +85,7 @@ fn split_key(api_key: &str) -> Option<(&str, &str)> {
     api_key.strip_prefix(PREFIX)?.split_once('_')
 }
 
-impl Admin {
+impl OperatorService {
     /// The operator that an API key belongs to, if the key works now and from this address. Reads memory only.
     pub fn authenticate(&self, api_key: &str, address: IpAddr) -> Option<Caller> {
         let (id, secret) = split_key(api_key)?;
@@ -171,7 +171,7 @@ impl Admin {
     }
 
     /// Stores which API keys were used. It runs in the background, because a login must not write.
-    pub async fn keep_recording_key_use(self) {
+    pub async fn keep_recording_key_use(self: Arc<Self>) {
         let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + USE_INTERVAL, USE_INTERVAL);
         loop {
             ticks.tick().await;

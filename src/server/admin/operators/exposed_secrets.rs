@@ -10,8 +10,8 @@ use portcullis_client::pb::v1::finding::Severity;
 use portcullis_store::{AccountRecord, Actor, Colleague, KeyHandover, OperatorRecord, Role, SeenBy};
 
 use super::makers::{RecordedMakers, creation_of};
+use super::service::OperatorService;
 use crate::admin::access::{Call, Operation, op};
-use crate::admin::services::Admin;
 
 /// One finding names this many sites.
 const MAX_NAMED_SITES: usize = 20;
@@ -100,7 +100,7 @@ struct ExposedSecret {
     finding: Finding,
 }
 
-impl Admin {
+impl OperatorService {
     pub(in crate::admin) fn check_exposed_secrets(&self) -> Vec<Finding> {
         self.exposed_secrets()
             .into_iter()

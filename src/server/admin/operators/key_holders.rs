@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use portcullis_store::{AccountRecord, Colleague, OperatorRecord};
 
+use super::service::OperatorService;
 use crate::admin::access::{Call, Operation, op};
-use crate::admin::services::Admin;
 
 /// The API keys whose present secret a colleague has seen.
 #[derive(Default)]
@@ -37,7 +37,7 @@ impl SeenKeys {
     }
 }
 
-impl Admin {
+impl OperatorService {
     /// The result is empty unless the caller may list keys.
     pub fn seen_keys<O: Operation>(&self, call: &Call<O>) -> SeenKeys {
         if self.context.require_also(call, op::ListKeys).is_err() {

@@ -8,8 +8,8 @@ use std::collections::HashMap;
 use portcullis_store::sites::SiteRecord;
 use portcullis_store::{AccountRecord, ChangeAction, KeyHandover};
 
+use super::service::OperatorService;
 use crate::admin::key_holders::colleagues::{MAX_GUESSED_STEPS, handover_at, is_generated_key_id};
-use crate::admin::services::Admin;
 
 /// Who has set the passwords of accounts and the tokens of sites, by their names. The latest comes first.
 #[derive(Default)]
@@ -53,7 +53,7 @@ pub(super) fn creation_of(account: &AccountRecord) -> KeyHandover {
     }
 }
 
-impl Admin {
+impl OperatorService {
     pub(super) fn recorded_makers(&self) -> RecordedMakers {
         let actions = [
             ChangeAction::ChangedAccount,

@@ -6,3 +6,4 @@ pub(super) mod exposed_secrets;
 pub(super) mod key_holders;
 pub(super) mod key_limits;
 mod makers;
+pub(crate) mod service;

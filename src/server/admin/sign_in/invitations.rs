@@ -99,10 +99,10 @@ impl Admin {
         let command = command::AcceptInvitation {
             name: name.to_owned(),
             token_hash,
-            password: self.hash_account_password(password).await?,
+            password: self.operators.hash_account_password(password).await?,
         };
         self.context.write(&WriteOptions::by(name), command).await?;
-        self.unlock_account(name).await;
+        self.operators.unlock_account(name).await;
         tracing::info!(account = name, "invitation accepted");
         Ok(())
     }

@@ -162,7 +162,7 @@ impl Admin {
         AdminError::unless_empty(violations)?;
         let (session, account) = self.check_session_password(cookie, &old).await?;
         let change = AccountChange {
-            password: Some(self.hash_account_password(&new).await?),
+            password: Some(self.operators.hash_account_password(&new).await?),
             kept_session: Some(session.hash),
             ..AccountChange::default()
         };

@@ -52,7 +52,7 @@ impl Admin {
             name: name.to_owned(),
             role: Role::Admin,
             namespace: None,
-            password: self.hash_account_password(&password).await?,
+            password: self.operators.hash_account_password(&password).await?,
         };
         let command = command::CreateFirstAccount {
             token_hash: token_hash.unwrap_or_default(),

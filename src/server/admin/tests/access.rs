@@ -68,8 +68,13 @@ async fn create_own(admin: &Admin) {
 }
 
 async fn new_key(admin: &Admin, role: Role, scope: KeyScope) -> Caller {
-    let created = admin.create_operator(&call(), "key", role, scope, None).await.unwrap();
+    let created = admin
+        .operators
+        .create_operator(&call(), "key", role, scope, None)
+        .await
+        .unwrap();
     admin
+        .operators
         .authenticate(created.api_key.unwrap().reveal(), [127, 0, 0, 1].into())
         .unwrap()
 }
@@ -285,15 +290,15 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- --- --- yyy --y" Sensitive ExportUsers => admin.imports.export_users(call, String::new(), csv).await;
         "--- --- y21 yyy -yy" Change DeleteAuthenticator => admin.authenticators.delete_authenticator(call).await;
 
-        "--- --- --- yyy --y" Sensitive ListKeys => admin.list_operators(call).await;
-        "--- --- --- yyy --y" Change CreateKey => admin.create_operator(call, "next", Role::Client, narrow(), None).await;
-        "--- --- --- yyy --y" Change RotateKey => admin.rotate_operator(call, "nobody", Duration::ZERO, None).await;
-        "--- --- --- yyy --y" Change DeleteKey => admin.delete_operator(call, "nobody").await;
-        "--- --- --- yyy --y" Sensitive ListAccounts => admin.list_accounts(call).await;
-        "--- --- --- y-- --y" Change CreateAccount => admin.create_account(call, "bob", Role::Viewer, secret("short"), "").await;
+        "--- --- --- yyy --y" Sensitive ListKeys => admin.operators.list_operators(call).await;
+        "--- --- --- yyy --y" Change CreateKey => admin.operators.create_operator(call, "next", Role::Client, narrow(), None).await;
+        "--- --- --- yyy --y" Change RotateKey => admin.operators.rotate_operator(call, "nobody", Duration::ZERO, None).await;
+        "--- --- --- yyy --y" Change DeleteKey => admin.operators.delete_operator(call, "nobody").await;
+        "--- --- --- yyy --y" Sensitive ListAccounts => admin.operators.list_accounts(call).await;
+        "--- --- --- y-- --y" Change CreateAccount => admin.operators.create_account(call, "bob", Role::Viewer, secret("short"), "").await;
         "--- --- --- y-- --y" Change InviteAccount => admin.invite_account(call, "nobody", None, "").await;
-        "--- --- --- y-- --y" Change UpdateAccount => admin.update_account(call, "nobody", AccountPatch::default()).await;
-        "--- --- --- yyy --y" Change DeleteAccount => admin.delete_account(call, "nobody", Vec::new()).await;
+        "--- --- --- y-- --y" Change UpdateAccount => admin.operators.update_account(call, "nobody", AccountPatch::default()).await;
+        "--- --- --- yyy --y" Change DeleteAccount => admin.operators.delete_account(call, "nobody", Vec::new()).await;
         "--- --- --- y-- --y" Change UpdateSignIn => admin.update_sign_in(call, Default::default(), false).await;
         "--- --- --- y-- --y" Sensitive TestSignIn => admin.test_sign_in(call, None).await;
         "--- --- --- y-- --y" Change CreateSetupToken => admin.create_setup_token(call).await;

@@ -209,7 +209,11 @@ async fn a_new_role_applies_at_once_and_a_new_password_or_a_deletion_ends_sessio
         role: Some(role),
         password: None,
     };
-    let bob = admin.update_account(&call(), "bob", role(Role::Editor)).await.unwrap();
+    let bob = admin
+        .operators
+        .update_account(&call(), "bob", role(Role::Editor))
+        .await
+        .unwrap();
     assert_eq!(
         (bob.role, admin.session(cookie.reveal()).unwrap().account.role),
         (Role::Editor, Role::Editor)
@@ -218,10 +222,14 @@ async fn a_new_role_applies_at_once_and_a_new_password_or_a_deletion_ends_sessio
         role: None,
         password: Some(secret(OTHER_PASSWORD)),
     };
-    admin.update_account(&call(), "bob", password).await.unwrap();
+    admin.operators.update_account(&call(), "bob", password).await.unwrap();
     assert!(!node.is_open(&cookie));
     let cookie = node.sign_in("bob", OTHER_PASSWORD).await.unwrap();
-    admin.delete_account(&call(), "BOB", Vec::new()).await.unwrap();
+    admin
+        .operators
+        .delete_account(&call(), "BOB", Vec::new())
+        .await
+        .unwrap();
     assert!(!node.is_open(&cookie));
     let refused = node.sign_in("bob", OTHER_PASSWORD).await;
     assert_eq!(refused.unwrap_err(), SignInError::Wrong);
@@ -234,10 +242,14 @@ async fn all_violations_of_an_account_are_reported_together() {
     let (node, _) = TestNode::with_ann().await;
     let admin = &node.admin;
     let long = secret(&"x".repeat(1025));
-    let refused = admin.create_account(&call(), "a b", Role::Client, long, "").await;
+    let refused = admin
+        .operators
+        .create_account(&call(), "a b", Role::Client, long, "")
+        .await;
     assert_eq!(fields_at_fault(refused), ["name", "role", "password"]);
     for password in ["x".repeat(11), "x".repeat(1025), String::new()] {
         let refused = admin
+            .operators
             .create_account(&call(), "bob", Role::Viewer, secret(&password), "")
             .await;
         assert_eq!(fields_at_fault(refused), ["password"]);
@@ -245,18 +257,26 @@ async fn all_violations_of_an_account_are_reported_together() {
     for password in ["x".repeat(12), "x".repeat(1024)] {
         let name = format!("user{}", password.len());
         admin
+            .operators
             .create_account(&call(), &name, Role::Viewer, secret(&password), "")
             .await
             .unwrap();
         assert!(node.sign_in(&name, &password).await.is_ok());
     }
-    let refused = admin.update_account(&call(), "ann", AccountPatch::default()).await;
+    let refused = admin
+        .operators
+        .update_account(&call(), "ann", AccountPatch::default())
+        .await;
     assert_eq!(fields_at_fault(refused), ["update_mask"]);
-    let listed = admin.accounts();
+    let listed = admin.operators.accounts();
     let names: Vec<_> = listed.iter().map(|account| account.name.as_str()).collect();
     assert_eq!(names, ["ann", "user1024", "user12"]);
     // The first API key is an admin too, so this is not the last one.
-    admin.delete_account(&call(), "ann", Vec::new()).await.unwrap();
+    admin
+        .operators
+        .delete_account(&call(), "ann", Vec::new())
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

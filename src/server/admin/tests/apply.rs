@@ -21,9 +21,14 @@ impl<'a> Editor<'a> {
         let call = call();
         let created = node
             .admin
+            .operators
             .create_operator(&call, name, Role::Editor, Default::default(), None);
         let key = created.await.unwrap().api_key.unwrap();
-        let caller = node.admin.authenticate(key.reveal(), [127, 0, 0, 1].into()).unwrap();
+        let caller = node
+            .admin
+            .operators
+            .authenticate(key.reveal(), [127, 0, 0, 1].into())
+            .unwrap();
         Self { node, caller }
     }
 

@@ -63,7 +63,11 @@ async fn an_admin_that_has_left_cannot_come_back_through_its_own_link() {
     let (node, _) = TestNode::with_ann().await;
     node.create_account("bob", Role::Admin).await;
     let token = invite(&node.admin, "bob", "ann", None).await;
-    node.admin.delete_account(&call(), "bob", Vec::new()).await.unwrap();
+    node.admin
+        .operators
+        .delete_account(&call(), "bob", Vec::new())
+        .await
+        .unwrap();
     let refused = node
         .admin
         .accept_invitation("ann", &token, &secret(OTHER_PASSWORD))
@@ -75,10 +79,14 @@ async fn an_admin_that_has_left_cannot_come_back_through_its_own_link() {
 async fn an_invited_admin_does_not_replace_the_last_one() {
     let (node, _) = TestNode::with_ann().await;
     let admin = &node.admin;
-    admin.delete_operator(&call(), &admin.operators()[0].id).await.unwrap();
+    admin
+        .operators
+        .delete_operator(&call(), &admin.operators.operators()[0].id)
+        .await
+        .unwrap();
     invite(admin, "ann", "bob", Some(Role::Admin)).await;
     assert_eq!(
-        fields_at_fault(admin.delete_account(&call(), "ann", Vec::new()).await),
+        fields_at_fault(admin.operators.delete_account(&call(), "ann", Vec::new()).await),
         ["name"]
     );
 }

@@ -13,26 +13,31 @@ fn account(name: &str) -> Caller {
 
 async fn create_key(admin: &Admin, by: Caller, name: &str, role: Role) -> Caller {
     let call = admin.context.call(op::CreateKey, by, WholeCluster).unwrap();
-    let created = admin.create_operator(&call, name, role, KeyScope::default(), None);
+    let created = admin
+        .operators
+        .create_operator(&call, name, role, KeyScope::default(), None);
     let key = created.await.unwrap().api_key.unwrap();
-    admin.authenticate(key.reveal(), [127, 0, 0, 1].into()).unwrap()
+    admin
+        .operators
+        .authenticate(key.reveal(), [127, 0, 0, 1].into())
+        .unwrap()
 }
 
 async fn rotate(admin: &Admin, by: Caller, key: &Caller) {
     let call = admin.context.call(op::RotateKey, by, WholeCluster).unwrap();
-    let rotated = admin.rotate_operator(&call, &key.id, Duration::ZERO, None);
+    let rotated = admin.operators.rotate_operator(&call, &key.id, Duration::ZERO, None);
     rotated.await.unwrap();
 }
 
 fn keys_of(admin: &Admin, name: &str) -> Vec<String> {
-    let keys = admin.keys_of_account(&call::<op::ListAccounts>(), name);
+    let keys = admin.operators.keys_of_account(&call::<op::ListAccounts>(), name);
     let mut names: Vec<_> = keys.iter().map(|key| key.name.clone()).collect();
     names.sort();
     names
 }
 
 fn warnings(admin: &Admin) -> Vec<String> {
-    let findings = admin.check_exposed_secrets().into_iter();
+    let findings = admin.operators.check_exposed_secrets().into_iter();
     let warnings = findings.filter(|finding| finding.severity() == Severity::Warning);
     warnings.map(|finding| format!("{finding:?}")).collect()
 }
@@ -61,14 +66,20 @@ async fn a_kept_key_of_a_deleted_account_is_named_until_another_operator_rotates
     let deleted = create_key(admin, account("bob"), "deleted", Role::Admin).await;
     let kept = create_key(admin, account("bob"), "kept", Role::Admin).await;
     create_key(admin, account("bob"), "broker", Role::Client).await;
-    assert_eq!(admin.check_exposed_secrets(), []);
+    assert_eq!(admin.operators.check_exposed_secrets(), []);
 
     let with_unknown = vec![deleted.id.clone(), "unknown".to_owned()];
-    assert!(admin.delete_account(&call(), "bob", with_unknown).await.is_err());
-    assert!(admin.context.store.account("bob").is_some() && admin.is_still_valid(&deleted));
+    assert!(
+        admin
+            .operators
+            .delete_account(&call(), "bob", with_unknown)
+            .await
+            .is_err()
+    );
+    assert!(admin.context.store.account("bob").is_some() && admin.operators.is_still_valid(&deleted));
     let key_ids = vec![deleted.id.clone()];
-    admin.delete_account(&call(), "bob", key_ids).await.unwrap();
-    assert!(!admin.is_still_valid(&deleted) && admin.is_still_valid(&kept));
+    admin.operators.delete_account(&call(), "bob", key_ids).await.unwrap();
+    assert!(!admin.operators.is_still_valid(&deleted) && admin.operators.is_still_valid(&kept));
 
     node.clock.advance(Duration::from_secs(3600));
     node.create_account("bob", Role::Viewer).await;
@@ -80,7 +91,7 @@ async fn a_kept_key_of_a_deleted_account_is_named_until_another_operator_rotates
     rotate(admin, account("ann"), &kept).await;
     assert_eq!(warnings(admin), [""; 0]);
     assert_eq!(
-        admin.check_exposed_secrets().len(),
+        admin.operators.check_exposed_secrets().len(),
         1,
         "the key of the broker gets a note"
     );
@@ -102,14 +113,20 @@ async fn a_key_of_an_earlier_release_counts_for_the_account_that_held_its_maker_
     create("pipeline", "laptop").await;
     node.clock.advance(Duration::from_secs(1));
     let call = admin.context.call(op::RotateKey, account("ann"), WholeCluster).unwrap();
-    let rotated = admin.rotate_operator(&call, "pipeline", Duration::from_secs(600), None);
+    let rotated = admin
+        .operators
+        .rotate_operator(&call, "pipeline", Duration::from_secs(600), None);
     rotated.await.unwrap();
     create("pipeline", "later").await;
     assert_eq!(keys_of(admin, "bob"), ["laptop"]);
     assert_eq!(keys_of(admin, "ann"), ["later", "pipeline"]);
 
-    admin.delete_account(&super::call(), "bob", Vec::new()).await.unwrap();
-    let named = admin.secrets_exposed_to(&call, "bob").join("\n");
+    admin
+        .operators
+        .delete_account(&super::call(), "bob", Vec::new())
+        .await
+        .unwrap();
+    let named = admin.operators.secrets_exposed_to(&call, "bob").join("\n");
     assert!(named.starts_with("API key laptop: `bob` has seen it"), "{named}");
     assert!(named.contains("previous secret of API key pipeline"), "{named}");
 }
@@ -120,12 +137,21 @@ async fn only_the_name_of_a_former_account_deletes_its_keys() {
     let admin = &node.admin;
     node.create_account("bob", Role::Admin).await;
     let key = create_key(admin, account("bob"), "script", Role::Admin).await;
-    admin.delete_account(&call(), "bob", Vec::new()).await.unwrap();
-    let delete = async |name| admin.delete_account(&call(), name, vec![key.id.clone()]).await;
+    admin
+        .operators
+        .delete_account(&call(), "bob", Vec::new())
+        .await
+        .unwrap();
+    let delete = async |name| {
+        admin
+            .operators
+            .delete_account(&call(), name, vec![key.id.clone()])
+            .await
+    };
     assert_eq!(delete("bbo").await, Err(AdminError::not_found("account", "bbo")));
-    assert!(admin.is_still_valid(&key));
+    assert!(admin.operators.is_still_valid(&key));
     delete("BOB").await.unwrap();
-    assert!(!admin.is_still_valid(&key));
+    assert!(!admin.operators.is_still_valid(&key));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -145,6 +171,6 @@ async fn a_rotation_ends_the_invitations_of_a_key_and_its_deletion_names_the_key
     assert_eq!(fields_at_fault(accepted), ["token"]);
 
     assert_eq!(warnings(admin), [""; 0]);
-    admin.delete_operator(&call(), &key.id).await.unwrap();
+    admin.operators.delete_operator(&call(), &key.id).await.unwrap();
     assert!(warnings(admin).concat().contains("API key child"));
 }

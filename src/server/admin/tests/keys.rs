@@ -20,7 +20,11 @@ async fn the_data_key_is_replaced_after_90_days_and_late_rewrites_undo_no_change
         password: Some(secret(OTHER_PASSWORD)),
         role: None,
     };
-    node.admin.update_account(&call(), "ann", patch).await.unwrap();
+    node.admin
+        .operators
+        .update_account(&call(), "ann", patch)
+        .await
+        .unwrap();
     node.admin
         .context
         .write(&options(), portcullis_store::command::RewriteRecords(late))
@@ -34,15 +38,17 @@ async fn the_use_of_an_api_key_is_written_once_a_day() {
     let (node, _) = TestNode::start().await;
     let created = node
         .admin
+        .operators
         .create_operator(&call(), "broker", Role::Client, Default::default(), None)
         .await
         .unwrap();
     for (hours, expected) in [(0, 0), (1, 0), (24, 25)] {
         node.clock.advance(Duration::from_secs(hours * 3600));
         node.admin
+            .operators
             .authenticate(created.api_key.as_ref().unwrap().reveal(), [127, 0, 0, 1].into())
             .unwrap();
-        node.admin.record_key_use().await;
+        node.admin.operators.record_key_use().await;
         assert_eq!(
             node.admin
                 .context

@@ -100,7 +100,7 @@ impl Company {
             people: Vec::new(),
             secrets: Vec::new(),
         };
-        let first = company.node.admin.authenticate(&first_key, ADDRESS).unwrap();
+        let first = company.node.admin.operators.authenticate(&first_key, ADDRESS).unwrap();
         let ann = company.by_account("ann", None);
         company.add(SecretKind::Key, &first.id, &first_key, &ann, Duration::ZERO);
         for name in NAMES {
@@ -177,7 +177,7 @@ impl Company {
             }
         }
         for secret in &self.secrets {
-            let caller = self.node.admin.authenticate(&secret.text, ADDRESS);
+            let caller = self.node.admin.operators.authenticate(&secret.text, ADDRESS);
             authors.extend(caller.filter(|caller| caller.role == Role::Admin).map(|caller| Author {
                 caller,
                 person: secret.seen_by,
@@ -204,7 +204,7 @@ impl Company {
                     ..KeyScope::default()
                 };
                 let name = format!("key-{known_secrets}");
-                let made = admin.create_operator(&call, &name, role, scope, None).await?;
+                let made = admin.operators.create_operator(&call, &name, role, scope, None).await?;
                 let key = made.api_key.unwrap();
                 self.add(SecretKind::Key, &made.operator.id, key.reveal(), author, Duration::ZERO);
             }
@@ -212,13 +212,16 @@ impl Company {
                 let call = admin.context.call(op::RotateKey, caller, WholeCluster)?;
                 let id = self.owner(SecretKind::Key, key);
                 let wanted = lifetime.map(|lifetime| now.plus(lifetime));
-                let made = admin.rotate_operator(&call, &id, overlap, wanted).await?;
+                let made = admin.operators.rotate_operator(&call, &id, overlap, wanted).await?;
                 expires_at = made.operator.scope.expires_at;
                 self.add(SecretKind::Key, &id, made.api_key.unwrap().reveal(), author, overlap);
             }
             Action::DeleteKey(key) => {
                 let call = admin.context.call(op::DeleteKey, caller, WholeCluster)?;
-                admin.delete_operator(&call, &self.owner(SecretKind::Key, key)).await?;
+                admin
+                    .operators
+                    .delete_operator(&call, &self.owner(SecretKind::Key, key))
+                    .await?;
             }
             Action::Invite(name, role) => {
                 let call = admin.context.call(op::InviteAccount, caller, WholeCluster)?;
@@ -235,7 +238,7 @@ impl Company {
                     role: None,
                     password: Some(secret(&password)),
                 };
-                admin.update_account(&call, name, patch).await?;
+                admin.operators.update_account(&call, name, patch).await?;
                 // The owner of an account may know its password, and one that the owner sets is theirs alone.
                 let owner = self.person_with(name);
                 let mut others = self.by_account("ann", None);
@@ -250,6 +253,7 @@ impl Company {
                 let call = admin.context.call(op::UpdateAccount, caller, WholeCluster)?;
                 let role = Some(role);
                 admin
+                    .operators
                     .update_account(&call, name, AccountPatch { role, password: None })
                     .await?;
                 let person = self.person_with(name).unwrap();
@@ -257,7 +261,7 @@ impl Company {
             }
             Action::DeleteAccount(name) => {
                 let call = admin.context.call(op::DeleteAccount, caller, WholeCluster)?;
-                admin.delete_account(&call, name, Vec::new()).await?;
+                admin.operators.delete_account(&call, name, Vec::new()).await?;
                 self.forget_account(self.person_with(name).unwrap());
             }
             Action::CreateSite => {
@@ -289,7 +293,7 @@ impl Company {
     async fn works(&self, made: &MadeSecret) -> bool {
         let admin = &self.node.admin;
         match made.kind {
-            SecretKind::Key => admin.authenticate(&made.text, ADDRESS).is_some(),
+            SecretKind::Key => admin.operators.authenticate(&made.text, ADDRESS).is_some(),
             SecretKind::SiteToken => admin.authenticate_site(&made.text, ADDRESS).is_some(),
             SecretKind::Password => self.node.sign_in(&made.owner, &made.text).await.is_ok(),
             SecretKind::Invitation => {
@@ -361,15 +365,15 @@ impl Company {
             }
             expected.push(made.owner.clone());
         }
-        let ids = || Vec::from_iter(admin.operators().iter().map(|key| key.id.clone()));
+        let ids = || Vec::from_iter(admin.operators.operators().iter().map(|key| key.id.clone()));
         let mut others = ids();
         others.retain(|id| !expected.contains(id));
 
         let call = call();
-        let keys = admin.keys_of_account(&call, name);
+        let keys = admin.operators.keys_of_account(&call, name);
         let key_ids: Vec<_> = keys.iter().map(|key| key.id.clone()).collect();
         if present.is_some() || !key_ids.is_empty() {
-            admin.delete_account(&call, name, key_ids).await.unwrap();
+            admin.operators.delete_account(&call, name, key_ids).await.unwrap();
         }
         assert_eq!(ids(), others, "exactly the keys of {name} are deleted");
         if let Some(person) = present {

@@ -133,7 +133,7 @@ async fn a_ticket_belongs_to_one_browser_and_one_password_for_five_minutes() {
         role: None,
         password: Some(secret(PASSWORD)),
     };
-    admin.update_account(&call(), "ann", patch).await.unwrap();
+    admin.operators.update_account(&call(), "ann", patch).await.unwrap();
     assert_eq!(ann.send(&ticket, &ann.code()).await, Err(SignInError::Expired));
 }
 

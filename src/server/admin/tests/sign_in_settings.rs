@@ -71,7 +71,7 @@ async fn a_draft_opens_no_session_and_only_an_admin_can_try_it() {
         panic!("no trial");
     };
     assert_eq!(trial.person.role.unwrap().line, "admin if groups = staff");
-    assert_eq!(admin.accounts().len(), 1);
+    assert_eq!(admin.operators.accounts().len(), 1);
     let viewer = test.sign_in().await.unwrap();
     for cookie in ["", viewer.reveal()] {
         assert!(test.begin(SignInPurpose::Trial, cookie).await.is_err());
@@ -127,7 +127,7 @@ async fn without_passwords_only_the_provider_and_a_recovered_key_lead_in() {
 
     test.provider.0.lock().hangs_at = "/.well-known/openid-configuration";
     let key = admin.recover_admin().await.unwrap();
-    let caller = admin.authenticate(&key, [127, 0, 0, 1].into()).unwrap();
+    let caller = admin.operators.authenticate(&key, [127, 0, 0, 1].into()).unwrap();
     let by_key = admin.context.call(op::UpdateSignIn, caller, WholeCluster).unwrap();
     admin.update_sign_in(&by_key, passwords(true), false).await.unwrap();
     assert!(test.node.sign_in("ann", PASSWORD).await.is_ok());

@@ -65,7 +65,7 @@ async fn an_account_of_the_provider_gets_no_other_way_in_and_revives_no_tenant()
         password: Some(secret(PASSWORD)),
     };
     assert_eq!(
-        fields_at_fault(admin.update_account(&call(), "sso:bob", patch).await),
+        fields_at_fault(admin.operators.update_account(&call(), "sso:bob", patch).await),
         ["name"]
     );
     assert!(admin.invite_account(&call(), "sso:bob", None, "").await.is_err());
@@ -107,7 +107,7 @@ async fn a_forged_token_opens_no_session() {
     test.provider.0.lock().header = json!({"alg": "EdDSA"});
     test.provider.0.lock().signing_key = Ed25519KeyPair::generate().unwrap();
     assert!(test.refusal().await.contains("signature is wrong"));
-    assert_eq!(test.node.admin.accounts().len(), 1);
+    assert_eq!(test.node.admin.operators.accounts().len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -245,22 +245,32 @@ async fn a_person_keeps_their_keys_over_a_lost_account_and_a_new_name() {
     let admin = &test.node.admin;
     let bob = admin.session(test.sign_in().await.unwrap().reveal()).unwrap().caller();
     let creation = admin.context.call(op::CreateKey, bob, WholeCluster).unwrap();
-    let created = admin.create_operator(&creation, "laptop", Role::Admin, Default::default(), None);
+    let created = admin
+        .operators
+        .create_operator(&creation, "laptop", Role::Admin, Default::default(), None);
     created.await.unwrap();
-    let found = || Vec::from_iter(admin.check_exposed_secrets().into_iter().map(|finding| finding.found));
+    let found = || {
+        Vec::from_iter(
+            admin
+                .operators
+                .check_exposed_secrets()
+                .into_iter()
+                .map(|finding| finding.found),
+        )
+    };
 
     test.account_with(json!({"groups": ["staff"]})).await;
     assert_eq!(found(), ["`sso:bob` has seen it, and is no admin any more"]);
     test.provider.set_claims(json!({"groups": []}));
     test.refusal().await;
     assert_eq!(found(), ["`sso:bob` has seen it, and is gone"]);
-    assert_eq!(admin.keys_of_account(&creation, "sso:bob").len(), 1);
+    assert_eq!(admin.operators.keys_of_account(&creation, "sso:bob").len(), 1);
 
     test.account_with(json!({"sub": "another bob"})).await;
-    assert_eq!(admin.keys_of_account(&creation, "sso:bob").len(), 0);
+    assert_eq!(admin.operators.keys_of_account(&creation, "sso:bob").len(), 0);
     assert!(found()[0].starts_with("an earlier account with the name `sso:bob`"));
     test.account_with(json!({"preferred_username": "robert"})).await;
-    assert_eq!(admin.keys_of_account(&creation, "sso:robert").len(), 1);
+    assert_eq!(admin.operators.keys_of_account(&creation, "sso:robert").len(), 1);
     assert_eq!(found(), [""; 0]);
 }
 
