@@ -154,7 +154,11 @@ pub(crate) async fn add_account(session: Session, input: FormData) -> Result<Res
     let namespace = input.text("namespace").trim();
     let Some(password) = input.filled("password") else {
         let call = session.call(op::InviteAccount, WholeCluster)?;
-        let invited = session.admin().invite_account(&call, name, Some(role), namespace).await;
+        let invited = session
+            .admin()
+            .sign_in
+            .invite_account(&call, name, Some(role), namespace)
+            .await;
         return Ok(match invited {
             Ok(invitation) => link_page(&session, &invitation),
             Err(error) => operators_page(&session, &input, &FormErrors::from(&error)),
@@ -166,7 +170,7 @@ pub(crate) async fn add_account(session: Session, input: FormData) -> Result<Res
         .create_account(&call, name, role, Secret::new(password), namespace)
         .await;
     Ok(match created {
-        Ok(account) if !session.admin().sign_in_methods().allows_passwords => {
+        Ok(account) if !session.admin().sign_in.sign_in_methods().allows_passwords => {
             Flash::warning(format!("{} exists, but passwords are turned off.", account.name)).redirect("/operators")
         }
         Ok(account) => Flash::new(format!("{} can sign in.", account.name)).redirect("/operators"),

@@ -24,7 +24,7 @@ pub(crate) async fn renew(session: Session, Path(name): Path<String>, input: For
     if let Err(errors) = session.confirm_with(FOR_LINK, &input).await {
         return account_page(&session, &name, &input, &errors);
     }
-    let invitation = session.admin().invite_account(&call, &name, None, "").await?;
+    let invitation = session.admin().sign_in.invite_account(&call, &name, None, "").await?;
     Ok(link_page(&session, &invitation))
 }
 
@@ -67,7 +67,7 @@ pub(crate) async fn accept(
     let token = input.text("token");
     let secret = Secret::new(input.text("password"));
     let errors = if input.text("password") == input.text("again") {
-        match context.app.admin.accept_invitation(&name, token, &secret).await {
+        match context.app.admin.sign_in.accept_invitation(&name, token, &secret).await {
             Ok(()) => return Ok(try_password(&context, browser, &name, secret, "").await),
             Err(error) => FormErrors::from(&error),
         }

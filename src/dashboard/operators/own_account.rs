@@ -119,7 +119,12 @@ pub(crate) async fn change_password(session: Session, input: FormData) -> Respon
     }
     let old = Secret::new(input.text("password"));
     let new = Secret::new(input.text("new_password"));
-    match session.admin().change_own_password(&session.secret, old, new).await {
+    match session
+        .admin()
+        .sign_in
+        .change_own_password(&session.secret, old, new)
+        .await
+    {
         Ok(()) => Flash::new("Password changed. Your other sessions have ended.").redirect("/account"),
         Err(error) => account_page(&session, &password_errors(&error)),
     }
@@ -129,8 +134,8 @@ pub(crate) async fn change_password(session: Session, input: FormData) -> Respon
 pub(crate) async fn end_sessions(session: Session, input: FormData) -> Result<Response, PageError> {
     let admin = session.admin();
     match input.text("session") {
-        "" => admin.end_other_sessions(&session.secret).await?,
-        id => admin.end_session(&session.secret, id).await?,
+        "" => admin.sign_in.end_other_sessions(&session.secret).await?,
+        id => admin.sign_in.end_session(&session.secret, id).await?,
     }
     Ok(Flash::new("Ended.").redirect("/account"))
 }

@@ -49,10 +49,10 @@ pub(crate) async fn page(session: Session) -> Result<Response, PageError> {
 
 pub(super) fn draft_page(session: &Session, trial: &TrialResult<'_>) -> Result<Response, PageError> {
     let call = session.call(op::UpdateSignIn, WholeCluster)?;
-    let Some(draft) = session.admin().provider_draft(&call) else {
+    let Some(draft) = session.admin().sign_in.provider_draft(&call) else {
         return Ok(redirect(SIGN_IN));
     };
-    let in_use = session.admin().known_sign_in(&call);
+    let in_use = session.admin().sign_in.known_sign_in(&call);
     let admin_proof = match trial {
         TrialResult::Person(trial) => trial.admin_proof.as_str(),
         TrialResult::NotTried | TrialResult::Failure(_) => "",
@@ -132,6 +132,7 @@ pub(crate) async fn save(session: Session, input: FormData) -> Result<Response, 
     let revision = input.number("revision").unwrap_or_default();
     session
         .admin()
+        .sign_in
         .save_provider_draft(&call, revision, input.text("trial"))
         .await?;
     Ok(Flash::new("The provider is saved.").redirect(SIGN_IN))

@@ -47,10 +47,13 @@ impl ProviderForm {
         let call = session.call(op::UpdateSignIn, WholeCluster)?;
         let edited = session
             .admin()
+            .sign_in
             .provider_draft(&call)
             .filter(|view| Some(view.revision) == draft);
         let draft = edited.as_ref().map(|view| view.revision);
-        let stored = edited.unwrap_or_else(|| session.admin().known_sign_in(&call)).provider;
+        let stored = edited
+            .unwrap_or_else(|| session.admin().sign_in.known_sign_in(&call))
+            .provider;
         let mut settings = stored.clone();
         settings
             .entry("dashboard_url")
@@ -115,6 +118,7 @@ pub(crate) async fn test(session: Session, input: FormData) -> Result<Response, 
 
     let errors = match session
         .admin()
+        .sign_in
         .draft_provider(&call, form.settings.clone(), form.draft)
         .await
     {

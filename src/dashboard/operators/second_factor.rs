@@ -33,7 +33,7 @@ pub(super) fn own_section(session: &Session) -> Markup {
                 @if left <= FEW_CODES { (banner(Tone::Warn, &html! { "Set it up again to get new recovery codes." }, None)) }
                 div.actions {
                     (link(SET_UP, "Set up again…"))
-                    @if !session.admin().sign_in_methods().requires_second_factor { (link(REMOVE, "Turn off…")) }
+                    @if !session.admin().sign_in.sign_in_methods().requires_second_factor { (link(REMOVE, "Turn off…")) }
                 }
             } @else {
                 p.muted { "A sign-in then also needs a code from an authenticator app." }
@@ -56,7 +56,7 @@ fn set_up_page(session: &Session, sealed: &str, errors: &FormErrors) -> Result<R
         "Portcullis {}",
         session.context.app.cluster_name(&session.health.cluster_id)
     );
-    let enrolment = session.admin().enrolment(&session.secret, sealed, &issuer)?;
+    let enrolment = session.admin().sign_in.enrolment(&session.secret, sealed, &issuer)?;
     let is_required = session.operator.lacks_second_factor;
     let body = html! {
         (errors.summary())
@@ -96,6 +96,7 @@ pub(crate) async fn set_up(session: Session, input: FormData) -> Result<Response
     }
     let admin = session.admin();
     let codes = match admin
+        .sign_in
         .set_second_factor(&session.secret, sealed, input.text("code"))
         .await
     {
@@ -136,7 +137,7 @@ pub(crate) async fn remove(session: Session, input: FormData) -> Response {
     if let Err(errors) = session.confirm(input.text("password")).await {
         return removal_page(&session, &errors);
     }
-    match session.admin().remove_own_second_factor(&session.secret).await {
+    match session.admin().sign_in.remove_own_second_factor(&session.secret).await {
         Ok(()) => Flash::new("The second factor is off.").redirect("/account"),
         Err(error) => removal_page(&session, &FormErrors::from(&error)),
     }
@@ -182,6 +183,6 @@ pub(crate) async fn reset(session: Session, Path(name): Path<String>, input: For
     if let Err(errors) = session.confirm(input.text("password")).await {
         return reset_page(&session, &name, &errors);
     }
-    session.admin().reset_second_factor(&call, &name).await?;
+    session.admin().sign_in.reset_second_factor(&call, &name).await?;
     Ok(Flash::new(format!("{name} has no second factor now.")).redirect("/operators"))
 }

@@ -44,7 +44,7 @@ pub(crate) struct SignInQuery {
 /// `GET /login`.
 pub(crate) async fn form(context: RequestContext, Query(query): Query<SignInQuery>) -> Response {
     let admin = &context.app.admin;
-    if admin.setup_is_open() && admin.sign_in_methods().provider.is_none() {
+    if admin.sign_in.setup_is_open() && admin.sign_in.sign_in_methods().provider.is_none() {
         return redirect("/setup");
     }
     sign_in_page(&context, "", &query.next, "")
@@ -65,7 +65,7 @@ pub(super) async fn try_password(
     secret: Secret,
     next: &str,
 ) -> Response {
-    match context.app.admin.sign_in(name, secret, browser.clone()).await {
+    match context.app.admin.sign_in.sign_in(name, secret, browser.clone()).await {
         Ok(SignInStep::Session(cookie)) => start_session(&cookie, browser, next),
         Ok(SignInStep::NeedsCode(ticket)) => {
             // The ticket works only together with this cookie.
@@ -87,6 +87,7 @@ pub(crate) async fn send_code(context: RequestContext, Browser(browser): Browser
     let error = match context
         .app
         .admin
+        .sign_in
         .sign_in_with_code(ticket, input.text("code"), &browser)
         .await
     {
@@ -153,7 +154,7 @@ pub(super) fn plain_http_warning(context: &RequestContext) -> Markup {
 
 fn sign_in_page(context: &RequestContext, name: &str, next: &str, error: &str) -> Response {
     let health = context.app.admin.cluster_health();
-    let methods = context.app.admin.sign_in_methods();
+    let methods = context.app.admin.sign_in.sign_in_methods();
     let name_of_cluster = &*context.app.settings.cluster_name;
     let is_named = !name_of_cluster.is_empty();
     let field = |control, label, autofocus| Field {
@@ -195,7 +196,7 @@ pub(crate) struct SetupQuery {
 
 /// `GET /setup`.
 pub(crate) async fn setup_form(context: RequestContext, Query(query): Query<SetupQuery>) -> Response {
-    if !context.app.admin.setup_is_open() {
+    if !context.app.admin.sign_in.setup_is_open() {
         return redirect("/login");
     }
     let form = FormData::new(&[("token", &query.token)]);
@@ -205,17 +206,17 @@ pub(crate) async fn setup_form(context: RequestContext, Query(query): Query<Setu
 /// `POST /setup`.
 pub(crate) async fn set_up(context: RequestContext, Browser(browser): Browser, input: FormData) -> Response {
     let admin = &context.app.admin;
-    if !admin.setup_is_open() {
+    if !admin.sign_in.setup_is_open() {
         return redirect("/login");
     }
     let errors = if input.text("password") == input.text("again") {
         let token = input.text("token").trim();
         let name = input.text("username").trim();
         let secret = Secret::new(input.text("password"));
-        match admin.set_up(token, name, secret, browser.clone()).await {
+        match admin.sign_in.set_up(token, name, secret, browser.clone()).await {
             Ok(cookie) => return start_session(&cookie, browser, HOME),
             // Another operator was faster, or this account was created although the response of the leader was lost.
-            Err(_) if !admin.setup_is_open() => {
+            Err(_) if !admin.sign_in.setup_is_open() => {
                 let text = "The first account already exists. Sign in, or ask an admin to create an account for you.";
                 return Flash::new(text).redirect("/login");
             }
@@ -261,7 +262,7 @@ fn setup_page(context: &RequestContext, form: &FormData, errors: &FormErrors) ->
 
 /// `POST /logout`: ends the session on every node. Without a quorum, only the cookie is deleted.
 pub(crate) async fn sign_out(session: Session) -> Response {
-    let mut response = match session.admin().sign_out(&session.secret).await {
+    let mut response = match session.admin().sign_in.sign_out(&session.secret).await {
         Ok(()) => redirect("/login"),
         Err(error) => Flash::warning(format!(
             "You are signed out in this browser only: {error}. A copied session cookie stays valid until its idle timeout."

@@ -27,6 +27,7 @@ pub(crate) async fn page(session: Session) -> Result<Response, PageError> {
 fn settings_page(session: &Session, errors: &FormErrors) -> Result<Response, PageError> {
     let settings = session
         .admin()
+        .sign_in
         .known_sign_in(&session.call(op::UpdateSignIn, WholeCluster)?);
     let why_disabled = session.why_disabled(op::UpdateSignIn);
     let passwords = Field::new(ALLOW_PASSWORDS, "Allow passwords")
@@ -88,7 +89,7 @@ pub(crate) async fn save(session: Session, input: FormData) -> Result<Response, 
         allows_passwords: Some(input.has(ALLOW_PASSWORDS)),
         requires_second_factor: Some(input.has(REQUIRE_SECOND_FACTOR)),
     };
-    match session.admin().update_sign_in(&call, patch, false).await {
+    match session.admin().sign_in.update_sign_in(&call, patch, false).await {
         Ok(_) => Ok(Flash::new("The sign-in settings are saved.").redirect(SIGN_IN)),
         Err(error) => settings_page(&session, &FormErrors::from(&error)),
     }
@@ -113,7 +114,7 @@ pub(crate) async fn remove(session: Session) -> Result<Response, PageError> {
         provider: Some(Map::new()),
         ..SignInPatch::default()
     };
-    match session.admin().update_sign_in(&call, patch, false).await {
+    match session.admin().sign_in.update_sign_in(&call, patch, false).await {
         Ok(_) => Ok(Flash::new("The provider is removed.").redirect(SIGN_IN)),
         Err(error) => settings_page(&session, &FormErrors::from(&error)),
     }

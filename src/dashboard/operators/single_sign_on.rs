@@ -44,6 +44,7 @@ pub(crate) async fn begin(
     let admin = &context.app.admin;
     let cookie = cookies::read(&headers, SESSION_COOKIE).unwrap_or_default();
     match admin
+        .sign_in
         .begin_at_provider(query.purpose, &cookie, &query.next, &browser)
         .await
     {
@@ -70,7 +71,10 @@ pub(crate) async fn finish(
     let admin = &context.app.admin;
     let ticket = cookies::read(&headers, TICKET_COOKIE).unwrap_or_default();
     let cookie = cookies::read(&headers, SESSION_COOKIE).unwrap_or_default();
-    let FinishedSignIn { purpose, next, result } = admin.finish_at_provider(&ticket, &answer, &cookie, &browser).await;
+    let FinishedSignIn { purpose, next, result } = admin
+        .sign_in
+        .finish_at_provider(&ticket, &answer, &cookie, &browser)
+        .await;
     let mut response = match result {
         Ok(ProviderOutcome::Session(cookie)) => start_session(&cookie, browser, &next),
         Ok(ProviderOutcome::Confirmed) => Flash::new("Confirmed for five minutes.").redirect(local_page(&next)),

@@ -21,7 +21,7 @@ pub(crate) struct ConfirmationField {
 impl Session {
     /// The password field, if a confirmation is needed.
     pub(crate) fn password_confirmation(&self, errors: &FormErrors) -> Markup {
-        if self.admin().is_confirmed(&self.secret) {
+        if self.admin().sign_in.is_confirmed(&self.secret) {
             return html! {};
         }
         if self.operator.account.provider.is_some() {
@@ -43,7 +43,7 @@ impl Session {
 
     /// Like [`Self::password_confirmation`], for a form in which only some inputs need it.
     pub(crate) fn optional_confirmation(&self, field: ConfirmationField, errors: &FormErrors) -> Markup {
-        if self.admin().is_confirmed(&self.secret) {
+        if self.admin().sign_in.is_confirmed(&self.secret) {
             return html! {};
         }
         if self.operator.account.provider.is_some() {
@@ -61,7 +61,7 @@ impl Session {
     /// Checks the field of [`Self::optional_confirmation`]. An empty one counts as no wrong password.
     pub(crate) async fn confirm_with(&self, field: ConfirmationField, input: &FormData) -> Result<(), FormErrors> {
         let password = input.text(field.name);
-        let is_asked = !self.admin().is_confirmed(&self.secret) && self.operator.account.provider.is_none();
+        let is_asked = !self.admin().sign_in.is_confirmed(&self.secret) && self.operator.account.provider.is_none();
         if is_asked && password.is_empty() {
             return Err(FormErrors::new(field.name, format!("is required {}", field.purpose)));
         }
@@ -75,13 +75,17 @@ impl Session {
 
     /// Checks the entered password.
     pub(crate) async fn confirm(&self, password: &str) -> Result<(), FormErrors> {
-        if self.admin().is_confirmed(&self.secret) {
+        if self.admin().sign_in.is_confirmed(&self.secret) {
             return Ok(());
         }
         if self.operator.account.provider.is_some() {
             return Err(FormErrors::general("Confirm at the provider who you are."));
         }
-        let confirmed = self.admin().confirm_password(&self.secret, Secret::new(password)).await;
+        let confirmed = self
+            .admin()
+            .sign_in
+            .confirm_password(&self.secret, Secret::new(password))
+            .await;
         confirmed.map_err(|error| password_errors(&error))
     }
 }

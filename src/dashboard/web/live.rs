@@ -230,7 +230,7 @@ pub(crate) async fn events(
         .chain(with_keep_alive(changes(fragments, permits)))
         .take_until(async move { app.shutdown.cancelled().await })
         .take_while(move |_| {
-            let open = session.admin().session(&session.secret);
+            let open = session.admin().sign_in.session(&session.secret);
             let is_signed_in = open.is_some_and(|open| !open.lacks_second_factor);
             std::future::ready(is_signed_in)
         });

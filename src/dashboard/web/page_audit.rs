@@ -20,7 +20,7 @@ pub(crate) async fn record(State(app): State<Arc<AppState>>, request: Request, n
     let admin = &app.admin;
     let path = request.uri().path();
     let class = audit_class(request.method(), path);
-    let session = cookies::read(request.headers(), SESSION_COOKIE).and_then(|secret| admin.session(&secret));
+    let session = cookies::read(request.headers(), SESSION_COOKIE).and_then(|secret| admin.sign_in.session(&secret));
     let event = AuditEvent {
         method: format!("{} {path}", request.method()),
         address: client_address(request.extensions())

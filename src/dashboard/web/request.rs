@@ -122,7 +122,7 @@ impl FromRequestParts<Arc<AppState>> for Session {
     async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, Response> {
         let Ok(context) = RequestContext::from_request_parts(parts, app).await;
         let secret = cookies::read(&parts.headers, SESSION_COOKIE).unwrap_or_default();
-        let Some(operator) = app.admin.session(&secret) else {
+        let Some(operator) = app.admin.sign_in.session(&secret) else {
             return Err(redirect_to_sign_in(parts));
         };
 
@@ -141,7 +141,7 @@ impl FromRequestParts<Arc<AppState>> for Session {
         };
         let view = view.map_err(|error| PageError::from(error).into_response())?;
 
-        app.admin.renew(&secret);
+        app.admin.sign_in.renew(&secret);
         Ok(Self {
             context,
             operator,

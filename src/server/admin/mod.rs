@@ -133,6 +133,7 @@ pub use self::sign_in::invitations::{Invitation, invitation_link};
 pub use self::sign_in::passwords::{SignInError, SignInStep};
 pub use self::sign_in::provider_test::SignInTest;
 pub use self::sign_in::second_factor::Enrolment;
+pub use self::sign_in::service::SignInService;
 pub use self::sign_in::sessions::{BrowserInfo, OperatorSession};
 pub use self::sign_in::sign_in_settings::{SignInPatch, SignInView};
 pub use self::sign_in::single_sign_on::{

@@ -1,15 +1,13 @@
 //! Builds the services of administration, each after those that it uses.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use portcullis_backends::{GuessLimiter, Reconciler};
 use portcullis_cluster::Cluster;
 use portcullis_hash::Hasher;
 use portcullis_model::auth::Clock;
-use portcullis_store::{SecretHash, Store};
+use portcullis_store::Store;
 
 use super::applied_rules::service::AppliedRuleService;
 use super::audit::service::AuditService;
@@ -34,7 +32,7 @@ use super::own_copy::service::OwnCopyService;
 use super::rules::service::RuleService;
 use super::safeguards::service::SafeguardService;
 use super::sign_in::rate_limit::RateLimit;
-use super::sign_in::single_sign_on::ProviderLimits;
+use super::sign_in::service::SignInService;
 use super::users::service::UserService;
 use crate::audit::AuditLog;
 use crate::login::LoginCaches;
@@ -60,9 +58,7 @@ pub struct Admin {
     pub imports: Arc<ImportService>,
     pub bans: Arc<BanService>,
     pub operators: Arc<OperatorService>,
-    /// Sessions that are being renewed.
-    pub(crate) renewals: Arc<Mutex<HashSet<SecretHash>>>,
-    pub(crate) provider_limits: Arc<ProviderLimits>,
+    pub sign_in: Arc<SignInService>,
     pub(crate) first_admin: Arc<FirstAdmin>,
     pub(crate) login_test_limit: Arc<RateLimit>,
 }
@@ -139,9 +135,8 @@ impl Admin {
         ));
         let bans = Arc::new(BanService::new(&context, &safeguards));
         let operators = Arc::new(OperatorService::new(&context, &directory, &key_holders, &safeguards));
+        let sign_in = Arc::new(SignInService::new(&context, &history, &operators));
         Self {
-            renewals: Arc::default(),
-            provider_limits: Arc::default(),
             login_test_limit: Arc::new(RateLimit::new(MAX_LOGIN_TESTS)),
             first_admin: Arc::new(parts.first_admin),
             history,
@@ -162,6 +157,7 @@ impl Admin {
             imports,
             bans,
             operators,
+            sign_in,
         }
     }
 }

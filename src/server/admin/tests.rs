@@ -182,6 +182,7 @@ impl TestNode {
         let (node, token) = Self::start().await;
         let cookie = node
             .admin
+            .sign_in
             .set_up(&token, "ann", secret(PASSWORD), browser())
             .await
             .unwrap();
@@ -189,7 +190,7 @@ impl TestNode {
     }
 
     async fn sign_in(&self, name: &str, password: &str) -> Result<SecretToken, SignInError> {
-        match self.admin.sign_in(name, secret(password), browser()).await? {
+        match self.admin.sign_in.sign_in(name, secret(password), browser()).await? {
             SignInStep::Session(cookie) => Ok(cookie),
             SignInStep::NeedsCode(_) => panic!("{name} has a second factor"),
         }
@@ -226,7 +227,7 @@ impl TestNode {
     }
 
     fn is_open(&self, cookie: &SecretToken) -> bool {
-        self.admin.session(cookie.reveal()).is_some()
+        self.admin.sign_in.session(cookie.reveal()).is_some()
     }
 
     /// Stops consensus, so that there is no quorum.

@@ -388,7 +388,7 @@ impl ClusterView {
 
     /// The open sessions, newest first. For another account, empty unless the caller may list accounts.
     pub fn sessions_of(&self, account: &str) -> Vec<Arc<SessionRecord>> {
-        let sessions = self.admin.sessions_of(account);
+        let sessions = self.admin.sign_in.sessions_of(account);
         if !self.caller.is_key() && self.caller.id == account {
             return sessions;
         }

@@ -139,7 +139,10 @@ impl Operators for Admin {
             .request_id(request.request_id);
         let sent = required(request.account, "account").map_err(AdminError::from)?;
         let role = optional_role(sent.role).transpose().map_err(AdminError::from)?;
-        let invitation = self.invite_account(&call, &sent.name, role, &sent.namespace).await?;
+        let invitation = self
+            .sign_in
+            .invite_account(&call, &sent.name, role, &sent.namespace)
+            .await?;
         let response = pb::InviteAccountResponse {
             account: Some(account(self, &call, &invitation.account)),
             token: invitation.token.reveal().to_owned(),
@@ -173,7 +176,7 @@ impl Operators for Admin {
             .context
             .call(op::UpdateAccount, caller, WholeCluster)?
             .request_id(request.request_id);
-        let updated = self.reset_second_factor(&call, &request.name).await?;
+        let updated = self.sign_in.reset_second_factor(&call, &request.name).await?;
         Ok(account(self, &call, &updated).into())
     }
 
@@ -210,7 +213,7 @@ impl Operators for Admin {
     ) -> RpcResult<pb::CreateSetupTokenResponse> {
         let (caller, _) = with_caller(request)?;
         let call = self.context.call(op::CreateSetupToken, caller, WholeCluster)?;
-        let token = self.create_setup_token(&call).await?;
+        let token = self.sign_in.create_setup_token(&call).await?;
         let response = pb::CreateSetupTokenResponse {
             setup_token: token.reveal().to_owned(),
             dashboard_url: self.context.dashboard_url().to_owned(),
@@ -221,7 +224,7 @@ impl Operators for Admin {
     async fn get_sign_in(&self, request: Request<pb::GetSignInRequest>) -> RpcResult<pb::SignInSettings> {
         let (caller, _) = with_caller(request)?;
         let call = self.context.call(op::GetSettings, caller, WholeCluster)?;
-        Ok(sign_in::message(self, self.get_sign_in(&call).await?).into())
+        Ok(sign_in::message(self, self.sign_in.get_sign_in(&call).await?).into())
     }
 
     async fn update_sign_in(&self, request: Request<pb::UpdateSignInRequest>) -> RpcResult<pb::SignInSettings> {
@@ -233,6 +236,7 @@ impl Operators for Admin {
             .if_revision(revision_from(request.if_revision));
         let sent = required(request.settings, "settings").map_err(AdminError::from)?;
         let updated = self
+            .sign_in
             .update_sign_in(&call, sign_in::patch(sent), request.skip_test)
             .await?;
         Ok(sign_in::message(self, updated).into())
@@ -241,7 +245,10 @@ impl Operators for Admin {
     async fn test_sign_in(&self, request: Request<pb::TestSignInRequest>) -> RpcResult<pb::TestSignInResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::TestSignIn, caller, WholeCluster)?;
-        let test = self.test_sign_in(&call, request.provider.map(struct_to_json)).await?;
+        let test = self
+            .sign_in
+            .test_sign_in(&call, request.provider.map(struct_to_json))
+            .await?;
         let response = pb::TestSignInResponse {
             warnings: test.warnings,
             unchecked: test.unchecked,
@@ -257,6 +264,7 @@ impl Operators for Admin {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::GetSettings, caller, WholeCluster)?;
         let versions = self
+            .sign_in
             .list_sign_in_versions(&call, revision_from(request.compare_to))
             .await?;
         Ok(pb::ListVersionsResponse { versions }.into())
@@ -339,7 +347,7 @@ fn account_with<O: Operation>(admin: &Admin, call: &Call<O>, record: &AccountRec
         created_at: known_timestamp(record.created_at),
         created_by: record.created_by.clone(),
         password_changed_at: known_timestamp(record.password_changed_at),
-        sessions: u32::try_from(admin.count_sessions(call, &record.name)).unwrap_or(u32::MAX),
+        sessions: u32::try_from(admin.sign_in.count_sessions(call, &record.name)).unwrap_or(u32::MAX),
         key_ids: ids_of(&seen.of_account(record)),
         warnings: Vec::new(),
         has_second_factor: record.second_factor.is_some(),

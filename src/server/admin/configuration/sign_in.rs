@@ -41,7 +41,7 @@ impl Plan<'_> {
         }
 
         admin.context.require_also(self.call, op::UpdateSignIn)?;
-        admin.check_sign_in_change(self.call, &command, &old)?;
+        admin.sign_in.check_sign_in_change(self.call, &command, &old)?;
         let name = object_name(&object);
         let warnings = SignInView::of(new.clone()).warnings;
         self.warnings

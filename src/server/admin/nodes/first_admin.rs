@@ -172,7 +172,7 @@ impl Admin {
                 "the first API key has the id `{id}`, which is reserved for the nodes: use `portcullis secrets create`"
             )));
         }
-        let (token, setup_token) = self.generate_setup_token()?;
+        let (token, setup_token) = self.sign_in.generate_setup_token()?;
         let first = Command::from(command::InitializeCluster {
             operator_id: id,
             operator_name: "admin".into(),

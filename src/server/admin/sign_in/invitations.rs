@@ -8,11 +8,11 @@ use portcullis_model::fields::Violation;
 use portcullis_model::text::non_empty;
 use portcullis_store::{AccountRecord, InvitationRecord, Role, command};
 
+use super::service::SignInService;
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::{ReadFor, WriteOptions};
 use crate::admin::error::{AdminError, LostSecret};
 use crate::admin::operators::accounts::{check_name, check_password, check_role};
-use crate::admin::services::Admin;
 use crate::admin::tokens::{SecretToken, new_token, token_hash};
 
 /// This prefix lets secret scanners recognise the tokens.
@@ -32,7 +32,7 @@ pub fn invitation_link(dashboard_url: &str, name: &str, token: &str) -> String {
     format!("{dashboard_url}/invitation/{name}{TOKEN_MARK}{token}")
 }
 
-impl Admin {
+impl SignInService {
     /// Creates an account with this role and an invitation. Without a role, an existing account gets a new invitation.
     pub async fn invite_account(
         &self,

@@ -6,6 +6,7 @@ pub(super) mod passwords;
 pub(super) mod provider_test;
 pub(super) mod rate_limit;
 pub(super) mod second_factor;
+pub(crate) mod service;
 pub(super) mod sessions;
 mod setup;
 pub(super) mod sign_in_settings;

@@ -10,11 +10,11 @@ use portcullis_hash::StoredHash;
 use portcullis_model::auth::Secret;
 use portcullis_store::{AccountChange, AccountRecord, SessionRecord, command};
 
+use super::service::SignInService;
 use super::sessions::{BrowserInfo, session_ended};
 use crate::admin::context::handle::{ReadFor, WriteOptions};
 use crate::admin::error::AdminError;
 use crate::admin::operators::accounts::{ALGORITHM, account_name, check_password};
-use crate::admin::services::Admin;
 use crate::admin::tokens::{SecretToken, new_token};
 use crate::audit;
 use crate::audit::{AuditEvent, AuditOutcome};
@@ -43,7 +43,7 @@ pub enum SignInError {
 pub enum SignInStep {
     /// The cookie of a new session.
     Session(SecretToken),
-    /// The account has a second factor. This is the ticket for [`Admin::sign_in_with_code`].
+    /// The account has a second factor. This is the ticket for [`SignInService::sign_in_with_code`].
     NeedsCode(SecretToken),
 }
 
@@ -63,7 +63,7 @@ fn attempt<'a>(password: &'a Secret, client_id: &'a str, address: &'a str) -> At
     }
 }
 
-impl Admin {
+impl SignInService {
     /// Checks a password. Needs a quorum, so that a password that was changed on another node stops working.
     pub async fn sign_in(&self, name: &str, password: Secret, browser: BrowserInfo) -> Result<SignInStep, SignInError> {
         self.require_passwords()?;

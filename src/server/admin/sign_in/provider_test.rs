@@ -7,10 +7,10 @@ use portcullis_backends::OpenIdProvider;
 use portcullis_cluster::request::TestProvider;
 use portcullis_model::auth::ProviderTest;
 
+use super::service::SignInService;
 use super::sign_in_settings::stored_text;
 use crate::admin::context::handle::NodeResult;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 /// This is longer than a node takes for its test.
 const NODE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -41,7 +41,7 @@ fn add_new(known: &mut Vec<String>, texts: Vec<String>) {
     }
 }
 
-impl Admin {
+impl SignInService {
     /// A node that does not answer fails no test, so that an admin can mend the provider while it is down.
     pub(super) async fn test_provider(&self, provider: &OpenIdProvider) -> Result<SignInTest, AdminError> {
         let results = self.test_on_each_node(provider).await;

@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use super::codes;
 use super::passwords::SignInError;
+use super::service::SignInService;
 use super::sessions::{BrowserInfo, session_ended};
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::{ReadFor, WriteOptions, already_applied};
 use crate::admin::context::sealing::Seal;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 use crate::admin::tokens::{SecretToken, new_token};
 use crate::audit;
 use crate::audit::AuditOutcome;
@@ -36,7 +36,7 @@ struct RightPassword {
     password_revision: u64,
 }
 
-/// A secret that an app must learn. It counts only after [`Admin::set_second_factor`].
+/// A secret that an app must learn. It counts only after [`SignInService::set_second_factor`].
 pub struct Enrolment {
     pub secret: SecretText,
     /// The content of the QR code.
@@ -45,7 +45,7 @@ pub struct Enrolment {
     pub sealed: String,
 }
 
-impl Admin {
+impl SignInService {
     /// Continues with the secret in `sealed` if that is valid, or else with a new one. `issuer` is the heading in the app.
     pub fn enrolment(&self, cookie: &str, sealed: &str, issuer: &str) -> Result<Enrolment, AdminError> {
         let session = self.find_session(cookie).ok_or_else(session_ended)?;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use portcullis_model::auth::Timestamp;
 use portcullis_store::{AccountRecord, NewSession, SecretHash, SessionRecord, command};
 
+use super::service::SignInService;
 use crate::admin::access::caller::Caller;
 use crate::admin::access::{Call, Operation, op};
 use crate::admin::context::handle::WriteOptions;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 use crate::admin::tokens::token_hash;
 
 /// A session that is used is renewed after this time at the latest.
@@ -72,7 +72,7 @@ pub(crate) fn session_ended() -> AdminError {
     AdminError::Precondition("the session has ended: sign in again".into())
 }
 
-impl Admin {
+impl SignInService {
     /// The session of a cookie. Reads memory only: without a quorum, sessions work until they time out.
     pub fn session(&self, cookie: &str) -> Option<OperatorSession> {
         let session = self.find_session(cookie)?;
@@ -114,13 +114,17 @@ impl Admin {
         if !renewals.lock().insert(session.hash) {
             return;
         }
-        let admin = self.clone();
+        let service = self.clone();
         tokio::spawn(async move {
             let command = command::RenewSession {
                 account: session.account.clone(),
                 hash: session.hash,
             };
-            if let Err(error) = admin.context.write(&WriteOptions::by(&session.account), command).await {
+            if let Err(error) = service
+                .context
+                .write(&WriteOptions::by(&session.account), command)
+                .await
+            {
                 tracing::debug!(account = session.account, %error, "session not renewed");
             }
             renewals.lock().remove(&session.hash);

@@ -8,19 +8,19 @@ use portcullis_model::fields::Violation;
 use portcullis_store::{NewAccount, Role, SecretHash, SetupTokenRecord, command};
 use subtle::ConstantTimeEq as _;
 
+use super::service::SignInService;
 use super::sessions::BrowserInfo;
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::{ReadFor, WriteOptions};
 use crate::admin::error::AdminError;
 use crate::admin::operators::accounts::{check_name, check_password};
-use crate::admin::services::Admin;
 use crate::admin::tokens::{SecretToken, new_token, token_hash};
 
 /// This prefix lets secret scanners recognise setup tokens.
 const PREFIX: &str = "pcs_";
 const VALID_FOR: Duration = Duration::from_secs(24 * 3600);
 
-impl Admin {
+impl SignInService {
     /// Whether there is no account yet.
     pub fn setup_is_open(&self) -> bool {
         !self.context.store.has_accounts()

@@ -13,12 +13,12 @@ use portcullis_store::{
 use serde_json::{Map, Value};
 
 use super::provider_test::SignInTest;
+use super::service::SignInService;
 use crate::admin::access::{Call, Operation, op};
 use crate::admin::context::handle::ReadFor;
 use crate::admin::context::sealing::Seal;
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::hidden_secrets::{check_provider, hide};
-use crate::admin::services::Admin;
 
 /// Holds the revision of a draft that has made somebody an admin in a trial.
 pub(super) const ADMIN_TRIAL: Seal = Seal {
@@ -126,7 +126,7 @@ pub(in crate::admin) fn provider_change(new: Option<SecretText>, old: &SignInRec
     new.map_or(ProviderChange::Remove, ProviderChange::Set)
 }
 
-impl Admin {
+impl SignInService {
     pub async fn get_sign_in(&self, _: &Call<op::GetSettings>) -> Result<SignInView, AdminError> {
         self.context.ensure_linearizable(ReadFor::Response).await?;
         Ok(SignInView::of(self.context.store.sign_in()))

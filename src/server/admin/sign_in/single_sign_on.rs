@@ -15,13 +15,13 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::rate_limit::RateLimit;
+use super::service::SignInService;
 use super::sessions::BrowserInfo;
 use super::sign_in_settings::{ADMIN_TRIAL, provider_in};
 use crate::admin::access::{WholeCluster, op};
 use crate::admin::context::handle::{ReadFor, WriteOptions};
 use crate::admin::context::sealing::Seal;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 use crate::admin::tokens::{SecretToken, new_token};
 use crate::audit;
 use crate::audit::AuditOutcome;
@@ -154,7 +154,7 @@ impl SingleSignOnError {
     }
 }
 
-impl Admin {
+impl SignInService {
     pub fn sign_in_methods(&self) -> SignInMethods {
         let settings = self.context.store.sign_in();
         let button = |provider: OpenIdProvider| ProviderButton {

@@ -296,12 +296,12 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- --- --- yyy --y" Change DeleteKey => admin.operators.delete_operator(call, "nobody").await;
         "--- --- --- yyy --y" Sensitive ListAccounts => admin.operators.list_accounts(call).await;
         "--- --- --- y-- --y" Change CreateAccount => admin.operators.create_account(call, "bob", Role::Viewer, secret("short"), "").await;
-        "--- --- --- y-- --y" Change InviteAccount => admin.invite_account(call, "nobody", None, "").await;
+        "--- --- --- y-- --y" Change InviteAccount => admin.sign_in.invite_account(call, "nobody", None, "").await;
         "--- --- --- y-- --y" Change UpdateAccount => admin.operators.update_account(call, "nobody", AccountPatch::default()).await;
         "--- --- --- yyy --y" Change DeleteAccount => admin.operators.delete_account(call, "nobody", Vec::new()).await;
-        "--- --- --- y-- --y" Change UpdateSignIn => admin.update_sign_in(call, Default::default(), false).await;
-        "--- --- --- y-- --y" Sensitive TestSignIn => admin.test_sign_in(call, None).await;
-        "--- --- --- y-- --y" Change CreateSetupToken => admin.create_setup_token(call).await;
+        "--- --- --- y-- --y" Change UpdateSignIn => admin.sign_in.update_sign_in(call, Default::default(), false).await;
+        "--- --- --- y-- --y" Sensitive TestSignIn => admin.sign_in.test_sign_in(call, None).await;
+        "--- --- --- y-- --y" Change CreateSetupToken => admin.sign_in.create_setup_token(call).await;
 
         "yyy yyy yyy yyy yyy" Change InitCluster => done(call);
         "--- y-- y-- yyy yyy" Read ListNodes => admin.get_node(call, 0);

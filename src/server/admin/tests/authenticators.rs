@@ -89,7 +89,7 @@ async fn the_user_of_a_client_is_looked_up_in_its_namespace() {
         node.admin.users.create_user(&creation, user).await.unwrap();
     }
 
-    let caller = node.admin.session(cookie.reveal()).unwrap().caller();
+    let caller = node.admin.sign_in.session(cookie.reveal()).unwrap().caller();
     let view = ClusterView::new(&node.admin, caller).unwrap();
     for (namespace, name, expected) in [
         ("acme", "bob", Some(true)),

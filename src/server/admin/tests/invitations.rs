@@ -6,7 +6,7 @@ use crate::admin::{Caller, invitation_link, op};
 async fn invite(admin: &Admin, by: &str, name: &str, role: Option<Role>) -> String {
     let caller = Caller::account(by.into(), Role::Admin);
     let call = admin.context.call(op::InviteAccount, caller, WholeCluster).unwrap();
-    let invitation = admin.invite_account(&call, name, role, "").await.unwrap();
+    let invitation = admin.sign_in.invite_account(&call, name, role, "").await.unwrap();
     invitation.token.reveal().to_owned()
 }
 
@@ -14,7 +14,12 @@ async fn invite(admin: &Admin, by: &str, name: &str, role: Option<Role>) -> Stri
 async fn only_the_newest_link_sets_a_password_once_within_a_week() {
     let (node, _) = TestNode::with_ann().await;
     let admin = &node.admin;
-    let accept = async |name: &str, token: &str| admin.accept_invitation(name, token, &secret(OTHER_PASSWORD)).await;
+    let accept = async |name: &str, token: &str| {
+        admin
+            .sign_in
+            .accept_invitation(name, token, &secret(OTHER_PASSWORD))
+            .await
+    };
     let first = invite(admin, "ann", "bob", Some(Role::Editor)).await;
     assert_eq!(node.sign_in("bob", "").await.unwrap_err(), SignInError::Wrong);
     let expired = invite(admin, "ann", "bob", None).await;
@@ -33,7 +38,10 @@ async fn only_the_newest_link_sets_a_password_once_within_a_week() {
         .unwrap();
     assert_eq!(fields_at_fault(accept("bob", &newest).await), ["token"]);
     let cookie = node.sign_in("bob", OTHER_PASSWORD).await.unwrap();
-    assert_eq!(admin.session(cookie.reveal()).unwrap().account.role, Role::Editor);
+    assert_eq!(
+        admin.sign_in.session(cookie.reveal()).unwrap().account.role,
+        Role::Editor
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -42,6 +50,7 @@ async fn an_address_with_a_plus_sign_can_be_invited() {
     let name = "bob+ops@example.com";
     let token = invite(&node.admin, "ann", name, Some(Role::Viewer)).await;
     node.admin
+        .sign_in
         .accept_invitation(name, &token, &secret(PASSWORD))
         .await
         .unwrap();
@@ -54,7 +63,11 @@ async fn a_link_replaces_a_password_only_when_it_is_used() {
     let token = invite(&node.admin, "ann", "ann", None).await;
     assert!(node.is_open(&cookie) && node.sign_in("ann", PASSWORD).await.is_ok());
     let password = secret(OTHER_PASSWORD);
-    node.admin.accept_invitation("ann", &token, &password).await.unwrap();
+    node.admin
+        .sign_in
+        .accept_invitation("ann", &token, &password)
+        .await
+        .unwrap();
     assert!(!node.is_open(&cookie) && node.sign_in("ann", PASSWORD).await.is_err());
 }
 
@@ -70,6 +83,7 @@ async fn an_admin_that_has_left_cannot_come_back_through_its_own_link() {
         .unwrap();
     let refused = node
         .admin
+        .sign_in
         .accept_invitation("ann", &token, &secret(OTHER_PASSWORD))
         .await;
     assert_eq!(fields_at_fault(refused), ["token"]);

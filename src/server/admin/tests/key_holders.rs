@@ -164,10 +164,16 @@ async fn a_rotation_ends_the_invitations_of_a_key_and_its_deletion_names_the_key
         .context
         .call(op::InviteAccount, key.clone(), WholeCluster)
         .unwrap();
-    let invited = admin.invite_account(&inviting, "eve", Some(Role::Admin), "").await;
+    let invited = admin
+        .sign_in
+        .invite_account(&inviting, "eve", Some(Role::Admin), "")
+        .await;
     rotate(admin, account("ann"), &key).await;
     let token = invited.unwrap().token;
-    let accepted = admin.accept_invitation("eve", token.reveal(), &secret(PASSWORD)).await;
+    let accepted = admin
+        .sign_in
+        .accept_invitation("eve", token.reveal(), &secret(PASSWORD))
+        .await;
     assert_eq!(fields_at_fault(accepted), ["token"]);
 
     assert_eq!(warnings(admin), [""; 0]);

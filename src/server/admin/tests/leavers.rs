@@ -108,6 +108,7 @@ impl Company {
             company
                 .node
                 .admin
+                .sign_in
                 .invite_account(&call(), name, role, "")
                 .await
                 .unwrap();
@@ -225,7 +226,7 @@ impl Company {
             }
             Action::Invite(name, role) => {
                 let call = admin.context.call(op::InviteAccount, caller, WholeCluster)?;
-                let token = admin.invite_account(&call, name, role, "").await?.token;
+                let token = admin.sign_in.invite_account(&call, name, role, "").await?.token;
                 self.add(SecretKind::Invitation, name, token.reveal(), author, Duration::ZERO);
                 if role.is_some() {
                     self.people.push(Person { name, role });
@@ -299,6 +300,7 @@ impl Company {
             SecretKind::Invitation => {
                 let password = secret(PASSWORD);
                 admin
+                    .sign_in
                     .accept_invitation(&made.owner, &made.text, &password)
                     .await
                     .is_ok()

@@ -273,13 +273,19 @@ impl WithProvider {
             provider: Some(settings),
             ..SignInPatch::default()
         };
-        self.node.admin.update_sign_in(&call(), patch, false).await.map(drop)
+        self.node
+            .admin
+            .sign_in
+            .update_sign_in(&call(), patch, false)
+            .await
+            .map(drop)
     }
 
     pub(super) async fn begin(&self, purpose: SignInPurpose, cookie: &str) -> Result<Returning, SingleSignOnError> {
         let step = self
             .node
             .admin
+            .sign_in
             .begin_at_provider(purpose, cookie, "", &browser())
             .await?;
         Ok(self.visit_provider(&step, cookie))
@@ -312,6 +318,7 @@ impl WithProvider {
         } = browser_back;
         self.node
             .admin
+            .sign_in
             .finish_at_provider(ticket, response, cookie, &browser())
             .await
             .result

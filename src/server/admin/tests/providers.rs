@@ -169,7 +169,7 @@ impl WithProvider {
 
     async fn signed_in_as(&self) -> (String, Role) {
         let cookie = self.sign_in().await.unwrap();
-        let account = self.node.admin.session(cookie.reveal()).unwrap().account;
+        let account = self.node.admin.sign_in.session(cookie.reveal()).unwrap().account;
         (account.name.clone(), account.role)
     }
 
@@ -180,7 +180,7 @@ impl WithProvider {
     async fn test_with(&self, field: &str, value: Value) -> Result<crate::admin::SignInTest, String> {
         let mut settings = self.provider.settings();
         settings.insert(field.to_owned(), value);
-        let tested = self.node.admin.test_sign_in(&call(), Some(settings)).await;
+        let tested = self.node.admin.sign_in.test_sign_in(&call(), Some(settings)).await;
         tested.map_err(|error| error.to_string())
     }
 }
@@ -192,7 +192,7 @@ async fn each_recipe_passes_the_test_and_signs_in_only_the_admin() {
         let test = WithProvider::imitating(&provider).await;
         let mut recipe = test.recipe(name);
         test.set_provider(recipe.clone()).await.unwrap();
-        let tested = test.node.admin.test_sign_in(&call(), None).await.unwrap();
+        let tested = test.node.admin.sign_in.test_sign_in(&call(), None).await.unwrap();
         assert_eq!(tested.warnings, [""; 0], "{name}");
         let lacks_redirect = tested.unchecked.contains(&"the redirect URI".to_owned());
         assert_eq!(lacks_redirect, !provider.refusals.obeys_prompt_none, "{name}");

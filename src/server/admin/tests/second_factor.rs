@@ -17,13 +17,22 @@ impl Enrolled {
     pub(super) async fn start() -> Self {
         let (node, cookie) = TestNode::with_ann().await;
         let admin = &node.admin;
-        let enrolment = admin.enrolment(cookie.reveal(), "", "Portcullis").unwrap();
+        let enrolment = admin.sign_in.enrolment(cookie.reveal(), "", "Portcullis").unwrap();
         let key = totp_rs::Secret::try_from_base32(enrolment.secret.expose()).unwrap();
         let app = totp_rs::Builder::new().with_secret(key).build().unwrap();
         let code = app.generate(BEGIN / 1000).to_string();
-        let set = async |code: &str| admin.set_second_factor(cookie.reveal(), &enrolment.sealed, code).await;
+        let set = async |code: &str| {
+            admin
+                .sign_in
+                .set_second_factor(cookie.reveal(), &enrolment.sealed, code)
+                .await
+        };
         assert_eq!(fields_at_fault(set(&code).await), ["password"]);
-        admin.confirm_password(cookie.reveal(), secret(PASSWORD)).await.unwrap();
+        admin
+            .sign_in
+            .confirm_password(cookie.reveal(), secret(PASSWORD))
+            .await
+            .unwrap();
         assert_eq!(fields_at_fault(set("wrong").await), ["code"]);
         let recovery_codes = set(&code).await.unwrap();
         Self {
@@ -47,6 +56,7 @@ impl Enrolled {
         match self
             .node
             .admin
+            .sign_in
             .sign_in("ann", secret(PASSWORD), browser())
             .await
             .unwrap()
@@ -60,6 +70,7 @@ impl Enrolled {
         let cookie = self
             .node
             .admin
+            .sign_in
             .sign_in_with_code(ticket.reveal(), code, &browser())
             .await?;
         assert!(self.node.is_open(&cookie));
@@ -123,7 +134,10 @@ async fn a_ticket_belongs_to_one_browser_and_one_password_for_five_minutes() {
         id: "other".into(),
         ..browser()
     };
-    let refused = admin.sign_in_with_code(ticket.reveal(), &ann.next_code(), &other).await;
+    let refused = admin
+        .sign_in
+        .sign_in_with_code(ticket.reveal(), &ann.next_code(), &other)
+        .await;
     assert_eq!(refused.unwrap_err(), SignInError::Expired);
     ann.node.clock.advance(Duration::from_secs(5 * 60));
     assert_eq!(ann.send(&ticket, &ann.code()).await, Err(SignInError::Expired));
@@ -141,14 +155,18 @@ async fn a_ticket_belongs_to_one_browser_and_one_password_for_five_minutes() {
 async fn an_invitation_keeps_the_second_factor_and_a_reset_removes_it() {
     let ann = Enrolled::start().await;
     let admin = &ann.node.admin;
-    let invitation = admin.invite_account(&call(), "ann", None, "").await.unwrap();
+    let invitation = admin.sign_in.invite_account(&call(), "ann", None, "").await.unwrap();
     let token = invitation.token.reveal();
-    admin.accept_invitation("ann", token, &secret(PASSWORD)).await.unwrap();
+    admin
+        .sign_in
+        .accept_invitation("ann", token, &secret(PASSWORD))
+        .await
+        .unwrap();
     assert!(!ann.node.is_open(&ann.cookie));
     ann.send(&ann.ticket().await, &ann.next_code()).await.unwrap();
 
-    admin.reset_second_factor(&call(), "ann").await.unwrap();
-    assert!(admin.sessions_of("ann").is_empty());
+    admin.sign_in.reset_second_factor(&call(), "ann").await.unwrap();
+    assert!(admin.sign_in.sessions_of("ann").is_empty());
     assert!(ann.node.sign_in("ann", PASSWORD).await.is_ok());
 }
 

@@ -15,7 +15,7 @@ fn passwords(are_allowed: bool) -> SignInPatch {
 }
 
 fn call_of<O: Operation<Target = WholeCluster>>(admin: &Admin, operation: O, cookie: &SecretToken) -> Call<O> {
-    let caller = admin.session(cookie.reveal()).unwrap().caller();
+    let caller = admin.sign_in.session(cookie.reveal()).unwrap().caller();
     admin.context.call(operation, caller, WholeCluster).unwrap()
 }
 
@@ -24,7 +24,7 @@ async fn a_provider_counts_only_after_its_test_and_its_secret_stays_hidden() {
     let test = WithProvider::start().await;
     let admin = &test.node.admin;
     let cookie = test.sign_in().await.unwrap();
-    let shown = admin.get_sign_in(&call()).await.unwrap().provider;
+    let shown = admin.sign_in.get_sign_in(&call()).await.unwrap().provider;
     assert_eq!(shown["client_secret"], "******");
     test.set_provider(shown.clone()).await.unwrap();
     assert!(test.node.is_open(&cookie), "equal settings have ended a session");
@@ -46,14 +46,14 @@ async fn a_provider_counts_only_after_its_test_and_its_secret_stays_hidden() {
     changed.insert("roles".to_owned(), json!("viewer if groups = ops"));
     test.set_provider(changed).await.unwrap();
     assert!(!test.node.is_open(&cookie));
-    let versions = admin.list_sign_in_versions(&call(), None).await.unwrap();
+    let versions = admin.sign_in.list_sign_in_versions(&call(), None).await.unwrap();
     let printed = format!("{versions:?} {:?}", admin.context.store.sign_in());
     assert!(
         printed.contains("provider.roles") && !printed.contains(CLIENT_SECRET),
         "{printed}"
     );
     admin.restore_sign_in(&call(), versions[1].revision).await.unwrap();
-    let restored = admin.session(test.sign_in().await.unwrap().reveal()).unwrap();
+    let restored = admin.sign_in.session(test.sign_in().await.unwrap().reveal()).unwrap();
     assert_eq!(restored.account.role, Role::Admin);
 }
 
@@ -63,7 +63,7 @@ async fn a_draft_opens_no_session_and_only_an_admin_can_try_it() {
     let admin = &test.node.admin;
     let mut settings = test.provider.settings();
     settings.insert("roles".to_owned(), json!("admin if groups = staff"));
-    admin.draft_provider(&call(), settings, None).await.unwrap();
+    admin.sign_in.draft_provider(&call(), settings, None).await.unwrap();
     test.provider.set_claims(json!({"groups": ["staff"]}));
 
     let back = test.begin(SignInPurpose::Trial, test.cookie.reveal()).await.unwrap();
@@ -77,12 +77,12 @@ async fn a_draft_opens_no_session_and_only_an_admin_can_try_it() {
         assert!(test.begin(SignInPurpose::Trial, cookie).await.is_err());
     }
 
-    let revision = admin.provider_draft(&call()).unwrap().revision;
+    let revision = admin.sign_in.provider_draft(&call()).unwrap().revision;
     assert!(is_precondition(
-        admin.save_provider_draft(&call(), revision - 1, "").await
+        admin.sign_in.save_provider_draft(&call(), revision - 1, "").await
     ));
-    admin.save_provider_draft(&call(), revision, "").await.unwrap();
-    let session = admin.session(test.sign_in().await.unwrap().reveal()).unwrap();
+    admin.sign_in.save_provider_draft(&call(), revision, "").await.unwrap();
+    let session = admin.sign_in.session(test.sign_in().await.unwrap().reveal()).unwrap();
     assert_eq!(session.account.role, Role::Admin);
 }
 
@@ -91,22 +91,28 @@ async fn without_passwords_only_the_provider_and_a_recovered_key_lead_in() {
     let test = WithProvider::start().await;
     let admin = &test.node.admin;
     let invitation = admin
+        .sign_in
         .invite_account(&call(), "eve", Some(Role::Admin), "")
         .await
         .unwrap();
     let by_ann = call_of(admin, op::UpdateSignIn, &test.cookie);
     assert_eq!(
-        fields_at_fault(admin.update_sign_in(&by_ann, passwords(false), false).await),
+        fields_at_fault(admin.sign_in.update_sign_in(&by_ann, passwords(false), false).await),
         ["allow_passwords"]
     );
 
     let bob = test.sign_in().await.unwrap();
     let by_bob = call_of(admin, op::UpdateSignIn, &bob);
-    admin.update_sign_in(&by_bob, passwords(false), false).await.unwrap();
+    admin
+        .sign_in
+        .update_sign_in(&by_bob, passwords(false), false)
+        .await
+        .unwrap();
     assert!(test.node.is_open(&bob) && !test.node.is_open(&test.cookie));
     let right = test.node.sign_in("ann", PASSWORD).await.unwrap_err();
     assert_eq!(test.node.sign_in("ann", "wrong").await.unwrap_err(), right);
     let accepted = admin
+        .sign_in
         .accept_invitation("eve", invitation.token.reveal(), &secret(PASSWORD))
         .await;
     assert_eq!(fields_at_fault(accepted), ["passwords"]);
@@ -129,7 +135,11 @@ async fn without_passwords_only_the_provider_and_a_recovered_key_lead_in() {
     let key = admin.recover_admin().await.unwrap();
     let caller = admin.operators.authenticate(&key, [127, 0, 0, 1].into()).unwrap();
     let by_key = admin.context.call(op::UpdateSignIn, caller, WholeCluster).unwrap();
-    admin.update_sign_in(&by_key, passwords(true), false).await.unwrap();
+    admin
+        .sign_in
+        .update_sign_in(&by_key, passwords(true), false)
+        .await
+        .unwrap();
     assert!(test.node.sign_in("ann", PASSWORD).await.is_ok());
 }
 
@@ -139,7 +149,11 @@ async fn without_passwords_an_account_changes_the_provider_only_after_a_trial_as
     let admin = &test.node.admin;
     let bob = test.sign_in().await.unwrap();
     let by_bob = call_of(admin, op::UpdateSignIn, &bob);
-    admin.update_sign_in(&by_bob, passwords(false), false).await.unwrap();
+    admin
+        .sign_in
+        .update_sign_in(&by_bob, passwords(false), false)
+        .await
+        .unwrap();
     let with_roles = |roles: &str| {
         let mut settings = test.provider.settings();
         settings.insert("roles".to_owned(), json!(roles));
@@ -149,10 +163,16 @@ async fn without_passwords_an_account_changes_the_provider_only_after_a_trial_as
         provider: Some(with_roles("admin if groups = opps")),
         ..SignInPatch::default()
     };
-    assert!(is_precondition(admin.update_sign_in(&by_bob, patch, false).await));
+    assert!(is_precondition(
+        admin.sign_in.update_sign_in(&by_bob, patch, false).await
+    ));
 
     let try_draft = async |roles| {
-        admin.draft_provider(&by_bob, with_roles(roles), None).await.unwrap();
+        admin
+            .sign_in
+            .draft_provider(&by_bob, with_roles(roles), None)
+            .await
+            .unwrap();
         let back = test.begin(SignInPurpose::Trial, bob.reveal()).await.unwrap();
         let Ok(ProviderOutcome::Tried(trial)) = test.finish(&back).await else {
             panic!("no trial");
@@ -160,8 +180,8 @@ async fn without_passwords_an_account_changes_the_provider_only_after_a_trial_as
         trial.admin_proof
     };
     let save = async |proof: &str| {
-        let revision = admin.provider_draft(&by_bob).unwrap().revision;
-        admin.save_provider_draft(&by_bob, revision, proof).await
+        let revision = admin.sign_in.provider_draft(&by_bob).unwrap().revision;
+        admin.sign_in.save_provider_draft(&by_bob, revision, proof).await
     };
     let of_earlier_draft = try_draft("Admin if groups = ops").await;
     let of_viewer = try_draft("viewer if groups = ops").await;
@@ -181,11 +201,15 @@ async fn passwords_stay_on_while_the_provider_fails_and_a_restore_says_what_it_l
         allows_passwords: None,
         requires_second_factor: Some(true),
     };
-    admin.update_sign_in(&call(), patch, true).await.unwrap();
+    admin.sign_in.update_sign_in(&call(), patch, true).await.unwrap();
     assert!(is_precondition(
-        admin.update_sign_in(&call(), passwords(false), false).await
+        admin.sign_in.update_sign_in(&call(), passwords(false), false).await
     ));
-    admin.update_sign_in(&call(), passwords(false), true).await.unwrap();
+    admin
+        .sign_in
+        .update_sign_in(&call(), passwords(false), true)
+        .await
+        .unwrap();
     assert!(
         admin
             .diagnose()
@@ -214,11 +238,13 @@ async fn a_required_second_factor_holds_open_sessions_too_and_cannot_be_removed(
         requires_second_factor: Some(true),
     };
     let admin = &node.admin;
-    let lacks_factor = |cookie: &SecretToken| admin.session(cookie.reveal()).unwrap().lacks_second_factor;
+    let lacks_factor = |cookie: &SecretToken| admin.sign_in.session(cookie.reveal()).unwrap().lacks_second_factor;
     assert!(!lacks_factor(&eve));
-    admin.update_sign_in(&call(), patch, false).await.unwrap();
+    admin.sign_in.update_sign_in(&call(), patch, false).await.unwrap();
     assert!(lacks_factor(&eve) && !lacks_factor(&cookie));
-    assert!(is_precondition(admin.remove_own_second_factor(cookie.reveal()).await));
+    assert!(is_precondition(
+        admin.sign_in.remove_own_second_factor(cookie.reveal()).await
+    ));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,7 +12,7 @@ impl WithProvider {
     async fn account_with(&self, claims: serde_json::Value) -> String {
         self.provider.set_claims(claims);
         let cookie = self.sign_in().await.unwrap();
-        let account = self.node.admin.session(cookie.reveal()).unwrap().account;
+        let account = self.node.admin.sign_in.session(cookie.reveal()).unwrap().account;
         format!(
             "{} {:?} {}",
             account.name,
@@ -30,7 +30,7 @@ async fn an_account_is_its_subject_and_gets_its_role_at_each_sign_in() {
     let renamed = json!({"preferred_username": "robert", "groups": ["staff"]});
     assert_eq!(test.account_with(renamed).await, "sso:bob Viewer -");
     assert_eq!(
-        test.node.admin.session(as_admin.reveal()).unwrap().account.role,
+        test.node.admin.sign_in.session(as_admin.reveal()).unwrap().account.role,
         Role::Viewer
     );
 
@@ -68,7 +68,13 @@ async fn an_account_of_the_provider_gets_no_other_way_in_and_revives_no_tenant()
         fields_at_fault(admin.operators.update_account(&call(), "sso:bob", patch).await),
         ["name"]
     );
-    assert!(admin.invite_account(&call(), "sso:bob", None, "").await.is_err());
+    assert!(
+        admin
+            .sign_in
+            .invite_account(&call(), "sso:bob", None, "")
+            .await
+            .is_err()
+    );
     assert_eq!(test.node.sign_in("sso:bob", "").await.unwrap_err(), SignInError::Wrong);
 
     let deletion = portcullis_store::command::DeleteNamespace("acme".to_owned());
@@ -243,7 +249,11 @@ async fn an_outage_of_the_user_info_ends_only_the_rights_that_the_token_rules_ou
 async fn a_person_keeps_their_keys_over_a_lost_account_and_a_new_name() {
     let test = WithProvider::start().await;
     let admin = &test.node.admin;
-    let bob = admin.session(test.sign_in().await.unwrap().reveal()).unwrap().caller();
+    let bob = admin
+        .sign_in
+        .session(test.sign_in().await.unwrap().reveal())
+        .unwrap()
+        .caller();
     let creation = admin.context.call(op::CreateKey, bob, WholeCluster).unwrap();
     let created = admin
         .operators
@@ -338,9 +348,9 @@ async fn a_confirmation_needs_a_fresh_sign_in_of_the_same_person_in_the_same_ses
     let mut elsewhere = back.clone();
     elsewhere.cookie = other_session.reveal().to_owned();
     assert_eq!(test.finish(&elsewhere).await.err(), Some(SingleSignOnError::Expired));
-    assert!(!test.node.admin.is_confirmed(cookie.reveal()));
+    assert!(!test.node.admin.sign_in.is_confirmed(cookie.reveal()));
 
     assert!(matches!(test.finish(&back).await, Ok(ProviderOutcome::Confirmed)));
-    assert!(test.node.admin.is_confirmed(cookie.reveal()));
-    assert!(!test.node.admin.is_confirmed(other_session.reveal()));
+    assert!(test.node.admin.sign_in.is_confirmed(cookie.reveal()));
+    assert!(!test.node.admin.sign_in.is_confirmed(other_session.reveal()));
 }

@@ -54,13 +54,13 @@ impl Admin {
         let Some(VersionContent::SignIn(old)) = version.and_then(|version| version.content) else {
             return Err(AdminError::not_found("version", &revision.to_string()));
         };
-        let present = self.sign_in_before(&call.options);
+        let present = self.sign_in.sign_in_before(&call.options);
         let command = command::UpdateSignIn {
             provider: provider_change(old.provider, &present),
             refuses_passwords: Some(old.refuses_passwords),
             requires_second_factor: Some(old.requires_second_factor),
         };
-        self.check_sign_in_change(call, &command, &present)?;
+        self.sign_in.check_sign_in_change(call, &command, &present)?;
         let mut warnings = Vec::new();
         if present.requires_second_factor && !old.requires_second_factor {
             warnings.push("this version does not require a second factor".to_owned());
