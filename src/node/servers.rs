@@ -116,7 +116,7 @@ impl Node {
             readmissions: login.log.readmissions.clone(),
             remembered: Arc::new(move || caches.counts()),
             guesses: login.caches.guesses.clone(),
-            sites: Arc::new(move || centre.site_samples()),
+            sites: Arc::new(move || centre.sites.site_samples()),
             readiness: Arc::new(move || admin.own_copy.readiness()),
             authenticators: login.authenticators.clone(),
             connections,

@@ -50,7 +50,7 @@ pub(crate) async fn delete(session: Session, Path(name): Path<String>, input: Fo
     if let Err(errors) = session.confirm(input.text("password")).await {
         return Ok(question(&session, &find(&session, &name).await?, &errors));
     }
-    let deleted = session.admin().delete_site(&call, &name).await?;
+    let deleted = session.admin().sites.delete_site(&call, &name).await?;
     Ok(result(&session, deleted))
 }
 

@@ -54,7 +54,7 @@ pub(super) fn warning_banners(warnings: &[String]) -> Markup {
 
 pub(super) async fn find(session: &Session, name: &str) -> Result<Site, PageError> {
     let call = session.call(op::ListSites, WholeCluster)?;
-    Ok(session.admin().get_site(&call, name).await?)
+    Ok(session.admin().sites.get_site(&call, name).await?)
 }
 
 /// `GET /sites/named/{name}`.

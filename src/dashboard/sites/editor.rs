@@ -86,7 +86,7 @@ pub(crate) async fn create(session: Session, input: FormData) -> Result<Response
         return Ok(new_page(&session, &input, &errors));
     }
     let created = match typed_site(input.text("name").trim(), &input) {
-        Ok(site) => session.admin().create_site(&call, &site).await,
+        Ok(site) => session.admin().sites.create_site(&call, &site).await,
         Err(error) => Err(error),
     };
     Ok(match created {
@@ -151,5 +151,5 @@ async fn save(
         secrets_of: Some(typed.secrets_of),
         max_offline: typed.max_offline.and_then(|limit| limit.try_into().ok()),
     };
-    session.admin().update_site(call, name, patch).await
+    session.admin().sites.update_site(call, name, patch).await
 }

@@ -36,7 +36,7 @@ pub(crate) async fn page(session: Session, Query(query): Query<FormData>) -> Res
         page_token: query.text("after").to_owned(),
     };
     let call = session.call(op::ListSites, WholeCluster)?;
-    let found = session.admin().list_sites(&call, &filter).await?;
+    let found = session.admin().sites.list_sites(&call, &filter).await?;
     let add = primary_link("/sites/new", "Add site", session.why_disabled(op::ManageSites));
     if found.counts.is_empty() {
         let why = "A site is a Portcullis beside a broker at the edge. It keeps a copy of its own devices, and decides while its network link is down.";

@@ -79,6 +79,6 @@ pub(crate) async fn forget(session: Session, Path(name): Path<String>, input: Fo
     if let Err(errors) = session.confirm(input.text("password")).await {
         return Ok(question(&session, &find(&session, &name).await?, machine, &errors));
     }
-    session.admin().forget_machine(&call, &name, machine).await?;
+    session.admin().sites.forget_machine(&call, &name, machine).await?;
     Ok(Flash::new(format!("Receipts no longer count the machine {machine}.")).redirect(&site_url(&name, "")))
 }

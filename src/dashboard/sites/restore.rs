@@ -48,7 +48,11 @@ pub(crate) async fn accept(session: Session, input: FormData) -> Result<Response
     if let Err(errors) = session.confirm(input.text("password")).await {
         return Ok(question(&session, site, &errors));
     }
-    session.admin().accept_restore(&call, site.map(str::to_owned)).await?;
+    session
+        .admin()
+        .sites
+        .accept_restore(&call, site.map(str::to_owned))
+        .await?;
     let text = format!("{} takes the state of this cluster at its next contact.", who(site));
     Ok(Flash::new(text).redirect("/sites"))
 }

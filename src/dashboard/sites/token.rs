@@ -61,7 +61,7 @@ pub(crate) async fn rotate(session: Session, Path(name): Path<String>, input: Fo
         return Ok(form_page(&session, &site, overlap, &errors));
     }
     let rotated = match parse_duration(overlap) {
-        Ok(overlap) => session.admin().rotate_site(&call, &name, overlap).await,
+        Ok(overlap) => session.admin().sites.rotate_site(&call, &name, overlap).await,
         Err(why) => Err(AdminError::invalid("overlap", why)),
     };
     Ok(match rotated {

@@ -32,7 +32,7 @@ pub(crate) fn databases(session: &Session) -> impl DoubleEndedIterator<Item = Us
 
 pub(super) fn databases_with_kinds(session: &Session) -> Vec<(UserOwner, UserKind)> {
     let call = session.form_call(op::ListDatabases, ());
-    call.map(|call| session.admin().list_databases(&call))
+    call.map(|call| session.admin().namespaces.list_databases(&call))
         .unwrap_or_default()
 }
 
@@ -159,7 +159,7 @@ pub(super) async fn silent_sites_banner(
         return Ok(html! {});
     }
     let call = session.call(op::ListUsers, owner.clone())?;
-    let warning = session.admin().missing_logins_warning(&call).await;
+    let warning = session.admin().sites.missing_logins_warning(&call).await;
     Ok(html! { @if let Some(warning) = warning { (banner(Tone::Warn, &html! { (warning) "." }, None)) } })
 }
 

@@ -32,6 +32,7 @@ pub(crate) async fn list(session: Session, Query(query): Query<FormData>) -> Res
     let contains = query.text("contains");
     let mut all = session
         .admin()
+        .namespaces
         .list_namespaces(&session.call(op::ListNamespaces, WholeCluster)?);
     let has_namespaces = !all.is_empty();
     all.retain(|(name, _)| name.contains(contains));
@@ -145,6 +146,7 @@ pub(crate) async fn confirm(session: Session, Path(name): Path<String>) -> Resul
 fn page(session: &Session, name: &str, errors: &FormErrors) -> Result<Response, PageError> {
     let all = session
         .admin()
+        .namespaces
         .list_namespaces(&session.call(op::ListNamespaces, WholeCluster)?);
     let (_, users) = all
         .into_iter()
@@ -172,7 +174,7 @@ pub(crate) async fn delete(session: Session, Path(name): Path<String>, input: Fo
     if let Err(errors) = session.confirm(input.text("password")).await {
         return page(&session, &name, &errors);
     }
-    let deleted = session.admin().delete_namespace(&call, &name).await?;
+    let deleted = session.admin().namespaces.delete_namespace(&call, &name).await?;
     let text = [vec![format!("{name} is deleted.")], deleted.warnings]
         .concat()
         .join(" ");

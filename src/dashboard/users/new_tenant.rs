@@ -79,7 +79,7 @@ pub(crate) async fn form(session: Session, OwnerInUrl(owner): OwnerInUrl) -> Res
     }
     // The other two choices concern all tenants, and could cut off the devices of those that exist.
     let call = session.call(op::ListNamespaces, WholeCluster)?;
-    if session.admin().list_namespaces(&call).is_empty() {
+    if session.admin().namespaces.list_namespaces(&call).is_empty() {
         ticked.extend([("separator", "on"), ("client_id_prefix", "on")]);
     }
     page(&session, &owner, &FormData::new(&ticked), &FormErrors::default())

@@ -37,7 +37,7 @@ impl Session {
             claim,
             only_check: false,
         };
-        let Ok(receipt) = self.admin().receipt(&call, &request).await else {
+        let Ok(receipt) = self.admin().receipts.receipt(&call, &request).await else {
             return Flash::new(text);
         };
 

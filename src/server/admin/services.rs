@@ -26,13 +26,16 @@ use super::history::service::HistoryService;
 use super::imports::jobs::ImportJobs;
 use super::imports::service::ImportService;
 use super::key_holders::service::KeyHolderService;
+use super::namespaces::service::NamespaceService;
 use super::nodes::first_admin::FirstAdmin;
 use super::operators::service::OperatorService;
 use super::own_copy::service::OwnCopyService;
+use super::receipts::service::ReceiptService;
 use super::rules::service::RuleService;
 use super::safeguards::service::SafeguardService;
 use super::sign_in::rate_limit::RateLimit;
 use super::sign_in::service::SignInService;
+use super::sites::service::SiteService;
 use super::users::service::UserService;
 use crate::audit::AuditLog;
 use crate::login::LoginCaches;
@@ -59,6 +62,9 @@ pub struct Admin {
     pub bans: Arc<BanService>,
     pub operators: Arc<OperatorService>,
     pub sign_in: Arc<SignInService>,
+    pub receipts: Arc<ReceiptService>,
+    pub sites: Arc<SiteService>,
+    pub namespaces: Arc<NamespaceService>,
     pub(crate) first_admin: Arc<FirstAdmin>,
     pub(crate) login_test_limit: Arc<RateLimit>,
 }
@@ -136,6 +142,9 @@ impl Admin {
         let bans = Arc::new(BanService::new(&context, &safeguards));
         let operators = Arc::new(OperatorService::new(&context, &directory, &key_holders, &safeguards));
         let sign_in = Arc::new(SignInService::new(&context, &history, &operators));
+        let receipts = Arc::new(ReceiptService::new(&context, &centre, &safeguards));
+        let sites = Arc::new(SiteService::new(&context, &centre, &own_copy));
+        let namespaces = Arc::new(NamespaceService::new(&context, &centre));
         Self {
             login_test_limit: Arc::new(RateLimit::new(MAX_LOGIN_TESTS)),
             first_admin: Arc::new(parts.first_admin),
@@ -158,6 +167,9 @@ impl Admin {
             bans,
             operators,
             sign_in,
+            receipts,
+            sites,
+            namespaces,
         }
     }
 }

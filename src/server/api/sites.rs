@@ -23,20 +23,20 @@ impl Sites for Admin {
             page_size: request.page_size,
             page_token: request.page_token,
         };
-        Ok(self.list_sites(&call, &filter).await?.into())
+        Ok(self.sites.list_sites(&call, &filter).await?.into())
     }
 
     async fn get(&self, request: Request<pb::GetSiteRequest>) -> RpcResult<pb::Site> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::ListSites, caller, WholeCluster)?;
-        Ok(self.get_site(&call, &request.name).await?.into())
+        Ok(self.sites.get_site(&call, &request.name).await?.into())
     }
 
     async fn create(&self, request: Request<pb::CreateSiteRequest>) -> RpcResult<pb::SiteWithToken> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::ManageSites, caller, WholeCluster)?;
         let site = required(request.site, "site").map_err(AdminError::from)?;
-        Ok(self.create_site(&call, &site).await?.into())
+        Ok(self.sites.create_site(&call, &site).await?.into())
     }
 
     async fn update(&self, request: Request<pb::UpdateSiteRequest>) -> RpcResult<pb::Site> {
@@ -57,7 +57,7 @@ impl Sites for Admin {
             max_offline: mask.replaced("max_offline", max_offline),
         };
         AdminError::unless_empty(mask.violations)?;
-        Ok(self.update_site(&call, &site.name, patch).await?.into())
+        Ok(self.sites.update_site(&call, &site.name, patch).await?.into())
     }
 
     async fn rotate(&self, request: Request<pb::RotateSiteRequest>) -> RpcResult<pb::SiteWithToken> {
@@ -65,6 +65,7 @@ impl Sites for Admin {
         let call = self.context.call(op::ManageSites, caller, WholeCluster)?;
         let overlap = optional_duration(request.overlap, "overlap").map_err(AdminError::from)?;
         Ok(self
+            .sites
             .rotate_site(&call, &request.name, overlap.unwrap_or_default())
             .await?
             .into())
@@ -76,20 +77,23 @@ impl Sites for Admin {
             .context
             .call(op::DeleteSite, caller, WholeCluster)?
             .if_revision(revision_from(request.if_revision));
-        Ok(self.delete_site(&call, &request.name).await?.into())
+        Ok(self.sites.delete_site(&call, &request.name).await?.into())
     }
 
     async fn accept_restore(&self, request: Request<pb::AcceptRestoreRequest>) -> RpcResult<pb::AcceptRestoreResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::ManageSites, caller, WholeCluster)?;
-        let revision = self.accept_restore(&call, non_empty(request.name)).await?;
+        let revision = self.sites.accept_restore(&call, non_empty(request.name)).await?;
         Ok(pb::AcceptRestoreResponse { revision }.into())
     }
 
     async fn forget_machine(&self, request: Request<pb::ForgetMachineRequest>) -> RpcResult<pb::ForgetMachineResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::ManageSites, caller, WholeCluster)?;
-        let revision = self.forget_machine(&call, &request.name, &request.machine).await?;
+        let revision = self
+            .sites
+            .forget_machine(&call, &request.name, &request.machine)
+            .await?;
         Ok(pb::ForgetMachineResponse { revision }.into())
     }
 

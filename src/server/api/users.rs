@@ -57,7 +57,7 @@ impl Users for Admin {
         };
         let mut warnings = Vec::new();
         if filter.is_by_logins() && filter.page_token.is_empty() {
-            warnings.extend(self.missing_logins_warning(&call).await);
+            warnings.extend(self.sites.missing_logins_warning(&call).await);
         }
         let list = self.directory.list_users(&call, filter).await?;
         let response = pb::ListUsersResponse {
@@ -122,7 +122,11 @@ impl Users for Admin {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::ListNamespaces, caller, WholeCluster)?;
         self.context.ensure_linearizable(ReadFor::Response).await?;
-        let page = ListPage::new(self.list_namespaces(&call), request.page_size, &request.page_token)?;
+        let page = ListPage::new(
+            self.namespaces.list_namespaces(&call),
+            request.page_size,
+            &request.page_token,
+        )?;
         let response = pb::ListNamespacesResponse {
             namespaces: page
                 .items
@@ -143,14 +147,14 @@ impl Users for Admin {
             .context
             .call(op::DeleteNamespace, caller, WholeCluster)?
             .request_id(request.request_id);
-        let response = self.delete_namespace(&call, &request.name).await?;
+        let response = self.namespaces.delete_namespace(&call, &request.name).await?;
         Ok(response.into())
     }
 
     async fn get_receipt(&self, request: Request<pb::GetReceiptRequest>) -> RpcResult<pb::Receipt> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::GetReceipt, caller, ())?;
-        Ok(self.receipt(&call, &request).await?.into())
+        Ok(self.receipts.receipt(&call, &request).await?.into())
     }
 
     async fn delete(&self, request: Request<pb::DeleteUserRequest>) -> RpcResult<pb::DeleteUserResponse> {

@@ -47,7 +47,7 @@ impl Admin {
         findings.extend(self.check_finalised(&list.nodes));
         findings.extend(self.own_copy.check_copy());
         findings.extend(self.own_copy.check_former_site());
-        findings.extend(self.check_sites());
+        findings.extend(self.sites.check_sites());
 
         let open_warnings = self.chains.open_chain_warnings();
         findings.extend(check_open_chains(&open_warnings, &settings));

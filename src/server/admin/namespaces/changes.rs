@@ -6,12 +6,12 @@ use portcullis_model::auth::{AuthenticatorFeed as _, Feature, UserKind, UserOwne
 use portcullis_store::command;
 use tokio::task::spawn_blocking;
 
+use super::service::NamespaceService;
 use crate::admin::access::{Call, Target as _, op};
 use crate::admin::context::handle::{ReadFor, already_applied};
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
-impl Admin {
+impl NamespaceService {
     /// The namespaces that the caller may see, with the number of their users, as this node has them.
     pub fn list_namespaces(&self, call: &Call<op::ListNamespaces>) -> Vec<(String, u64)> {
         self.context

@@ -1,4 +1,5 @@
 //! Confirms that a change is in force on each node and site.
 
 pub(super) mod nodes;
+pub(crate) mod service;
 mod sites;

@@ -8,10 +8,10 @@ use portcullis_cluster::request;
 use portcullis_model::auth::Timestamp;
 use portcullis_store::{ChangedObject, Revoked, Version, VersionContent, VersionedObject};
 
+use super::service::ReceiptService;
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 use crate::login::{OUTAGE_WINDOW, READMISSION_WINDOW};
 
 /// A node has two seconds to apply the change, and then waits for its brokers.
@@ -41,7 +41,7 @@ impl ChangeEnd {
     }
 }
 
-impl Admin {
+impl ReceiptService {
     /// A node's staleness counts from a moment at which it had all committed changes. For a node that lacks this one, that moment
     /// is before its last confirmation. So it stops deciding within `max_staleness` from then, unless it gets the change.
     pub async fn receipt(

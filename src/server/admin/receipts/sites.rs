@@ -10,9 +10,9 @@ use portcullis_store::sites::{SiteContact, SiteRecord};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::nodes::ChangeEnd;
+use super::service::ReceiptService;
 use crate::admin::centre::machines::{UNKNOWN_CALLS, machine_id};
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 /// How long a receipt waits for the sites that are in contact.
 const PATIENCE: Duration = Duration::from_secs(6);
@@ -44,7 +44,7 @@ struct SiteOutcome {
     clock_ahead_ms: i64,
 }
 
-impl Admin {
+impl ReceiptService {
     /// Adds the sites that a caller with this scope may count. This node must have applied `revision`, which the sites need too.
     pub(crate) async fn add_sites(
         &self,

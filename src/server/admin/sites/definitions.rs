@@ -11,6 +11,7 @@ use portcullis_model::fields::{Violation, exact_duration, unknown};
 use portcullis_store::command;
 use portcullis_store::sites::{GoneMachine, SiteRecord, SiteTerms};
 
+use super::service::SiteService;
 use crate::admin::access::{Call, op};
 use crate::admin::centre::machines::machine_id;
 use crate::admin::centre::tokens::NewToken;
@@ -19,7 +20,6 @@ use crate::admin::context::handle::ReadFor;
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::grammar::count_of;
 use crate::admin::hidden_secrets::has_secrets;
-use crate::admin::services::Admin;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 pub const DEFAULT_MAX_OFFLINE: Duration = DAY.saturating_mul(30);
@@ -158,7 +158,7 @@ fn gaps_in_list(site: &SiteRecord, possible_users: u64) -> Vec<String> {
     gaps
 }
 
-impl Admin {
+impl SiteService {
     pub async fn create_site(
         &self,
         call: &Call<op::ManageSites>,

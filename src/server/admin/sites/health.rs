@@ -10,10 +10,10 @@ use portcullis_model::fields::rough_duration;
 use portcullis_model::text::{first_chars, printable};
 use portcullis_store::sites::{CLOCK_TOLERANCE_MS, SiteContact, SiteFinding, SiteRecord};
 
+use super::service::SiteService;
 use crate::admin::centre::machines::machine_id;
 use crate::admin::centre::tokens::token_checksum;
 use crate::admin::own_copy::state::clock_finding;
-use crate::admin::services::Admin;
 
 /// An idle site polls 1,920 times a day, so its findings take at most 2 MB a day.
 const MAX_FINDINGS_BYTES: usize = 1000;
@@ -65,7 +65,7 @@ fn time_between(start: Timestamp, end: Timestamp) -> String {
     rough_duration(Duration::from_millis(end.0.saturating_sub(start.0)))
 }
 
-impl Admin {
+impl SiteService {
     /// All findings about a site, with the failures first. `machines` begins with its present one.
     pub(super) fn findings_of_site(&self, site: &SiteRecord, machines: &[SiteContact]) -> Vec<Finding> {
         let Some((present, others)) = machines.split_first() else {

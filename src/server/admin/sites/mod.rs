@@ -3,3 +3,4 @@
 pub(super) mod definitions;
 pub(crate) mod health;
 pub(super) mod overview;
+pub(crate) mod service;

@@ -11,6 +11,7 @@ use portcullis_model::auth::{AuthenticatorFeed as _, Timestamp};
 use portcullis_model::fields::rough_duration;
 use portcullis_store::sites::{SiteContact, SiteRecord};
 
+use super::service::SiteService;
 use crate::admin::access::{Call, op};
 use crate::admin::centre::advice::declared_site;
 use crate::admin::centre::machines::machine_id;
@@ -18,7 +19,6 @@ use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
 use crate::admin::grammar::some_sites;
 use crate::admin::paging::ListPage;
-use crate::admin::services::Admin;
 use crate::telemetry::{CopyAgeSample, FindingsSample, SiteSamples};
 
 /// Selects a page of sites.
@@ -74,7 +74,7 @@ fn summary_of_findings(sites: &[pb::Site], severity: Severity) -> Option<Finding
     ))
 }
 
-impl Admin {
+impl SiteService {
     /// The sites that need attention come first, and among them those that stop first. It needs no quorum.
     pub async fn list_sites(
         &self,

@@ -273,10 +273,10 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- --- y21 yyy -yy" Change RestoreUser => admin.users.restore_last_deleted_user(call, "ada").await;
         "--- --- y-- yyy -yy" Change UnlockUser => admin.directory.unlock_user(call, "", "ada").await;
         "--- --- y21 yyy -yy" Change RotateUser => admin.users.rotate_user(call, "ada", Default::default()).await;
-        "--- yyy yyy yyy yyy" Unrecorded ListDatabases => done(admin.list_databases(call));
-        "--- y-- y-- yyy yyy" Read ListNamespaces => done(admin.list_namespaces(call));
-        "--- --- --- yyy --y" Change DeleteNamespace => admin.delete_namespace(call, "acme").await;
-        "--- yyy yyy yyy yyy" Read GetReceipt => admin.receipt(call, &Default::default()).await;
+        "--- yyy yyy yyy yyy" Unrecorded ListDatabases => done(admin.namespaces.list_databases(call));
+        "--- y-- y-- yyy yyy" Read ListNamespaces => done(admin.namespaces.list_namespaces(call));
+        "--- --- --- yyy --y" Change DeleteNamespace => admin.namespaces.delete_namespace(call, "acme").await;
+        "--- yyy yyy yyy yyy" Read GetReceipt => admin.receipts.receipt(call, &Default::default()).await;
         "--- y1- y1- yyy yyy" Read ListRuleSets => admin.rules.get_rule_set(call, "", portcullis_model::auth::RuleSetKind::Group, "a");
         "--- --- y1- yyy -yy" Change SetRuleSets => admin.rules.set_rule_sets(call, "", Vec::new(), false).await;
         "--- y-- y-- yyy yyy" Read DumpConfiguration => admin.dump(call).await;
@@ -320,9 +320,9 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- --- --- yyy --y" Change RotateRootKey => admin.rotate_root_key(call, false).await;
         "--- --- --- y-- --y" Sensitive ExportRootKey => admin.export_root_key(call).await;
 
-        "--- y-- y-- yyy yyy" Read ListSites => admin.list_sites(call, &Default::default()).await;
-        "--- --- --- y-- --y" Change ManageSites => admin.rotate_site(call, "nobody", Duration::ZERO).await;
-        "--- --- --- yyy --y" Change DeleteSite => admin.delete_site(call, "nobody").await;
+        "--- y-- y-- yyy yyy" Read ListSites => admin.sites.list_sites(call, &Default::default()).await;
+        "--- --- --- y-- --y" Change ManageSites => admin.sites.rotate_site(call, "nobody", Duration::ZERO).await;
+        "--- --- --- yyy --y" Change DeleteSite => admin.sites.delete_site(call, "nobody").await;
         "--- --- --- y-- --y" Change FollowCentre => admin.own_copy.unfollow_centre(call, false).await;
         "--- y-- y-- yyy yyy" Read GetCopy => admin.own_copy.get_copy(call);
         "--- --- --- --- ---" Unrecorded CopyScope => done(call);

@@ -271,13 +271,13 @@ impl Company {
                     name: format!("site-{known_secrets}"),
                     ..Site::default()
                 };
-                let token = admin.create_site(&call, &site).await?.token;
+                let token = admin.sites.create_site(&call, &site).await?.token;
                 self.add(SecretKind::SiteToken, &site.name, &token, author, Duration::ZERO);
             }
             Action::RotateSite(site, overlap) => {
                 let call = admin.context.call(op::ManageSites, caller, WholeCluster)?;
                 let name = self.owner(SecretKind::SiteToken, site);
-                let token = admin.rotate_site(&call, &name, overlap).await?.token;
+                let token = admin.sites.rotate_site(&call, &name, overlap).await?.token;
                 self.add(SecretKind::SiteToken, &name, &token, author, overlap);
             }
             Action::Wait(time) => self.node.clock.advance(time),
