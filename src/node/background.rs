@@ -11,6 +11,7 @@ use portcullis_server::admin::Admin;
 use portcullis_server::admin::AuditService;
 use portcullis_server::admin::CentreService;
 use portcullis_server::admin::DenialService;
+use portcullis_server::admin::NodeService;
 use portcullis_server::admin::OperatorService;
 use portcullis_server::audit::AuditLog;
 use portcullis_server::login::{LoginCaches, LoginService};
@@ -71,7 +72,11 @@ pub(super) fn start(
         set.spawn(supervise("nats", Arc::new(callout), NatsCallout::run));
     }
 
-    set.spawn(supervise("first-admin", admin.clone(), Admin::found_cluster));
+    set.spawn(supervise(
+        "first-admin",
+        admin.nodes.clone(),
+        NodeService::found_cluster,
+    ));
     set.spawn(supervise("audit-files", local.audit.clone(), AuditLog::keep_writing));
     set.spawn(supervise(
         "audit-checkpoints",

@@ -69,7 +69,9 @@ async fn answer(mut stream: UnixStream, admin: &Admin) -> io::Result<()> {
     let response = match receive(&mut stream).await? {
         ControlRequest::IsLive => Ok("running".to_owned()),
         ControlRequest::IsReady => admin.own_copy.readiness().map(|()| "ready".to_owned()),
-        ControlRequest::RecoverAdmin => Box::pin(admin.recover_admin()).await.map_err(|error| error.to_string()),
+        ControlRequest::RecoverAdmin => Box::pin(admin.nodes.recover_admin())
+            .await
+            .map_err(|error| error.to_string()),
     };
     send(&mut stream, &response).await
 }

@@ -204,12 +204,12 @@ pub(crate) async fn restore(
             if let Some(page) = question(&session.admin().preview_old_settings(&call, version)?) {
                 return Ok(page);
             }
-            let restored = session.admin().restore_settings(&call, version).await?;
+            let restored = session.admin().versions.restore_settings(&call, version).await?;
             return Ok(show_restored(version, &restored));
         }
         VersionedObject::SignIn => {
             let call = session.call(op::UpdateSignIn, WholeCluster)?;
-            let restored = session.admin().restore_sign_in(&call, version).await?;
+            let restored = session.admin().versions.restore_sign_in(&call, version).await?;
             return Ok(show_restored(version, &restored));
         }
     };
@@ -217,7 +217,7 @@ pub(crate) async fn restore(
     if let Some(page) = question(&session.admin().preview_restore(&call, part, version)?) {
         return Ok(page);
     }
-    let restored = session.admin().restore_version(&call, part, version).await?;
+    let restored = session.admin().versions.restore_version(&call, part, version).await?;
     Ok(show_restored(version, &restored))
 }
 

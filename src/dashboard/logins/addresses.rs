@@ -126,6 +126,6 @@ pub(crate) async fn exempt(session: Session, input: FormData) -> Result<Response
         ..SettingsChange::default()
     };
     let call = call.if_revision(Some(settings.revision));
-    session.admin().update_settings(&call, change, Vec::new()).await?;
+    session.admin().nodes.update_settings(&call, change, Vec::new()).await?;
     Ok(Flash::new(format!("{address} is exempt from the limit.")).redirect(URL))
 }

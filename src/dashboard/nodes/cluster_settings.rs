@@ -150,7 +150,7 @@ pub(crate) async fn save(session: Session, input: FormData) -> Result<Response, 
         Err(errors) => return Ok(settings_page(&session, &input, &not_saved(errors))),
     };
     let call = call.if_revision(input.number("revision"));
-    let errors = match session.admin().update_settings(&call, change, Vec::new()).await {
+    let errors = match session.admin().nodes.update_settings(&call, change, Vec::new()).await {
         Ok(_) => return Ok(Flash::new("Settings saved.").redirect("/settings")),
         Err(AdminError::RevisionMismatch { .. }) => FormErrors::general(
             "Not saved: another editor has changed the settings. Save again to replace the changes.",

@@ -31,7 +31,7 @@ pub(crate) async fn add_node(session: Session, input: FormData) -> Result<Respon
             } else {
                 TokenUse::AnyNode
             };
-            let created = session.admin().create_join_token(&call, usage, None).await?;
+            let created = session.admin().nodes.create_join_token(&call, usage, None).await?;
             html! {
                 p { "On the new node, put this token into the file " code { "token" } ". It works once, within 10 minutes." }
                 code { (created.token) }
@@ -91,7 +91,7 @@ pub(crate) async fn hand_over(session: Session, Path(id): Path<u64>, input: Form
     if let Err(errors) = session.confirm(input.text("password")).await {
         return Ok(hand_over_page(&session, id, &errors));
     }
-    let leader = session.admin().hand_over(&call, id).await?;
+    let leader = session.admin().nodes.hand_over(&call, id).await?;
     Ok(Flash::new(format!("{} is the leader.", node_name(leader))).redirect("/cluster"))
 }
 
@@ -99,14 +99,14 @@ pub(crate) async fn hand_over(session: Session, Path(id): Path<u64>, input: Form
 pub(crate) async fn promote(session: Session, input: FormData) -> Result<Response, PageError> {
     let call = session.call(op::PromoteNode, WholeCluster)?;
     let id = input.number("id").unwrap_or(0);
-    session.admin().promote_node(&call, id).await?;
+    session.admin().nodes.promote_node(&call, id).await?;
     Ok(Flash::new(format!("{} is a voter.", node_name(id))).redirect("/cluster"))
 }
 
 /// `POST /cluster/snapshot`.
 pub(crate) async fn take_snapshot(session: Session) -> Result<Response, PageError> {
     let call = session.call(op::TakeSnapshot, WholeCluster)?;
-    let snapshot = session.admin().take_snapshot(&call).await?;
+    let snapshot = session.admin().nodes.take_snapshot(&call).await?;
     let index = format::count(snapshot.index);
     let size = format::bytes(snapshot.bytes);
     Ok(Flash::new(format!("Snapshot taken at revision {index} ({size}).")).redirect("/cluster"))
@@ -147,7 +147,7 @@ pub(crate) async fn remove(session: Session, Path(id): Path<u64>, input: FormDat
     if let Err(errors) = session.confirm(input.text("password")).await {
         return Ok(removal_page(&session, id, &errors));
     }
-    match session.admin().remove_node(&call, id).await {
+    match session.admin().nodes.remove_node(&call, id).await {
         Ok(_) => Ok(Flash::new(format!("{} is removed.", node_name(id))).redirect("/cluster")),
         Err(AdminError::Precondition(why)) => Ok(removal_page(&session, id, &FormErrors::general(why))),
         Err(error) => Err(error.into()),

@@ -28,6 +28,7 @@ use super::imports::service::ImportService;
 use super::key_holders::service::KeyHolderService;
 use super::namespaces::service::NamespaceService;
 use super::nodes::first_admin::FirstAdmin;
+use super::nodes::service::NodeService;
 use super::operators::service::OperatorService;
 use super::own_copy::service::OwnCopyService;
 use super::receipts::service::ReceiptService;
@@ -37,6 +38,7 @@ use super::sign_in::rate_limit::RateLimit;
 use super::sign_in::service::SignInService;
 use super::sites::service::SiteService;
 use super::users::service::UserService;
+use super::versions::service::VersionService;
 use crate::audit::AuditLog;
 use crate::login::LoginCaches;
 
@@ -65,7 +67,8 @@ pub struct Admin {
     pub receipts: Arc<ReceiptService>,
     pub sites: Arc<SiteService>,
     pub namespaces: Arc<NamespaceService>,
-    pub(crate) first_admin: Arc<FirstAdmin>,
+    pub nodes: Arc<NodeService>,
+    pub versions: Arc<VersionService>,
     pub(crate) login_test_limit: Arc<RateLimit>,
 }
 
@@ -145,9 +148,25 @@ impl Admin {
         let receipts = Arc::new(ReceiptService::new(&context, &centre, &safeguards));
         let sites = Arc::new(SiteService::new(&context, &centre, &own_copy));
         let namespaces = Arc::new(NamespaceService::new(&context, &centre));
+        let nodes = Arc::new(NodeService::new(
+            &context,
+            &chains,
+            &history,
+            &operators,
+            &own_copy,
+            &sign_in,
+            Arc::new(parts.first_admin),
+        ));
+        let versions = Arc::new(VersionService::new(
+            &context,
+            &authenticators,
+            &chains,
+            &history,
+            &safeguards,
+            &sign_in,
+        ));
         Self {
             login_test_limit: Arc::new(RateLimit::new(MAX_LOGIN_TESTS)),
-            first_admin: Arc::new(parts.first_admin),
             history,
             key_holders,
             context,
@@ -170,6 +189,8 @@ impl Admin {
             receipts,
             sites,
             namespaces,
+            nodes,
+            versions,
         }
     }
 }

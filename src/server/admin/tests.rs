@@ -170,7 +170,7 @@ impl TestNode {
     /// Also returns the setup token.
     async fn start() -> (Self, String) {
         let node = Self::without_cluster().await;
-        let created = node.admin.init_cluster(&node.init_key).await.unwrap();
+        let created = node.admin.nodes.init_cluster(&node.init_key).await.unwrap();
         let mut ready = node.cluster.watch_ready();
         let waited = tokio::time::timeout(TIMEOUT, ready.wait_for(|ready| *ready)).await;
         waited.unwrap_or_else(|_| panic!("{:?}", node.cluster.ready())).unwrap();

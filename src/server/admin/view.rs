@@ -209,11 +209,11 @@ impl ClusterView {
         [imports] imports_with_passwords(session: &str) -> Vec<NodeImport>;
         [imports] import_template(owner: Option<&UserOwner>, format: ImportFormat, password_type: PasswordType)
             -> Result<ImportTemplate, AdminError>;
-        cluster_health() -> ClusterHealth;
-        voters_without(node: u64) -> portcullis_cluster::VoterCount;
-        list_nodes() -> NodeList;
-        node_status(id: u64) -> Result<MemberStatus, AdminError>;
-        settings() -> SettingsView;
+        [nodes] cluster_health() -> ClusterHealth;
+        [nodes] voters_without(node: u64) -> portcullis_cluster::VoterCount;
+        [nodes] list_nodes() -> NodeList;
+        [nodes] node_status(id: u64) -> Result<MemberStatus, AdminError>;
+        [nodes] settings() -> SettingsView;
         diagnose() -> Vec<Finding>;
         [denials] collect_denials();
 

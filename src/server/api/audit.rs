@@ -65,7 +65,7 @@ impl Audit for Admin {
         let (caller, filter) = with_caller(request)?;
         let call = self.context.call(op::ListChanges, caller, WholeCluster)?;
         let response = pb::AuditEvents {
-            events: self.list_changes(&call, &filter).await?,
+            events: self.versions.list_changes(&call, &filter).await?,
             ..Default::default()
         };
         Ok(response.into())

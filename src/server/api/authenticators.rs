@@ -86,7 +86,7 @@ impl Authenticators for Admin {
             named_authenticator(&request.chain, &request.id),
         )?;
         let compare_to = revision_from(request.compare_to);
-        let versions = self.list_versions(&call, request.part(), compare_to).await?;
+        let versions = self.versions.list_versions(&call, request.part(), compare_to).await?;
         Ok(pb::ListVersionsResponse { versions }.into())
     }
 
@@ -98,7 +98,11 @@ impl Authenticators for Admin {
         let call = call
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
-        Ok(self.restore_version(&call, part, request.revision).await?.into())
+        Ok(self
+            .versions
+            .restore_version(&call, part, request.revision)
+            .await?
+            .into())
     }
 
     async fn get_rules(&self, request: Request<pb::GetRulesRequest>) -> RpcResult<pb::ChainRules> {

@@ -17,12 +17,14 @@ use crate::admin::{Admin, AdminError, NodeList, WholeCluster, op};
 #[tonic::async_trait]
 impl Nodes for Admin {
     async fn init_cluster(&self, request: Request<pb::InitClusterRequest>) -> RpcResult<pb::InitClusterResponse> {
-        Ok(self.init_cluster(&request.get_ref().init_key).await?.into())
+        Ok(self.nodes.init_cluster(&request.get_ref().init_key).await?.into())
     }
 
     async fn list_nodes(&self, request: Request<pb::ListNodesRequest>) -> RpcResult<pb::ListNodesResponse> {
         let (caller, _) = with_caller(request)?;
-        let list = self.get_nodes(&self.context.call(op::ListNodes, caller, WholeCluster)?);
+        let list = self
+            .nodes
+            .get_nodes(&self.context.call(op::ListNodes, caller, WholeCluster)?);
         Ok(members(list).into())
     }
 
@@ -53,7 +55,7 @@ impl Nodes for Admin {
     async fn get_node_status(&self, request: Request<pb::GetNodeStatusRequest>) -> RpcResult<pb::Node> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::ListNodes, caller, WholeCluster)?;
-        let member = self.get_node(&call, request.id)?;
+        let member = self.nodes.get_node(&call, request.id)?;
         Ok(node(member.status, member.leader_log_index).into())
     }
 
@@ -74,7 +76,7 @@ impl Nodes for Admin {
         } else {
             TokenUse::AnyNode
         };
-        Ok(self.create_join_token(&call, usage, ttl).await?.into())
+        Ok(self.nodes.create_join_token(&call, usage, ttl).await?.into())
     }
 
     async fn add_node(&self, _request: Request<pb::AddNodeRequest>) -> RpcResult<pb::MembershipResponse> {
@@ -89,23 +91,23 @@ impl Nodes for Admin {
     ) -> RpcResult<pb::RotateIdentityResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::RotateIdentity, caller, WholeCluster)?;
-        let id = self.rotate_identity(&call, request.id).await?;
+        let id = self.nodes.rotate_identity(&call, request.id).await?;
         Ok(pb::RotateIdentityResponse { id }.into())
     }
 
     async fn promote_node(&self, request: Request<pb::PromoteNodeRequest>) -> RpcResult<pb::MembershipResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::PromoteNode, caller, WholeCluster)?;
-        Ok(self.promote_node(&call, request.id).await?.into())
+        Ok(self.nodes.promote_node(&call, request.id).await?.into())
     }
 
     async fn remove_node(&self, request: Request<pb::RemoveNodeRequest>) -> RpcResult<pb::MembershipResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::RemoveNode, caller, WholeCluster)?;
         if request.compromised {
-            return Ok(self.remove_compromised_node(&call, request.id).await?.into());
+            return Ok(self.nodes.remove_compromised_node(&call, request.id).await?.into());
         }
-        Ok(self.remove_node(&call, request.id).await?.into())
+        Ok(self.nodes.remove_node(&call, request.id).await?.into())
     }
 
     async fn transfer_leadership(
@@ -114,14 +116,14 @@ impl Nodes for Admin {
     ) -> RpcResult<pb::TransferLeadershipResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::TransferLeadership, caller, WholeCluster)?;
-        let leader = self.transfer_leadership(&call, request.to).await?;
+        let leader = self.nodes.transfer_leadership(&call, request.to).await?;
         Ok(pb::TransferLeadershipResponse { leader }.into())
     }
 
     async fn take_snapshot(&self, request: Request<pb::TakeSnapshotRequest>) -> RpcResult<pb::TakeSnapshotResponse> {
         let (caller, _) = with_caller(request)?;
         let call = self.context.call(op::TakeSnapshot, caller, WholeCluster)?;
-        Ok(self.take_snapshot(&call).await?.into())
+        Ok(self.nodes.take_snapshot(&call).await?.into())
     }
 
     type BackupStream = MessageStream<pb::BackupResponse>;
@@ -129,14 +131,14 @@ impl Nodes for Admin {
     async fn backup(&self, request: Request<pb::BackupRequest>) -> RpcResult<Self::BackupStream> {
         let (caller, _) = with_caller(request)?;
         let call = self.context.call(op::Backup, caller.clone(), WholeCluster)?;
-        let messages = while_key_works(self, &caller, self.backup(&call).await?.err_into());
+        let messages = while_key_works(self, &caller, self.nodes.backup(&call).await?.err_into());
         Ok(messages.boxed().into())
     }
 
     async fn finalise(&self, request: Request<pb::FinaliseRequest>) -> RpcResult<pb::FinaliseResponse> {
         let (caller, _) = with_caller(request)?;
         let call = self.context.call(op::Finalise, caller, WholeCluster)?;
-        Ok(self.finalise(&call).await?.into())
+        Ok(self.nodes.finalise(&call).await?.into())
     }
 
     async fn rotate_root_key(
@@ -145,13 +147,13 @@ impl Nodes for Admin {
     ) -> RpcResult<pb::RotateRootKeyResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::RotateRootKey, caller, WholeCluster)?;
-        Ok(self.rotate_root_key(&call, request.compromised).await?.into())
+        Ok(self.nodes.rotate_root_key(&call, request.compromised).await?.into())
     }
 
     async fn export_root_key(&self, request: Request<pb::ExportRootKeyRequest>) -> RpcResult<pb::RootKey> {
         let (caller, _) = with_caller(request)?;
         let call = self.context.call(op::ExportRootKey, caller, WholeCluster)?;
-        Ok(self.export_root_key(&call).await?.into())
+        Ok(self.nodes.export_root_key(&call).await?.into())
     }
 
     async fn list_settings_versions(
@@ -161,6 +163,7 @@ impl Nodes for Admin {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::GetSettings, caller, WholeCluster)?;
         let versions = self
+            .versions
             .list_settings_versions(&call, revision_from(request.compare_to))
             .await?;
         Ok(pb::ListVersionsResponse { versions }.into())
@@ -173,13 +176,13 @@ impl Nodes for Admin {
             .call(op::UpdateSettings, caller, WholeCluster)?
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
-        Ok(self.restore_settings(&call, request.revision).await?.into())
+        Ok(self.versions.restore_settings(&call, request.revision).await?.into())
     }
 
     async fn get_settings(&self, request: Request<pb::GetSettingsRequest>) -> RpcResult<pb::ClusterSettings> {
         let (caller, _) = with_caller(request)?;
         let call = self.context.call(op::GetSettings, caller, WholeCluster)?;
-        Ok(cluster_settings::with_author(self, self.get_settings(&call).await?).into())
+        Ok(cluster_settings::with_author(self, self.nodes.get_settings(&call).await?).into())
     }
 
     async fn update_settings(&self, request: Request<pb::UpdateSettingsRequest>) -> RpcResult<pb::ClusterSettings> {
@@ -193,7 +196,7 @@ impl Nodes for Admin {
             &required(request.settings, "settings").map_err(AdminError::from)?,
             &request.update_mask,
         );
-        Ok(cluster_settings::with_author(self, self.update_settings(&call, change, violations).await?).into())
+        Ok(cluster_settings::with_author(self, self.nodes.update_settings(&call, change, violations).await?).into())
     }
 }
 

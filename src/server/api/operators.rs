@@ -277,7 +277,7 @@ impl Operators for Admin {
             .call(op::UpdateSignIn, caller, WholeCluster)?
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
-        Ok(self.restore_sign_in(&call, request.revision).await?.into())
+        Ok(self.versions.restore_sign_in(&call, request.revision).await?.into())
     }
 }
 

@@ -56,7 +56,7 @@ impl Admin {
             name,
         };
         let chains: Vec<_> = self.chains.chains().into_iter().map(dump).collect();
-        let settings = self.settings();
+        let settings = self.nodes.settings();
         let sites = self.context.store.sites();
         Ok(DumpedState {
             revision: self.configuration_revision().min(seen).max(1),

@@ -25,7 +25,7 @@ pub const KEY_WARNING: Duration = Duration::from_secs(30 * 24 * 3600);
 impl Admin {
     /// Runs all health checks. They read memory only, so they work without a quorum.
     pub(crate) fn diagnose(&self) -> Vec<Finding> {
-        self.diagnose_nodes(&self.list_nodes())
+        self.diagnose_nodes(&self.nodes.list_nodes())
     }
 
     pub(in crate::admin) fn diagnose_nodes(&self, list: &NodeList) -> Vec<Finding> {

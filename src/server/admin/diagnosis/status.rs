@@ -34,7 +34,9 @@ impl Admin {
             .membership()
             .voters
             .contains(&self.context.cluster.node_id());
-        let members = self.node_list(nodes, !is_voter && self.context.cluster.has_quorum());
+        let members = self
+            .nodes
+            .node_list(nodes, !is_voter && self.context.cluster.has_quorum());
         let rows = self
             .chains
             .chain_status_on(&members.nodes, "")
@@ -47,7 +49,7 @@ impl Admin {
         ClusterStatus {
             authenticators: rows.collect(),
             findings: self.diagnose_nodes(&members),
-            warnings: self.settings().warnings,
+            warnings: self.nodes.settings().warnings,
             members,
         }
     }

@@ -6,14 +6,14 @@ use portcullis_client::pb::v1::BackupResponse;
 use tokio::io::AsyncReadExt as _;
 
 use super::needed_secrets::needed_secrets;
+use super::service::NodeService;
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 const CHUNK_BYTES: usize = 64 << 10;
 
-impl Admin {
+impl NodeService {
     /// The backup contains every change that was acknowledged before the call, if there is a quorum.
     pub async fn backup(
         &self,

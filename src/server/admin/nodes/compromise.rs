@@ -7,10 +7,10 @@ use portcullis_store::{Actor, ChangeAction, ChangeRecord, Role, command};
 
 use super::first_admin::RECOVERED_KEY_NAME;
 use super::members::check_node_id;
+use super::service::NodeService;
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 /// These changes give their author a further credential.
 const NEW_CREDENTIALS: [ChangeAction; 5] = [
@@ -59,7 +59,7 @@ impl NodeTraces {
     }
 }
 
-impl Admin {
+impl NodeService {
     /// Removes a node, and keeps it from joining again with the shared secret. Ends or names what was made on it.
     pub async fn remove_compromised_node(
         &self,

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_client::pb::v1::{AuditEvent, InitClusterResponse};
@@ -13,10 +14,10 @@ use portcullis_store::{Actor, Command, Role, command};
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
+use super::service::NodeService;
 use crate::admin::access::{Call, WholeCluster};
 use crate::admin::error::AdminError;
 use crate::admin::operators::api_keys::NewKey;
-use crate::admin::services::Admin;
 use crate::admin::tokens::random_bytes;
 use crate::audit;
 use crate::audit::{AuditClass, AuditOutcome};
@@ -82,7 +83,7 @@ fn parse(text: &str) -> io::Result<NewKey> {
     NewKey::parse(text.trim()).ok_or_else(|| io::Error::other("not a valid API key: use `portcullis secrets create`"))
 }
 
-impl Admin {
+impl NodeService {
     /// Makes this node a cluster of one.
     pub async fn init_cluster(&self, init_key: &str) -> Result<InitClusterResponse, AdminError> {
         if self.context.store.has_operators() {
@@ -107,7 +108,7 @@ impl Admin {
     }
 
     /// Creates the first admin as soon as there is a leader, if this node is the founder of the cluster.
-    pub async fn found_cluster(self) {
+    pub async fn found_cluster(self: Arc<Self>) {
         self.context.cluster.caught_up().await;
         let file = self.first_admin.data_dir.join(FIRST_ADMIN_KEY_FILE);
         let mut ticks = tokio::time::interval(RETRY_INTERVAL);

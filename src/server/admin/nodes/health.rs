@@ -5,7 +5,7 @@ use std::time::Duration;
 use portcullis_client::pb::v1::{Finding, NodeVerdict};
 use portcullis_cluster::VoterCount;
 
-use crate::admin::services::Admin;
+use super::service::NodeService;
 
 /// The health of the cluster as this node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub struct ClusterHealth {
     pub copy: Option<Finding>,
 }
 
-impl Admin {
+impl NodeService {
     /// The health of the cluster, from memory.
     pub(crate) fn cluster_health(&self) -> ClusterHealth {
         let list = self.list_nodes();

@@ -6,10 +6,10 @@ use portcullis_client::pb::v1::{FinaliseResponse, JoinToken, MembershipResponse,
 use portcullis_cluster::{NodeStatus, TokenAuthor, TokenUse, VoterCount, request};
 use portcullis_store::{NEWEST_VERSION, command};
 
+use super::service::NodeService;
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 const DEFAULT_TOKEN_TTL: Duration = Duration::from_secs(600);
 const MAX_TOKEN_TTL: Duration = Duration::from_secs(24 * 3600);
@@ -54,7 +54,7 @@ pub struct MemberStatus {
     pub leader_log_index: u64,
 }
 
-impl Admin {
+impl NodeService {
     /// One member, and the end of the leader's log. 0 means this node.
     pub(crate) fn node_status(&self, id: u64) -> Result<MemberStatus, AdminError> {
         let id = if id == 0 { self.context.cluster.node_id() } else { id };

@@ -7,5 +7,6 @@ pub(super) mod health;
 pub(super) mod members;
 pub(super) mod needed_secrets;
 mod root_key;
+pub(crate) mod service;
 pub(super) mod settings;
 mod status;

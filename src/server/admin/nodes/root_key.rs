@@ -6,12 +6,12 @@ use portcullis_cluster::RootKeyRotation;
 use portcullis_model::auth::Feature;
 use portcullis_store::{Role, WriteOptions, command};
 
+use super::service::NodeService;
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
-impl Admin {
+impl NodeService {
     /// After a compromise, the response also lists the secrets that the operator must change.
     pub async fn rotate_root_key(
         &self,

@@ -7,10 +7,10 @@ use portcullis_model::auth::{ClusterSettings, Feature, GuessLimit, GuessLimitCha
 use portcullis_model::fields::Violation;
 use portcullis_store::{SettingsChange, command};
 
+use super::service::NodeService;
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::already_applied;
 use crate::admin::error::{AdminError, nothing_to_change};
-use crate::admin::services::Admin;
 use crate::cluster_settings::out_of_bounds;
 
 /// The cluster settings, with a warning for each chain that lets every client in and each limit that is off.
@@ -20,7 +20,7 @@ pub struct SettingsView {
     pub warnings: Vec<String>,
 }
 
-impl Admin {
+impl NodeService {
     /// The cluster settings.
     pub(crate) fn settings(&self) -> SettingsView {
         SettingsView {

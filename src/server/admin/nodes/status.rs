@@ -4,13 +4,13 @@ use portcullis_client::pb::v1::NodeVerdict;
 use portcullis_cluster::{NodeRole, NodeStatus};
 
 use super::members::{MemberStatus, NodeList, log_end};
+use super::service::NodeService;
 use super::settings::SettingsView;
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
-impl Admin {
+impl NodeService {
     /// All members, from their last reports. Needs no quorum.
     pub(crate) fn list_nodes(&self) -> NodeList {
         self.node_list(self.context.cluster.nodes(), self.context.cluster.has_quorum())

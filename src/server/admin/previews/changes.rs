@@ -61,7 +61,7 @@ impl Admin {
 
     pub fn preview_restore(&self, call: &Call<op::RestoreVersion>, part: ChainPart, revision: u64) -> Preview {
         let object = chain_part(&call.target, part)?;
-        Ok(self.preview_of(self.plan_restore(&call.options, object, revision)?.command))
+        Ok(self.preview_of(self.versions.plan_restore(&call.options, object, revision)?.command))
     }
 
     pub fn preview_settings(&self, _: &Call<op::UpdateSettings>, change: SettingsChange) -> Vec<Consequence> {
@@ -70,7 +70,8 @@ impl Admin {
 
     pub fn preview_old_settings(&self, call: &Call<op::UpdateSettings>, revision: u64) -> Preview {
         Ok(self.preview_of(
-            self.plan_restore(&call.options, VersionedObject::Settings, revision)?
+            self.versions
+                .plan_restore(&call.options, VersionedObject::Settings, revision)?
                 .command,
         ))
     }

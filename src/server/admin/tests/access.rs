@@ -261,8 +261,8 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- --- y1- yyy -yy" Change ReorderChain => admin.authenticators.reorder_authenticators(call, None, Vec::new()).await;
         "--- y1- y1- yyy yyy" Read GetRules => admin.chains.get_rules(call).await;
         "--- --- y1- yyy -yy" Change UpdateRules => admin.rules.update_chain_rules(call, crate::admin::ChainRulesPatch { allows_no_match: Some(false), ..Default::default() }).await;
-        "--- y21 y21 yyy yyy" Read ListVersions => admin.list_versions(call, part, None).await;
-        "--- --- y21 yyy -yy" Change RestoreVersion => admin.restore_version(call, part, 1).await;
+        "--- y21 y21 yyy yyy" Read ListVersions => admin.versions.list_versions(call, part, None).await;
+        "--- --- y21 yyy -yy" Change RestoreVersion => admin.versions.restore_version(call, part, 1).await;
 
         "--- yyy yyy yyy yyy" Read GetImportTemplate => admin.imports.get_import_template(call, csv, plain);
         "--- --- y21 yyy -yy" Change CreateUser => admin.users.create_user(call, user()).await;
@@ -304,21 +304,21 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- --- --- y-- --y" Change CreateSetupToken => admin.sign_in.create_setup_token(call).await;
 
         "yyy yyy yyy yyy yyy" Change InitCluster => done(call);
-        "--- y-- y-- yyy yyy" Read ListNodes => admin.get_node(call, 0);
+        "--- y-- y-- yyy yyy" Read ListNodes => admin.nodes.get_node(call, 0);
         "--- y-- y-- yyy yyy" Read Diagnose => done(admin.get_findings(call).await);
-        "--- --- --- y-- --y" Change CreateJoinToken => admin.create_join_token(call, portcullis_cluster::TokenUse::AnyNode, None).await;
+        "--- --- --- y-- --y" Change CreateJoinToken => admin.nodes.create_join_token(call, portcullis_cluster::TokenUse::AnyNode, None).await;
         "--- --- --- yyy --y" Change AddNode => done(call);
-        "--- --- --- yyy --y" Change RotateIdentity => admin.rotate_identity(call, 9).await;
-        "--- --- --- yyy --y" Change PromoteNode => admin.promote_node(call, 0).await;
-        "--- --- --- yyy --y" Change RemoveNode => admin.remove_node(call, 0).await;
-        "--- --- --- yyy --y" Change TransferLeadership => admin.hand_over(call, 9).await;
-        "--- --- --- yyy --y" Change TakeSnapshot => admin.take_snapshot(call).await;
-        "--- --- --- yyy --y" Sensitive Backup => admin.backup(call).await;
-        "--- --- --- yyy --y" Change Finalise => admin.finalise(call).await;
-        "--- y-- y-- yyy yyy" Read GetSettings => admin.get_settings(call).await;
-        "--- --- --- yyy --y" Change UpdateSettings => admin.restore_settings(call, 1).await;
-        "--- --- --- yyy --y" Change RotateRootKey => admin.rotate_root_key(call, false).await;
-        "--- --- --- y-- --y" Sensitive ExportRootKey => admin.export_root_key(call).await;
+        "--- --- --- yyy --y" Change RotateIdentity => admin.nodes.rotate_identity(call, 9).await;
+        "--- --- --- yyy --y" Change PromoteNode => admin.nodes.promote_node(call, 0).await;
+        "--- --- --- yyy --y" Change RemoveNode => admin.nodes.remove_node(call, 0).await;
+        "--- --- --- yyy --y" Change TransferLeadership => admin.nodes.hand_over(call, 9).await;
+        "--- --- --- yyy --y" Change TakeSnapshot => admin.nodes.take_snapshot(call).await;
+        "--- --- --- yyy --y" Sensitive Backup => admin.nodes.backup(call).await;
+        "--- --- --- yyy --y" Change Finalise => admin.nodes.finalise(call).await;
+        "--- y-- y-- yyy yyy" Read GetSettings => admin.nodes.get_settings(call).await;
+        "--- --- --- yyy --y" Change UpdateSettings => admin.versions.restore_settings(call, 1).await;
+        "--- --- --- yyy --y" Change RotateRootKey => admin.nodes.rotate_root_key(call, false).await;
+        "--- --- --- y-- --y" Sensitive ExportRootKey => admin.nodes.export_root_key(call).await;
 
         "--- y-- y-- yyy yyy" Read ListSites => admin.sites.list_sites(call, &Default::default()).await;
         "--- --- --- y-- --y" Change ManageSites => admin.sites.rotate_site(call, "nobody", Duration::ZERO).await;
@@ -327,7 +327,7 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- y-- y-- yyy yyy" Read GetCopy => admin.own_copy.get_copy(call);
         "--- --- --- --- ---" Unrecorded CopyScope => done(call);
 
-        "--- y-- y-- yyy yyy" Read ListChanges => admin.list_changes(call, &Default::default()).await;
+        "--- y-- y-- yyy yyy" Read ListChanges => admin.versions.list_changes(call, &Default::default()).await;
         "--- --- --- yyy --y" Read ReadAudit => done(admin.audit.audit_events(call, &Default::default()).await);
         "yyy yyy yyy yyy yyy" Unrecorded CheckHealth => done(call);
         "yyy yyy yyy yyy yyy" Unrecorded DescribeApi => done(call);
@@ -397,7 +397,7 @@ async fn the_arguments_of_a_call_cannot_widen_it() {
 
     let restore = admin.context.call(op::RestoreVersion, editor.clone(), own).unwrap();
     assert_eq!(
-        fields_at_fault(admin.restore_version(&restore, ChainPart::Rules, 1).await),
+        fields_at_fault(admin.versions.restore_version(&restore, ChainPart::Rules, 1).await),
         ["id"]
     );
     assert!(!is_allowed(ClusterView::new(admin, editor)));

@@ -55,6 +55,7 @@ async fn an_authenticator_that_needs_a_newer_cluster_version_is_not_restored() {
         let old = check_draft(database_with_separator(), |_| None).unwrap().record;
         let present = node.admin.context.store.authenticator(&old.key);
         node.admin
+            .versions
             .restore_authenticator(old, present, &mut options(), &mut Vec::new())
     };
     let unfinalised = TestNode::without_cluster().await;

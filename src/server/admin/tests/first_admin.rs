@@ -14,7 +14,7 @@ async fn the_first_key_cannot_have_the_name_of_the_nodes() {
     portcullis_store::disk::write_private(&key_file, key.as_bytes()).unwrap();
     let node = TestNode::with_first_key_file(&key_file).await;
 
-    let error = node.admin.init_cluster(&node.init_key).await.unwrap_err();
+    let error = node.admin.nodes.init_cluster(&node.init_key).await.unwrap_err();
     assert!(matches!(error, AdminError::Precondition(why) if why.contains("reserved for the nodes")));
     assert!(!node.admin.context.store.has_operators());
 }

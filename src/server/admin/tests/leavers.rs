@@ -94,7 +94,7 @@ struct Company {
 impl Company {
     async fn start() -> Self {
         let (node, _) = TestNode::with_ann().await;
-        let first_key = node.admin.recover_admin().await.unwrap();
+        let first_key = node.admin.nodes.recover_admin().await.unwrap();
         let mut company = Self {
             node,
             people: Vec::new(),

@@ -52,7 +52,11 @@ async fn a_provider_counts_only_after_its_test_and_its_secret_stays_hidden() {
         printed.contains("provider.roles") && !printed.contains(CLIENT_SECRET),
         "{printed}"
     );
-    admin.restore_sign_in(&call(), versions[1].revision).await.unwrap();
+    admin
+        .versions
+        .restore_sign_in(&call(), versions[1].revision)
+        .await
+        .unwrap();
     let restored = admin.sign_in.session(test.sign_in().await.unwrap().reveal()).unwrap();
     assert_eq!(restored.account.role, Role::Admin);
 }
@@ -132,7 +136,7 @@ async fn without_passwords_only_the_provider_and_a_recovered_key_lead_in() {
     );
 
     test.provider.0.lock().hangs_at = "/.well-known/openid-configuration";
-    let key = admin.recover_admin().await.unwrap();
+    let key = admin.nodes.recover_admin().await.unwrap();
     let caller = admin.operators.authenticate(&key, [127, 0, 0, 1].into()).unwrap();
     let by_key = admin.context.call(op::UpdateSignIn, caller, WholeCluster).unwrap();
     admin
@@ -217,7 +221,7 @@ async fn passwords_stay_on_while_the_provider_fails_and_a_restore_says_what_it_l
             .any(|finding| format!("{finding:?}").contains("passwords are off"))
     );
 
-    let warnings = admin.restore_sign_in(&call(), first).await.unwrap().warnings;
+    let warnings = admin.versions.restore_sign_in(&call(), first).await.unwrap().warnings;
     assert_eq!(
         warnings,
         [

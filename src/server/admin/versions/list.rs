@@ -4,14 +4,14 @@ use portcullis_client::pb::v1::{ChainPart, ObjectVersion};
 use portcullis_model::auth::AuthenticatorKey;
 use portcullis_store::VersionedObject;
 
+use super::service::VersionService;
 use crate::admin::access::{Call, op};
 use crate::admin::chains::list::authenticator_key;
 use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 use crate::audit::{AuditEvent, AuditFilter};
 
-impl Admin {
+impl VersionService {
     /// The versions of a part of a chain, newest first, with their differences from `compare_to` or the version before.
     pub async fn list_versions(
         &self,

@@ -2,3 +2,4 @@
 
 pub(super) mod list;
 mod restore;
+pub(crate) mod service;

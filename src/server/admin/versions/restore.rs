@@ -6,11 +6,11 @@ use portcullis_model::auth::{AuthenticatorRecord, ChainRules};
 use portcullis_store::{AuthenticatorChange, Command, Role, VersionContent, VersionedObject, command};
 
 use super::list::chain_part;
+use super::service::VersionService;
 use crate::admin::access::{Call, op};
 use crate::admin::context::handle::{ReadFor, WriteOptions};
 use crate::admin::error::AdminError;
 use crate::admin::safeguards::Consequence;
-use crate::admin::services::Admin;
 use crate::admin::sign_in::sign_in_settings::provider_change;
 use crate::cluster_settings::restoring_change;
 
@@ -21,7 +21,7 @@ pub(in crate::admin) struct PlannedRestore {
     warnings: Vec<String>,
 }
 
-impl Admin {
+impl VersionService {
     /// Writes an old version of a part of a chain as a new one.
     pub async fn restore_version(
         &self,
