@@ -39,7 +39,7 @@ fn confirmation_page(
 ) -> Response {
     let key = authenticator.key();
     let name = authenticator.name();
-    let consequences = session.admin().preview_deletion(call);
+    let consequences = session.admin().previews.preview_deletion(call);
     let help = format!("Enter `{name}` to confirm.");
     let body = html! {
         (errors.summary())

@@ -47,7 +47,7 @@ pub(crate) async fn set_enabled(
             enabled: Some(false),
             ..AuthenticatorPatch::default()
         };
-        let consequences = session.admin().preview_update(&call, patch)?;
+        let consequences = session.admin().previews.preview_update(&call, patch)?;
         if !consequences.is_empty() {
             return Ok(confirm_disabling(&session, &key, name, &consequences));
         }
@@ -135,7 +135,7 @@ pub(crate) async fn confirm_clearing_cache(
     AuthenticatorInUrl(key): AuthenticatorInUrl,
 ) -> Result<Response, PageError> {
     let call = session.call(op::PurgeCache, key.clone())?;
-    let counted = session.admin().preview_purge(&call).pop();
+    let counted = session.admin().previews.preview_purge(&call).pop();
     let step = session.authenticator(&key)?;
     let title = format!("Clear the cache of {}?", step.name());
     let effect = if step.is_rule_source() {

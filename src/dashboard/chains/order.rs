@@ -75,7 +75,7 @@ pub(crate) async fn reorder(session: Session, input: FormData) -> Result<Respons
         order.ok_or_else(|| PageError::invalid_request("This is not an order of the chain's authenticators."))?;
 
     let stored = StoredOrder::read(&session, input.text("chain"), &shown);
-    let consequences = session.admin().preview_order(&call, stored.with_part(&order));
+    let consequences = session.admin().previews.preview_order(&call, stored.with_part(&order));
     let reordered = session.admin().authenticators.reorder_authenticators(
         &call,
         Some(stored.with_part(&shown)),

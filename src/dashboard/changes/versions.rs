@@ -201,7 +201,7 @@ pub(crate) async fn restore(
         VersionedObject::Rules(chain) => (whole_chain(&chain), ChainPart::Rules),
         VersionedObject::Settings => {
             let call = session.call(op::UpdateSettings, WholeCluster)?;
-            if let Some(page) = question(&session.admin().preview_old_settings(&call, version)?) {
+            if let Some(page) = question(&session.admin().previews.preview_old_settings(&call, version)?) {
                 return Ok(page);
             }
             let restored = session.admin().versions.restore_settings(&call, version).await?;
@@ -214,7 +214,7 @@ pub(crate) async fn restore(
         }
     };
     let call = session.call(op::RestoreVersion, key)?;
-    if let Some(page) = question(&session.admin().preview_restore(&call, part, version)?) {
+    if let Some(page) = question(&session.admin().previews.preview_restore(&call, part, version)?) {
         return Ok(page);
     }
     let restored = session.admin().versions.restore_version(&call, part, version).await?;

@@ -51,7 +51,7 @@ impl Deletion {
         let mut keys = session.admin().operators().into_iter();
         let key = keys.find(|key| key.id == id).ok_or_else(PageError::no_such_page)?;
         let call = session.call(op::DeleteKey, WholeCluster)?;
-        let of_broker = session.admin().preview_key_deletion(&call, id).pop();
+        let of_broker = session.admin().previews.preview_key_deletion(&call, id).pop();
         Ok(Self {
             effects: html! {
                 "Programs that use the key " code { (id) } " (" (role_name(key.role)) ", created " (format::ago(session.now(), key.created_at))

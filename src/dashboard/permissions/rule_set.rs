@@ -72,7 +72,10 @@ pub(crate) async fn save(
             acl,
         }];
         if deletes && input.has("ask") {
-            let consequences = session.admin().preview_rule_sets(&call, &query.namespace, sets)?;
+            let consequences = session
+                .admin()
+                .previews
+                .preview_rule_sets(&call, &query.namespace, sets)?;
             return Ok(confirm_deletion(&session, &target, revision, &consequences));
         }
         errors = match session

@@ -69,6 +69,7 @@ pub use self::chains::effective::{EffectiveChain, chain_or_global, effective_cha
 pub use self::chains::list::{AuthenticatorView, DEFAULT_TIMEOUT, authenticator_key};
 pub use self::chains::service::ChainService;
 pub use self::chains::status::{AuthenticatorStatus, CommonStatus, NodeAuthenticatorStatus};
+pub use self::configuration::service::ConfigurationService;
 pub use self::configuration::{DeclaredChain, DeclaredState, DumpedChain};
 pub use self::context::auditing::{audit_authenticator, audit_object};
 pub use self::context::handle::{NodeResult, ReadFor};
@@ -122,6 +123,7 @@ pub use self::own_copy::settings::SiteSettings;
 pub(crate) use self::own_copy::state::limits_of_copy;
 pub use self::own_copy::state::{clock_difference, copy_finding};
 pub use self::paging::ListPage;
+pub use self::previews::service::PreviewService;
 pub use self::receipts::nodes::CLOCK_WARNING;
 pub use self::receipts::service::ReceiptService;
 pub use self::rules::chain_rules::ChainRulesPatch;

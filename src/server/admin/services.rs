@@ -18,6 +18,7 @@ use super::bulk::service::BulkService;
 use super::centre::contacts::ContactBook;
 use super::centre::service::CentreService;
 use super::chains::service::ChainService;
+use super::configuration::service::ConfigurationService;
 use super::context::shared::AdminContext;
 use super::denials::service::DenialService;
 use super::diagnosis::login_test::MAX_LOGIN_TESTS;
@@ -31,6 +32,7 @@ use super::nodes::first_admin::FirstAdmin;
 use super::nodes::service::NodeService;
 use super::operators::service::OperatorService;
 use super::own_copy::service::OwnCopyService;
+use super::previews::service::PreviewService;
 use super::receipts::service::ReceiptService;
 use super::rules::service::RuleService;
 use super::safeguards::service::SafeguardService;
@@ -69,6 +71,8 @@ pub struct Admin {
     pub namespaces: Arc<NamespaceService>,
     pub nodes: Arc<NodeService>,
     pub versions: Arc<VersionService>,
+    pub configuration: Arc<ConfigurationService>,
+    pub previews: Arc<PreviewService>,
     pub(crate) login_test_limit: Arc<RateLimit>,
 }
 
@@ -165,6 +169,18 @@ impl Admin {
             &safeguards,
             &sign_in,
         ));
+        let configuration = Arc::new(ConfigurationService::new(
+            &context,
+            &authenticators,
+            &centre,
+            &chains,
+            &history,
+            &nodes,
+            &rules,
+            &safeguards,
+            &sign_in,
+        ));
+        let previews = Arc::new(PreviewService::new(&chains, &directory, &safeguards, &versions));
         Self {
             login_test_limit: Arc::new(RateLimit::new(MAX_LOGIN_TESTS)),
             history,
@@ -191,6 +207,8 @@ impl Admin {
             namespaces,
             nodes,
             versions,
+            configuration,
+            previews,
         }
     }
 }

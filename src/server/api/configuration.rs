@@ -17,7 +17,7 @@ impl Configuration for Admin {
     async fn dump(&self, request: Request<pb::DumpRequest>) -> RpcResult<pb::DeclaredState> {
         let (caller, _) = with_caller(request)?;
         let call = self.context.call(op::DumpConfiguration, caller, WholeCluster)?;
-        let state = self.dump(&call).await?;
+        let state = self.configuration.dump(&call).await?;
         let response = pb::DeclaredState {
             revision: state.revision,
             cluster_id: state.cluster_id,
@@ -58,7 +58,11 @@ impl Configuration for Admin {
             sites: sent.sites,
             faults,
         };
-        Ok(self.apply_configuration(&call, state, &request).await?.into())
+        Ok(self
+            .configuration
+            .apply_configuration(&call, state, &request)
+            .await?
+            .into())
     }
 }
 

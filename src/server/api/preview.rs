@@ -18,27 +18,33 @@ pub(super) fn response(admin: &Admin, caller: Caller, change: Change) -> Result<
             let call = admin
                 .context
                 .call(op::CreateAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
-            admin.preview_creation(&call, draft(required(request.authenticator, "authenticator")?))?
+            admin
+                .previews
+                .preview_creation(&call, draft(required(request.authenticator, "authenticator")?))?
         }
         Change::UpdateAuthenticator(request) => {
             let call = admin
                 .context
                 .call(op::UpdateAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
             let sent = required(request.authenticator, "authenticator")?;
-            admin.preview_update(&call, patch(sent, &request.update_mask.unwrap_or_default().paths))?
+            admin
+                .previews
+                .preview_update(&call, patch(sent, &request.update_mask.unwrap_or_default().paths))?
         }
         Change::DeleteAuthenticator(request) => {
             let call = call_by_id(admin, op::DeleteAuthenticator, caller, &request.chain, &request.id)?;
-            admin.preview_deletion(&call)
+            admin.previews.preview_deletion(&call)
         }
         Change::PurgeCache(request) => {
             let call = call_by_id(admin, op::PurgeCache, caller, &request.chain, &request.id)?;
-            admin.preview_purge(&call)
+            admin.previews.preview_purge(&call)
         }
         Change::Restore(request) => {
             let key = named_authenticator(&request.chain, &request.id);
             let call = admin.context.call(op::RestoreVersion, caller, key)?;
-            admin.preview_restore(&call, request.part(), request.revision)?
+            admin
+                .previews
+                .preview_restore(&call, request.part(), request.revision)?
         }
         Change::UpdateRules(request) => {
             let sent = required(request.rules, "rules")?;
@@ -46,25 +52,25 @@ pub(super) fn response(admin: &Admin, caller: Caller, change: Change) -> Result<
                 .context
                 .call(op::UpdateRules, caller, ChainName(chain_or_global(&sent.chain)))?;
             let paths = request.update_mask.unwrap_or_default().paths;
-            admin.preview_rules(&call, rules_patch(sent, &paths)?)
+            admin.previews.preview_rules(&call, rules_patch(sent, &paths)?)
         }
         Change::SetRuleSets(request) => {
             let call = admin
                 .context
                 .call(op::SetRuleSets, caller, ChainName(chain_or_global(&request.chain)))?;
             let sets = request.sets.into_iter().map(new_set).collect::<Result<_, _>>()?;
-            admin.preview_rule_sets(&call, &request.namespace, sets)?
+            admin.previews.preview_rule_sets(&call, &request.namespace, sets)?
         }
         Change::UpdateSettings(request) => {
             let call = admin.context.call(op::UpdateSettings, caller, WholeCluster)?;
             let sent = required(request.settings, "settings")?;
             let (change, violations) = cluster_settings::change(&sent, &request.update_mask);
             AdminError::unless_empty(violations)?;
-            admin.preview_settings(&call, change)
+            admin.previews.preview_settings(&call, change)
         }
         Change::RestoreSettings(request) => {
             let call = admin.context.call(op::UpdateSettings, caller, WholeCluster)?;
-            admin.preview_old_settings(&call, request.revision)?
+            admin.previews.preview_old_settings(&call, request.revision)?
         }
         Change::AddBans(request) => {
             let call = admin.context.call(op::ChangeBans, caller, WholeCluster)?;
@@ -73,13 +79,15 @@ pub(super) fn response(admin: &Admin, caller: Caller, change: Change) -> Result<
         }
         Change::DeleteOperator(request) => {
             let call = admin.context.call(op::DeleteKey, caller, WholeCluster)?;
-            admin.preview_key_deletion(&call, &request.id)
+            admin.previews.preview_key_deletion(&call, &request.id)
         }
         Change::DeleteUsers(request) => return deletion(admin, caller, &request, Twins::Untouched),
         Change::DeleteUsersWithTwins(request) => return deletion(admin, caller, &request, Twins::Included),
         Change::ChangeUsers(change) => {
             let owner = named_database(&change.chain, &change.authenticator, &change.namespace);
-            return admin.preview_users(&admin.context.call(op::UpdateUser, caller, owner)?, &change);
+            return admin
+                .previews
+                .preview_users(&admin.context.call(op::UpdateUser, caller, owner)?, &change);
         }
     };
     Ok(with_warnings(Consequence::sentences(&consequences)))
@@ -93,7 +101,10 @@ fn deletion(
 ) -> Result<PreviewResponse, AdminError> {
     let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
     let call = admin.context.call(op::DeleteUsers, caller, owner)?.twins(twins)?;
-    admin.preview_user_deletion(&call, &request.user_ids).map(with_warnings)
+    admin
+        .previews
+        .preview_user_deletion(&call, &request.user_ids)
+        .map(with_warnings)
 }
 
 fn with_warnings(warnings: Vec<String>) -> PreviewResponse {

@@ -12,6 +12,7 @@ use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
 use super::plan::{ChangeStamp, ObjectChange, Plan};
+use super::service::ConfigurationService;
 use crate::admin::access::{Call, op};
 use crate::admin::authenticators::create::AuthenticatorDraft;
 use crate::admin::context::handle::ReadFor;
@@ -20,7 +21,6 @@ use crate::admin::history::differences::{field_differences, object_name};
 use crate::admin::nodes::settings;
 use crate::admin::rules::chain_rules::ChainRulesPatch;
 use crate::admin::safeguards::Consequence;
-use crate::admin::services::Admin;
 use crate::admin::sign_in::sign_in_settings::SignInPatch;
 use crate::audit;
 
@@ -58,7 +58,7 @@ struct FinishedPlan {
     matches: Vec<MatchedObject>,
 }
 
-impl Admin {
+impl ConfigurationService {
     /// Brings the cluster to the declared state, or in a dry run only lists the changes. Reads only the flags of `request`.
     pub async fn apply_configuration(
         &self,
@@ -174,7 +174,7 @@ impl Admin {
             dumped_at = None;
         }
         let mut plan = Plan {
-            admin: self,
+            service: self,
             call,
             request,
             dumped_at,
@@ -254,7 +254,7 @@ impl Plan<'_> {
     }
 
     fn warn_of_similar_chain(&mut self, name: &str) {
-        let chains = self.admin.chains.chains();
+        let chains = self.service.chains.chains();
         if chains.iter().any(|chain| chain == name) {
             return;
         }
@@ -278,7 +278,7 @@ impl Plan<'_> {
             Some(ChangeStamp::new(old.revision, old.updated_at, &old.updated_by)),
         );
         if new == *old {
-            let may_change = self.admin.history.role_of(self.call.options.by.name()) == Some(Role::Admin);
+            let may_change = self.service.history.role_of(self.call.options.by.name()) == Some(Role::Admin);
             if may_change && change != SettingsChange::default() {
                 self.add_match(DeclaredObject::Versioned(object), &last);
             }
@@ -290,14 +290,17 @@ impl Plan<'_> {
         {
             return Ok(());
         }
-        self.admin.context.require_also(self.call, op::UpdateSettings)?;
-        settings::require_version(&new, self.admin.context.store.cluster_version())?;
+        self.service.context.require_also(self.call, op::UpdateSettings)?;
+        settings::require_version(&new, self.service.context.store.cluster_version())?;
         self.warnings.extend(settings::limit_warnings(&new));
         let before = self
-            .admin
+            .service
             .history
             .values(&VersionContent::Settings(old.clone()), Role::Viewer);
-        let after = self.admin.history.values(&VersionContent::Settings(new), Role::Viewer);
+        let after = self
+            .service
+            .history
+            .values(&VersionContent::Settings(new), Role::Viewer);
         let planned = ObjectChange {
             action: Action::Update,
             name: object_name(&object),

@@ -31,7 +31,7 @@ impl Plan<'_> {
             chain.clone_into(&mut draft.chain);
             let mut old = None;
             let checked = check_draft(draft, |key| {
-                old = self.admin.context.store.authenticator(key);
+                old = self.service.context.store.authenticator(key);
                 old.clone()
             });
             let Some(checked) = self.checked(&path, checked)? else {
@@ -57,7 +57,7 @@ impl Plan<'_> {
         draft: CheckedDraft,
         old: Option<AuthenticatorRecord>,
     ) -> Result<(), AdminError> {
-        let admin = self.admin;
+        let service = self.service;
         let CheckedDraft {
             record,
             settings,
@@ -78,20 +78,22 @@ impl Plan<'_> {
             return Ok(());
         }
 
-        admin.authenticators.check_precondition_version(&record.precondition)?;
+        service
+            .authenticators
+            .check_precondition_version(&record.precondition)?;
         if has_new_settings {
-            admin.authenticators.check_references(
+            service.authenticators.check_references(
                 self.call.options.by.name(),
                 &record.key,
                 before.as_ref(),
                 &settings,
             )?;
-            admin.authenticators.check_hash_cost(&settings)?;
-            admin.authenticators.check_cluster_version(&settings)?;
+            service.authenticators.check_hash_cost(&settings)?;
+            service.authenticators.check_cluster_version(&settings)?;
         }
         let name = object_name(&object);
         let weaker = before.and_then(|before| settings.weaker_passwords(&before));
-        let warnings = admin
+        let warnings = service
             .chains
             .settings_warnings(&settings, &record)
             .into_iter()
@@ -102,7 +104,7 @@ impl Plan<'_> {
         self.after.push(record.clone());
 
         let values = |record: AuthenticatorRecord| {
-            admin
+            service
                 .history
                 .values(&VersionContent::Authenticator(record), Role::Viewer)
         };
@@ -144,7 +146,7 @@ impl Plan<'_> {
     /// Deletes the authenticators that are to be pruned. Others that are not declared keep their places.
     pub(super) fn order(&mut self, chain: &str, declared: &[String]) {
         let mut present = Vec::new();
-        let stored = self.admin.context.store.authenticators();
+        let stored = self.service.context.store.authenticators();
         for old in stored.into_iter().filter(|record| record.key.chain == chain) {
             if self.prunes(&old.key.chain) && !declared.contains(&old.key.id) {
                 self.delete(old);
@@ -181,7 +183,7 @@ impl Plan<'_> {
     fn delete(&mut self, old: AuthenticatorRecord) {
         let object = VersionedObject::Authenticator(old.key.clone());
         let last = self.last_change(&object, Some(stamp_of(&old)));
-        let users = self.admin.context.store.all_users_of(&old.key);
+        let users = self.service.context.store.all_users_of(&old.key);
         self.after.retain(|other| other.key != old.key);
         let planned = ObjectChange {
             action: Action::Delete,

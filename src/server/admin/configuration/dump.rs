@@ -7,13 +7,13 @@ use portcullis_model::auth::{AuthenticatorFeed as _, AuthenticatorRecord, ChainR
 use portcullis_store::Role;
 use serde_json::Value;
 
+use super::service::ConfigurationService;
 use crate::admin::access::{Call, op};
 use crate::admin::centre::advice::declared_site;
 use crate::admin::chains::list::AuthenticatorView;
 use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
 use crate::admin::nodes::settings::SettingsView;
-use crate::admin::services::Admin;
 use crate::admin::sign_in::sign_in_settings::SignInView;
 
 pub struct DumpedChain {
@@ -36,7 +36,7 @@ pub struct DumpedState {
     pub sites: Vec<Site>,
 }
 
-impl Admin {
+impl ConfigurationService {
     /// Every caller gets what a viewer may see, because dumps go into Git.
     pub async fn dump(&self, _: &Call<op::DumpConfiguration>) -> Result<DumpedState, AdminError> {
         self.context.ensure_linearizable(ReadFor::Response).await?;

@@ -5,6 +5,7 @@ mod authenticators;
 mod dump;
 mod plan;
 mod rules;
+pub(crate) mod service;
 mod sign_in;
 mod sites;
 

@@ -8,9 +8,9 @@ use portcullis_model::fields::Violation;
 use portcullis_store::command::{ConfigurationStep, DeclaredObject, MatchRecord, MatchedObject, RecordMatches};
 use portcullis_store::{Command, VersionedObject};
 
+use super::service::ConfigurationService;
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 /// What must happen to one object.
 pub(super) struct ObjectChange<'a> {
@@ -43,7 +43,7 @@ impl ChangeStamp {
 
 /// Collects the changes while the declared state is compared with the cluster.
 pub(super) struct Plan<'a> {
-    pub(super) admin: &'a Admin,
+    pub(super) service: &'a ConfigurationService,
     pub(super) call: &'a Call<op::ApplyConfiguration>,
     /// The plan reads only the flags of this request.
     pub(super) request: &'a ApplyRequest,
@@ -82,7 +82,7 @@ impl LastChange {
 impl Plan<'_> {
     /// `recorded` is what the object itself says. Its versions also know of its deletion, but old ones are dropped.
     pub(super) fn last_change(&self, object: &VersionedObject, recorded: Option<ChangeStamp>) -> LastChange {
-        let store = &self.admin.context.store;
+        let store = &self.service.context.store;
         let of_newest_version = || {
             let version = store.versions(object).into_iter().next()?;
             Some(ChangeStamp::new(version.revision, version.at, &version.by))
@@ -123,7 +123,7 @@ impl Plan<'_> {
     pub(super) fn add_match(&mut self, object: DeclaredObject, last: &LastChange) {
         let has_conflict = !self.knows(last);
         let revision = last.revision;
-        if self.admin.context.store.cluster_version() >= RecordMatches::VERSION {
+        if self.service.context.store.cluster_version() >= RecordMatches::VERSION {
             let is_first_apply = self.dumped_at.is_none() && !last.is_managed();
             if has_conflict || is_first_apply {
                 self.matches.push(MatchedObject { object, revision });
@@ -141,7 +141,7 @@ impl Plan<'_> {
     pub(super) fn add(&mut self, change: ObjectChange<'_>, last: &LastChange) {
         let is_known = self.knows(last) || self.request.resolved.contains(&last.revision);
         let conflict = (!is_known).then(|| Conflict {
-            changed_by: self.admin.history.event_by(&last.by).actor,
+            changed_by: self.service.history.event_by(&last.by).actor,
             changed_at: Some(timestamp(last.at)),
         });
         self.changes.push(PlannedChange {

@@ -26,7 +26,7 @@ impl Plan<'_> {
             return;
         }
         let mut patch = declared.unwrap_or_default();
-        let old = self.admin.context.store.chain_rules(chain);
+        let old = self.service.context.store.chain_rules(chain);
         let path = format!("{path}.rules");
         if prunes {
             patch.denies_forgotten.get_or_insert_default();
@@ -37,7 +37,7 @@ impl Plan<'_> {
         let mut differences = Vec::from_iter(rule_difference(&old.acl, patch.acl.get_or_insert_default()));
         let mut violations = patch.check();
         violations.extend(
-            self.admin
+            self.service
                 .rules
                 .check_rule_versions(patch.acl.as_deref().unwrap_or_default()),
         );
@@ -97,7 +97,7 @@ impl Plan<'_> {
             self.rule_set(key, &path, acl.into_iter().map(Into::into).collect());
         }
         if self.prunes(chain) {
-            for (key, _) in self.admin.declarable_sets(chain) {
+            for (key, _) in self.service.declarable_sets(chain) {
                 if !seen.contains(&(key.namespace.clone(), key.name.clone())) {
                     self.rule_set(key, "", Vec::new());
                 }
@@ -106,7 +106,7 @@ impl Plan<'_> {
     }
 
     fn rule_set(&mut self, key: RuleSetKey, path: &str, acl: Vec<AclRule>) {
-        let store = &self.admin.context.store;
+        let store = &self.service.context.store;
         let old = store.rule_set(&key.chain, &key.namespace, key.kind, &key.name);
         let object = DeclaredObject::RuleSet(key.clone());
         let recorded = old.clone().or_else(|| store.deleted_rule_set(&key)).unwrap_or_default();
@@ -129,7 +129,7 @@ impl Plan<'_> {
             Some(_) => Action::Update,
         };
         self.refuse(path, check_rules(&acl));
-        self.refuse(path, self.admin.rules.check_rule_versions(&acl));
+        self.refuse(path, self.service.rules.check_rule_versions(&acl));
         let owner = match (key.name.as_str(), key.namespace.as_str()) {
             ("", namespace) => format!("namespace `{namespace}`"),
             (group, "") => format!("group `{group}`"),

@@ -19,13 +19,13 @@ impl Plan<'_> {
         if patch.is_empty() {
             return Ok(());
         }
-        let admin = self.admin;
-        if !admin.context.store.has(Feature::SignInSettings) {
+        let service = self.service;
+        if !service.context.store.has(Feature::SignInSettings) {
             return Err(AdminError::Precondition(format!(
                 "the sign-in settings need {FINALISED}"
             )));
         }
-        let old = admin.context.store.sign_in();
+        let old = service.context.store.sign_in();
         let command = sign_in_command(patch, &old)?;
         let new = command.applied_to(&old);
         let object = VersionedObject::SignIn;
@@ -34,19 +34,19 @@ impl Plan<'_> {
             Some(ChangeStamp::new(old.revision, old.updated_at, &old.updated_by)),
         );
         if new == old {
-            if admin.history.role_of(self.call.options.by.name()) == Some(Role::Admin) {
+            if service.history.role_of(self.call.options.by.name()) == Some(Role::Admin) {
                 self.add_match(DeclaredObject::Versioned(object), &last);
             }
             return Ok(());
         }
 
-        admin.context.require_also(self.call, op::UpdateSignIn)?;
-        admin.sign_in.check_sign_in_change(self.call, &command, &old)?;
+        service.context.require_also(self.call, op::UpdateSignIn)?;
+        service.sign_in.check_sign_in_change(self.call, &command, &old)?;
         let name = object_name(&object);
         let warnings = SignInView::of(new.clone()).warnings;
         self.warnings
             .extend(warnings.iter().map(|warning| format!("{name}: {warning}")));
-        let values = |record| admin.history.values(&VersionContent::SignIn(record), Role::Viewer);
+        let values = |record| service.history.values(&VersionContent::SignIn(record), Role::Viewer);
         let planned = ObjectChange {
             action: Action::Update,
             name,

@@ -24,7 +24,7 @@ const MAX_SITES_WITH_WARNINGS: usize = 3;
 impl Plan<'_> {
     /// Call this after the chains are planned, because a site can name their new authenticators.
     pub(super) fn sites(&mut self, sites: &[Site]) -> Result<(), AdminError> {
-        if !sites.is_empty() && !self.admin.context.store.has(Feature::Sites) {
+        if !sites.is_empty() && !self.service.context.store.has(Feature::Sites) {
             return Err(AdminError::Precondition(format!("sites need {FINALISED}")));
         }
         let first_step = self.steps.len();
@@ -42,7 +42,7 @@ impl Plan<'_> {
             self.site(&path, &site.name, terms_of(site), changed < MAX_SITES_WITH_WARNINGS)?;
         }
 
-        let mut stored = self.admin.context.store.sites();
+        let mut stored = self.service.context.store.sites();
         stored.retain(|site| !names.contains(site.name.as_str()));
         if self.request.prune
             && let Some(first) = stored.first()
@@ -57,11 +57,11 @@ impl Plan<'_> {
     }
 
     fn site(&mut self, path: &str, name: &str, terms: SiteTerms, has_warnings: bool) -> Result<(), AdminError> {
-        let admin = self.admin;
-        let old = admin.context.store.site(name);
+        let service = self.service;
+        let old = service.context.store.site(name);
         let old_terms = old.as_ref().map(|old| &old.terms);
         // A deleted site counts as the last change, so that old files do not bring it back in silence.
-        let newest = admin
+        let newest = service
             .context
             .store
             .sites_named(name)
@@ -74,20 +74,20 @@ impl Plan<'_> {
             revision: recorded.revision,
             at: recorded.updated_at,
             by: recorded.updated_by,
-            applied_at: admin.context.store.site_applied_at(name),
-            last_match: admin.context.store.last_match(&object),
+            applied_at: service.context.store.site_applied_at(name),
+            last_match: service.context.store.last_match(&object),
         };
         if old_terms == Some(&terms) {
-            if admin.history.role_of(self.call.options.by.name()) == Some(Role::Admin) {
+            if service.history.role_of(self.call.options.by.name()) == Some(Role::Admin) {
                 self.add_match(object, &last);
             }
             return Ok(());
         }
 
-        admin.context.require_also(self.call, op::ManageSites)?;
+        service.context.require_also(self.call, op::ManageSites)?;
         self.refuse(path, check_terms(name, &terms, old_terms, &self.after));
         if has_warnings {
-            let mut warnings = admin.centre.site_warnings(name, &terms, &self.after);
+            let mut warnings = service.centre.site_warnings(name, &terms, &self.after);
             if old.is_none() {
                 warnings.push(format!("it gets its token from `portcullis site rotate {name}`"));
             }
@@ -103,7 +103,7 @@ impl Plan<'_> {
                 name: site,
                 terms,
                 key: None,
-                cluster_id: admin.context.own_cluster_id(),
+                cluster_id: service.context.own_cluster_id(),
             };
             (Action::Create, command.into())
         };

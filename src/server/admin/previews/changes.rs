@@ -4,26 +4,24 @@ use portcullis_client::pb::v1::{ChainPart, PreviewResponse, UserWarning, UsersPr
 use portcullis_store::command::NewRuleSet;
 use portcullis_store::{Command, SettingsChange, VersionedObject, command};
 
+use super::service::PreviewService;
 use crate::admin::access::{Call, op};
-use crate::admin::authenticators::create::AuthenticatorDraft;
-use crate::admin::authenticators::create::check_draft;
+use crate::admin::authenticators::create::{AuthenticatorDraft, check_draft};
 use crate::admin::authenticators::update::AuthenticatorPatch;
 use crate::admin::chains::effective::chain_or_global;
 use crate::admin::directory::limits::check_groups;
-use crate::admin::directory::twins::Twin;
-use crate::admin::directory::twins::TwinFinder;
+use crate::admin::directory::twins::{Twin, TwinFinder};
 use crate::admin::error::AdminError;
 use crate::admin::rules::chain_rules::ChainRulesPatch;
 use crate::admin::rules::rule_sets::check_sets;
 use crate::admin::safeguards::deletions::claim_of_deletion;
 use crate::admin::safeguards::{Consequence, UserCheck};
-use crate::admin::services::Admin;
 use crate::admin::users::update::check_names;
 use crate::admin::versions::list::chain_part;
 
 type Preview = Result<Vec<Consequence>, AdminError>;
 
-impl Admin {
+impl PreviewService {
     fn preview_of(&self, command: impl Into<Command>) -> Vec<Consequence> {
         self.safeguards.consequences_of(&[&command.into()])
     }

@@ -279,8 +279,8 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- yyy yyy yyy yyy" Read GetReceipt => admin.receipts.receipt(call, &Default::default()).await;
         "--- y1- y1- yyy yyy" Read ListRuleSets => admin.rules.get_rule_set(call, "", portcullis_model::auth::RuleSetKind::Group, "a");
         "--- --- y1- yyy -yy" Change SetRuleSets => admin.rules.set_rule_sets(call, "", Vec::new(), false).await;
-        "--- y-- y-- yyy yyy" Read DumpConfiguration => admin.dump(call).await;
-        "--- --- y-- yyy -yy" Change ApplyConfiguration => admin.apply_configuration(call, Default::default(), &Default::default()).await;
+        "--- y-- y-- yyy yyy" Read DumpConfiguration => admin.configuration.dump(call).await;
+        "--- --- y-- yyy -yy" Change ApplyConfiguration => admin.configuration.apply_configuration(call, Default::default(), &Default::default()).await;
         "--- --- yyy yyy -yy" Read Preview => done(call);
         "--- y-- y-- yyy yyy" Read ListBans => admin.bans.list_bans(call, Default::default(), 0, "").await;
         "--- --- y-- yyy -yy" Change ChangeBans => admin.bans.add_bans(call, "", Vec::new(), false).await;

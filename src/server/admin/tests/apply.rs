@@ -37,7 +37,7 @@ impl<'a> Editor<'a> {
         let call = admin
             .context
             .call(op::ApplyConfiguration, self.caller.clone(), WholeCluster)?;
-        admin.apply_configuration(&call, state, request).await
+        admin.configuration.apply_configuration(&call, state, request).await
     }
 
     async fn apply(&self, state: DeclaredState) -> Result<ApplyResponse, AdminError> {
@@ -275,7 +275,7 @@ async fn a_dump_covers_earlier_changes_and_the_later_applies_of_the_same_operato
     let grace = Editor::new(&node, "grace").await;
     ada.apply(with_rule("allow all a")).await.unwrap();
     grace.set_rule("deny all a").await;
-    let dump = node.admin.dump(&call()).await.unwrap();
+    let dump = node.admin.configuration.dump(&call()).await.unwrap();
     let edited = |rule: &str| DeclaredState {
         revision: dump.revision,
         cluster_id: dump.cluster_id.clone(),
@@ -293,7 +293,7 @@ async fn a_revision_that_is_not_from_this_cluster_covers_no_change() {
     let ada = Editor::new(&node, "ada").await;
     ada.apply(with_rule("allow all a")).await.unwrap();
     ada.set_rule("deny all a").await;
-    let dump = node.admin.dump(&call()).await.unwrap();
+    let dump = node.admin.configuration.dump(&call()).await.unwrap();
 
     for (cluster_id, revision) in [("staging", dump.revision), (dump.cluster_id.as_str(), 5000), ("", 5000)] {
         let state = DeclaredState {

@@ -37,6 +37,7 @@ async fn apply_refuses_an_authenticator_that_needs_a_newer_cluster_version() {
     };
     let (node, _) = TestNode::start().await;
     node.admin
+        .configuration
         .apply_configuration(&call(), state(), &request)
         .await
         .unwrap();
@@ -44,7 +45,12 @@ async fn apply_refuses_an_authenticator_that_needs_a_newer_cluster_version() {
     // A new cluster finalises itself, so the plan gets a store that is still at the first version.
     let unfinalised = TestNode::without_cluster().await;
     let admin = node.admin_with_store_of(&unfinalised);
-    let fields = fields_at_fault(admin.apply_configuration(&call(), state(), &request).await);
+    let fields = fields_at_fault(
+        admin
+            .configuration
+            .apply_configuration(&call(), state(), &request)
+            .await,
+    );
     assert_eq!(fields.len(), 1, "{fields:?}");
     assert!(fields[0].ends_with("settings.namespace_separator"), "{fields:?}");
 }

@@ -257,7 +257,14 @@ async fn an_editor_can_apply_a_dump_but_cannot_change_its_provider() {
     let admin = &test.node.admin;
     test.node.create_account("eve", Role::Editor).await;
     let eve = test.node.sign_in("eve", PASSWORD).await.unwrap();
-    let mut dumped = admin.dump(&call()).await.unwrap().sign_in.unwrap().provider;
+    let mut dumped = admin
+        .configuration
+        .dump(&call())
+        .await
+        .unwrap()
+        .sign_in
+        .unwrap()
+        .provider;
     let apply = async |cookie: &SecretToken, provider| {
         let mut state = DeclaredState::default();
         state.sign_in.provider = provider;
@@ -266,7 +273,7 @@ async fn an_editor_can_apply_a_dump_but_cannot_change_its_provider() {
             ..ApplyRequest::default()
         };
         let call = call_of(admin, op::ApplyConfiguration, cookie);
-        admin.apply_configuration(&call, state, &request).await
+        admin.configuration.apply_configuration(&call, state, &request).await
     };
     assert_eq!(apply(&eve, Some(dumped.clone())).await.unwrap().changes, []);
     assert_eq!(apply(&test.cookie, None).await.unwrap().changes, []);
