@@ -21,7 +21,7 @@ const URL: &str = "/addresses";
 
 fn limited_addresses(session: &Session) -> Result<Vec<LimitedAddress>, PageError> {
     let call = session.call(op::ListLimitedAddresses, WholeCluster)?;
-    Ok(session.admin().list_limited_addresses(&call))
+    Ok(session.admin().diagnosis.list_limited_addresses(&call))
 }
 
 /// A warning for other pages. It is empty unless an address is limited and the operator may see that.
@@ -106,7 +106,11 @@ pub(crate) fn unlock_receipt(subject: &str, warnings: &[String]) -> Flash {
 /// `POST /addresses/unlock`.
 pub(crate) async fn unlock(session: Session, input: FormData) -> Result<Response, PageError> {
     let call = session.call(op::UnlockAddress, WholeCluster)?;
-    let unlocked = session.admin().unlock_address(&call, input.text("address")).await?;
+    let unlocked = session
+        .admin()
+        .diagnosis
+        .unlock_address(&call, input.text("address"))
+        .await?;
     Ok(unlock_receipt(&unlocked.address, &unlocked.warnings).redirect(URL))
 }
 

@@ -76,8 +76,10 @@ pub(super) async fn submit(session: &Session, input: &FormData) -> Result<Respon
         ..CheckedClient::default()
     };
     let password = Secret::new(input.text("password"));
-    Ok(match session.admin().test_own_user(&call, client, &password).await {
-        Ok(result) => page(session, input, &FormErrors::default(), Some(&result)),
-        Err(error) => page(session, input, &FormErrors::from(&error), None),
-    })
+    Ok(
+        match session.admin().diagnosis.test_own_user(&call, client, &password).await {
+            Ok(result) => page(session, input, &FormErrors::default(), Some(&result)),
+            Err(error) => page(session, input, &FormErrors::from(&error), None),
+        },
+    )
 }

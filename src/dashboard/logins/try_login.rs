@@ -164,7 +164,7 @@ pub(crate) async fn submit(session: Session, input: FormData) -> Result<Response
     };
     let wanted = draft.as_ref().map(|draft| draft.wanted.clone());
     let tested = match session.form_call(op::TestLogin, WholeCluster) {
-        Ok(call) => session.admin().test_login(&call, test, wanted, node).await,
+        Ok(call) => session.admin().diagnosis.test_login(&call, test, wanted, node).await,
         Err(error) => Err(error),
     };
     Ok(match tested {

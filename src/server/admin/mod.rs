@@ -83,6 +83,7 @@ pub use self::diagnosis::findings::KEY_WARNING;
 pub use self::diagnosis::links::check_calls_to;
 pub use self::diagnosis::login_test::{NodeLoginTest, OwnLoginTest};
 pub use self::diagnosis::nodes::check_node;
+pub use self::diagnosis::service::DiagnosisService;
 pub use self::diagnosis::status::{ClusterStatus, StatusRow};
 pub use self::directory::limits::BATCH_USERS;
 pub use self::directory::list::{User, UserList, UserListRequest};

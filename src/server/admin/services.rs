@@ -21,7 +21,7 @@ use super::chains::service::ChainService;
 use super::configuration::service::ConfigurationService;
 use super::context::shared::AdminContext;
 use super::denials::service::DenialService;
-use super::diagnosis::login_test::MAX_LOGIN_TESTS;
+use super::diagnosis::service::DiagnosisService;
 use super::directory::service::DirectoryService;
 use super::history::service::HistoryService;
 use super::imports::jobs::ImportJobs;
@@ -36,7 +36,6 @@ use super::previews::service::PreviewService;
 use super::receipts::service::ReceiptService;
 use super::rules::service::RuleService;
 use super::safeguards::service::SafeguardService;
-use super::sign_in::rate_limit::RateLimit;
 use super::sign_in::service::SignInService;
 use super::sites::service::SiteService;
 use super::users::service::UserService;
@@ -73,7 +72,7 @@ pub struct Admin {
     pub versions: Arc<VersionService>,
     pub configuration: Arc<ConfigurationService>,
     pub previews: Arc<PreviewService>,
-    pub(crate) login_test_limit: Arc<RateLimit>,
+    pub diagnosis: Arc<DiagnosisService>,
 }
 
 /// The parts of a node that [`Admin`] works with.
@@ -181,8 +180,19 @@ impl Admin {
             &sign_in,
         ));
         let previews = Arc::new(PreviewService::new(&chains, &directory, &safeguards, &versions));
+        let diagnosis = Arc::new(DiagnosisService::new(
+            &context,
+            &applied_rules,
+            &authenticators,
+            &chains,
+            &directory,
+            &nodes,
+            &operators,
+            &own_copy,
+            &safeguards,
+            &sites,
+        ));
         Self {
-            login_test_limit: Arc::new(RateLimit::new(MAX_LOGIN_TESTS)),
             history,
             key_holders,
             context,
@@ -209,6 +219,7 @@ impl Admin {
             versions,
             configuration,
             previews,
+            diagnosis,
         }
     }
 }

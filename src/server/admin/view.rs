@@ -214,7 +214,7 @@ impl ClusterView {
         [nodes] list_nodes() -> NodeList;
         [nodes] node_status(id: u64) -> Result<MemberStatus, AdminError>;
         [nodes] settings() -> SettingsView;
-        diagnose() -> Vec<Finding>;
+        [diagnosis] diagnose() -> Vec<Finding>;
         [denials] collect_denials();
 
         [denials] denials_known_since() -> Timestamp;

@@ -81,6 +81,7 @@ impl Denials for Admin {
         let (caller, _) = with_caller(request)?;
         let call = self.context.call(op::ListLimitedAddresses, caller, WholeCluster)?;
         let addresses = self
+            .diagnosis
             .list_limited_addresses(&call)
             .into_iter()
             .map(limited_address)
@@ -91,7 +92,7 @@ impl Denials for Admin {
     async fn unlock_address(&self, request: Request<pb::UnlockAddressRequest>) -> RpcResult<pb::UnlockAddressResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::UnlockAddress, caller, WholeCluster)?;
-        Ok(self.unlock_address(&call, &request.address).await?.into())
+        Ok(self.diagnosis.unlock_address(&call, &request.address).await?.into())
     }
 }
 

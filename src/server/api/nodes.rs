@@ -31,6 +31,7 @@ impl Nodes for Admin {
     async fn get_cluster_status(&self, request: Request<pb::GetClusterStatusRequest>) -> RpcResult<pb::ClusterStatus> {
         let (caller, _) = with_caller(request)?;
         let status = self
+            .diagnosis
             .get_cluster_status(&self.context.call(op::Diagnose, caller, WholeCluster)?)
             .await;
         let silent = status.members.nodes.iter().filter(|node| !node.answered);
@@ -62,6 +63,7 @@ impl Nodes for Admin {
     async fn diagnose(&self, request: Request<pb::DiagnoseRequest>) -> RpcResult<pb::DiagnoseResponse> {
         let (caller, _) = with_caller(request)?;
         let findings = self
+            .diagnosis
             .get_findings(&self.context.call(op::Diagnose, caller, WholeCluster)?)
             .await;
         Ok(pb::DiagnoseResponse { findings }.into())

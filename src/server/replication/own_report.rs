@@ -60,7 +60,7 @@ fn is_by_choice(finding: &Finding) -> bool {
 impl Admin {
     /// The findings that a site sends. The centre checks the copy and the clock by itself. Blocking.
     pub(super) fn findings_for_centre(&self) -> Vec<Finding> {
-        let mut all = self.diagnose();
+        let mut all = self.diagnosis.diagnose();
         all.retain(|finding| finding.check != COPY_CHECK && !is_by_choice(finding));
         kept_findings(&all).iter().map(as_finding).collect()
     }

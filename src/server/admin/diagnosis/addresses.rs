@@ -5,15 +5,15 @@ use portcullis_client::pb::v1::finding::Severity;
 use portcullis_client::pb::v1::{Finding, UnlockAddressResponse};
 use portcullis_model::auth::{network_name, parse_network};
 
+use super::service::DiagnosisService;
 use crate::admin::access::{Call, op};
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 use crate::audit;
 
 /// `doctor` names at most this many addresses.
 const MAX_NAMED: usize = 3;
 
-impl Admin {
+impl DiagnosisService {
     /// The addresses that have been over their limit in the last 10 minutes, unless they have no limit now.
     pub fn list_limited_addresses(&self, _: &Call<op::ListLimitedAddresses>) -> Vec<LimitedAddress> {
         self.limited_addresses()

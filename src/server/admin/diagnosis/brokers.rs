@@ -6,7 +6,7 @@ use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_cluster::NodeReport;
 
-use crate::admin::services::Admin;
+use super::service::DiagnosisService;
 use crate::telemetry::UndecidedKind;
 
 /// What all nodes have reported of one broker.
@@ -40,7 +40,7 @@ const fn noun(kind: UndecidedKind, number: u64) -> &'static str {
     if number == 1 { one } else { several }
 }
 
-impl Admin {
+impl DiagnosisService {
     /// Whether a broker or proxy has a key of its own, or has called a node. Otherwise advice on brokers would only confuse.
     pub(super) fn has_brokers(&self, reports: &[&NodeReport]) -> bool {
         reports.iter().any(|report| report.has_brokers)

@@ -11,12 +11,12 @@ use portcullis_model::auth::{
 };
 use portcullis_store::Role;
 
-use crate::admin::services::Admin;
+use super::service::DiagnosisService;
 
 /// The check looks at this many users of each database.
 const SAMPLED_USERS: usize = 32;
 
-impl Admin {
+impl DiagnosisService {
     pub(super) fn check_client_ids(&self) -> Vec<Finding> {
         let finding = |record: &AuthenticatorRecord| {
             let key = &record.key;

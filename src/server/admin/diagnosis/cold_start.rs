@@ -7,13 +7,13 @@ use portcullis_hash::StoredHash;
 use portcullis_model::auth::{AuthenticatorFeed as _, AuthenticatorRecord, UserDirectory as _};
 
 use super::nodes::CLUSTER;
-use crate::admin::services::Admin;
+use super::service::DiagnosisService;
 
 /// The estimate looks at this many users of each database.
 const SAMPLED_USERS: usize = 64;
 const SAVING_KEY: &str = "hash.cache_saved";
 
-impl Admin {
+impl DiagnosisService {
     pub(super) fn check_cold_start(&self, reports: &[&NodeReport]) -> Option<Finding> {
         let records = self.context.store.authenticators();
         let databases = records.iter().filter(|record| {

@@ -14,15 +14,15 @@ use super::clones::{check_clones, own_clone_finding};
 use super::links::check_links;
 use super::nodes::{CLUSTER, check_agreement, check_members, check_node};
 use super::quorum::check_quorum_and_leader;
+use super::service::DiagnosisService;
 use crate::admin::access::{Call, op};
 use crate::admin::nodes::members::NodeList;
 use crate::admin::nodes::settings::limit_warnings;
-use crate::admin::services::Admin;
 
 /// Operators are warned this long before an API key expires.
 pub const KEY_WARNING: Duration = Duration::from_secs(30 * 24 * 3600);
 
-impl Admin {
+impl DiagnosisService {
     /// Runs all health checks. They read memory only, so they work without a quorum.
     pub(crate) fn diagnose(&self) -> Vec<Finding> {
         self.diagnose_nodes(&self.nodes.list_nodes())

@@ -7,7 +7,7 @@ use portcullis_client::pb::v1::finding::Severity;
 use portcullis_model::auth::{AclRule, AuthenticatorFeed as _, AuthenticatorRecord, RuleSetKey, RuleSetKind};
 use serde_json::Value;
 
-use crate::admin::services::Admin;
+use super::service::DiagnosisService;
 
 /// The check compares this many groups of each namespace.
 const COMPARED_GROUPS: usize = 200;
@@ -17,7 +17,7 @@ struct Group {
     acl: Vec<AclRule>,
 }
 
-impl Admin {
+impl DiagnosisService {
     pub(super) fn check_group_order(&self) -> Vec<Finding> {
         let records = self
             .context

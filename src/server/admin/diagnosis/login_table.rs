@@ -5,9 +5,9 @@ use portcullis_client::pb::v1::finding::Severity;
 use portcullis_cluster::NodeReport;
 
 use super::nodes::node_list;
-use crate::admin::services::Admin;
+use super::service::DiagnosisService;
 
-impl Admin {
+impl DiagnosisService {
     pub(super) fn check_login_tables(&self, reports: &[&NodeReport]) -> Vec<Finding> {
         let mut findings = Vec::new();
         let full: Vec<_> = reports

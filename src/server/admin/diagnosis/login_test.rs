@@ -7,12 +7,12 @@ use portcullis_model::auth::{
     GLOBAL_CHAIN, LoginTest, LoginTestResult, NAMESPACE_ATTRIBUTE, Reason, Secret, StepVerdict, UserKey, without_token,
 };
 
+use super::service::DiagnosisService;
 use crate::admin::access::{Call, op};
 use crate::admin::applied_rules::CheckedClient;
 use crate::admin::authenticators::create::AuthenticatorDraft;
 use crate::admin::context::handle::NodeResult;
 use crate::admin::error::{AdminError, UnavailableReason};
-use crate::admin::services::Admin;
 use crate::login::check_limits;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -36,7 +36,7 @@ pub enum OwnLoginTest {
     },
 }
 
-impl Admin {
+impl DiagnosisService {
     /// Tests a login on one node or on all. A draft takes the place of the stored authenticator. The rate is limited for each operator, so
     /// that no one guesses passwords this way.
     pub async fn test_login(

@@ -18,6 +18,7 @@ mod quarantines;
 mod quorum;
 mod refused_keys;
 mod resources;
+pub(crate) mod service;
 pub(super) mod status;
 mod stored_rules;
 mod tasks;

@@ -11,13 +11,13 @@ use portcullis_model::auth::{AuthenticatorKey, ProviderStatus};
 use portcullis_store::Role;
 use tokio::time::timeout;
 
+use super::service::DiagnosisService;
 use crate::admin::chains::list::AuthenticatorView;
-use crate::admin::services::Admin;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 const CHECK: &str = "chains";
 
-impl Admin {
+impl DiagnosisService {
     pub(in crate::admin) async fn add_open_services(&self, findings: &mut Vec<Finding>) {
         let mut services = self.chains.authenticators(Role::Viewer, "");
         services

@@ -4,9 +4,9 @@ use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_model::auth::RuleSetKey;
 
-use crate::admin::services::Admin;
+use super::service::DiagnosisService;
 
-impl Admin {
+impl DiagnosisService {
     pub(super) fn check_quarantines(&self) -> Vec<Finding> {
         let groups = self.safeguards.quarantines(|_| true);
         groups

@@ -6,7 +6,7 @@ use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_cluster::NodeStatus;
 
-use crate::admin::services::Admin;
+use super::service::DiagnosisService;
 
 #[derive(Default)]
 struct RefusedCalls<'a> {
@@ -14,7 +14,7 @@ struct RefusedCalls<'a> {
     addresses: BTreeSet<&'a str>,
 }
 
-impl Admin {
+impl DiagnosisService {
     pub(super) fn check_refused_keys(&self, nodes: &[NodeStatus]) -> Vec<Finding> {
         let reports = nodes.iter().filter(|node| node.answered).flat_map(|node| &node.report);
         let mut by_key = BTreeMap::<Option<&str>, RefusedCalls<'_>>::new();

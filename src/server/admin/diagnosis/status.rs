@@ -3,10 +3,10 @@
 use portcullis_client::pb::v1::Finding;
 use portcullis_model::auth::AuthenticatorKey;
 
+use super::service::DiagnosisService;
 use crate::admin::access::{Call, op};
 use crate::admin::chains::status::AuthenticatorStatus;
 use crate::admin::nodes::members::NodeList;
-use crate::admin::services::Admin;
 
 /// All parts come from the same reports.
 pub struct ClusterStatus {
@@ -23,7 +23,7 @@ pub struct StatusRow {
     pub users: u64,
 }
 
-impl Admin {
+impl DiagnosisService {
     /// Asks all nodes, and takes less than a second. Needs no quorum.
     pub async fn get_cluster_status(&self, _: &Call<op::Diagnose>) -> ClusterStatus {
         let nodes = self.context.cluster.ask_for_status().await;

@@ -5,9 +5,9 @@ use portcullis_client::pb::v1::finding::Severity;
 use portcullis_model::auth::{AuthenticatorFeed as _, Feature, GLOBAL_CHAIN, STORED_RULES};
 use portcullis_store::{ChangeAction, VersionedObject};
 
-use crate::admin::services::Admin;
+use super::service::DiagnosisService;
 
-impl Admin {
+impl DiagnosisService {
     pub(in crate::admin) fn check_stored_rules(&self) -> Vec<Finding> {
         let mut places = self.context.store.authenticators();
         places.retain(|record| record.is_rule_source() && record.backend == STORED_RULES);

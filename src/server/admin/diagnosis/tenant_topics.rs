@@ -7,12 +7,12 @@ use portcullis_client::pb::v1::Finding;
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_model::auth::{AclRule, AuthenticatorFeed as _, Feature};
 
-use crate::admin::services::Admin;
+use super::service::DiagnosisService;
 
 /// The check names this many rules of each chain.
 const NAMED_RULES: usize = 20;
 
-impl Admin {
+impl DiagnosisService {
     pub(super) fn check_tenant_topics(&self) -> Vec<Finding> {
         if self.context.store.namespaces().is_empty() {
             return Vec::new();

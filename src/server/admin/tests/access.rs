@@ -243,11 +243,11 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "yy- --- yy- yyy -yy" Unrecorded Authorize => done(call);
         "--- yy- yy- yyy yyy" Sensitive ExplainLogin => done(call);
         "--- --- yy- yyy -yy" Sensitive TestPassword => done(call);
-        "--- --- y1- yyy -yy" Sensitive TestOwnUser => admin.test_own_user(call, Default::default(), &portcullis_model::auth::Secret::new("")).await;
-        "--- y-- y-- yyy yyy" Sensitive TestLogin => admin.test_login(call, LoginTest::default(), None, None).await;
+        "--- --- y1- yyy -yy" Sensitive TestOwnUser => admin.diagnosis.test_own_user(call, Default::default(), &portcullis_model::auth::Secret::new("")).await;
+        "--- y-- y-- yyy yyy" Sensitive TestLogin => admin.diagnosis.test_login(call, LoginTest::default(), None, None).await;
         "--- y1- y1- yyy yyy" Read ListDenials => admin.denials.list_denials(call, Default::default(), 0, "");
-        "--- y-- y-- yyy yyy" Read ListLimitedAddresses => done(admin.list_limited_addresses(call));
-        "--- --- y-- yyy -yy" Change UnlockAddress => admin.unlock_address(call, "192.0.2.1").await;
+        "--- y-- y-- yyy yyy" Read ListLimitedAddresses => done(admin.diagnosis.list_limited_addresses(call));
+        "--- --- y-- yyy -yy" Change UnlockAddress => admin.diagnosis.unlock_address(call, "192.0.2.1").await;
         "--- y-- y-- yyy yyy" Unrecorded ViewCluster => done(call);
 
         "--- yyy yyy yyy yyy" Read ListBackends => done(call);
@@ -305,7 +305,7 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
 
         "yyy yyy yyy yyy yyy" Change InitCluster => done(call);
         "--- y-- y-- yyy yyy" Read ListNodes => admin.nodes.get_node(call, 0);
-        "--- y-- y-- yyy yyy" Read Diagnose => done(admin.get_findings(call).await);
+        "--- y-- y-- yyy yyy" Read Diagnose => done(admin.diagnosis.get_findings(call).await);
         "--- --- --- y-- --y" Change CreateJoinToken => admin.nodes.create_join_token(call, portcullis_cluster::TokenUse::AnyNode, None).await;
         "--- --- --- yyy --y" Change AddNode => done(call);
         "--- --- --- yyy --y" Change RotateIdentity => admin.nodes.rotate_identity(call, 9).await;
@@ -408,9 +408,10 @@ async fn the_arguments_of_a_call_cannot_widen_it() {
         password: Some(Default::default()),
         ..LoginTest::default()
     };
-    assert!(!is_allowed(admin.test_login(&test, guess, None, None).await));
+    assert!(!is_allowed(admin.diagnosis.test_login(&test, guess, None, None).await));
     assert!(!is_allowed(
         admin
+            .diagnosis
             .test_login(&test, LoginTest::default(), Some(database()), None)
             .await
     ));

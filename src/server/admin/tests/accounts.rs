@@ -329,7 +329,10 @@ async fn test_logins_are_limited_for_each_operator() {
             .context
             .call(crate::admin::op::TestLogin, caller, WholeCluster)
             .unwrap();
-        node.admin.test_login(&call, LoginTest::default(), None, None).await
+        node.admin
+            .diagnosis
+            .test_login(&call, LoginTest::default(), None, None)
+            .await
     };
     for _ in 0..MAX_LOGIN_TESTS {
         tried("ann").await.unwrap();

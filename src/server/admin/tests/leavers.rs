@@ -332,7 +332,7 @@ impl Company {
 
     /// Each secret that a person without the role admin can know is dead or named, and `doctor` blames nobody for another one.
     async fn check_secrets(&self) {
-        let findings = self.node.admin.diagnose();
+        let findings = self.node.admin.diagnosis.diagnose();
         for made in &self.secrets {
             let MadeSecret { kind, owner, .. } = made;
             let mut people = made

@@ -216,6 +216,7 @@ async fn passwords_stay_on_while_the_provider_fails_and_a_restore_says_what_it_l
         .unwrap();
     assert!(
         admin
+            .diagnosis
             .diagnose()
             .iter()
             .any(|finding| format!("{finding:?}").contains("passwords are off"))
