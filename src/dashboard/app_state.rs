@@ -5,7 +5,7 @@ use std::sync::Arc;
 use maud::Markup;
 use parking_lot::{Mutex, MutexGuard};
 use portcullis_model::auth::Clock;
-use portcullis_server::admin::{Admin, ClusterView};
+use portcullis_server::admin::{AdminServices, ClusterView};
 use tokio_util::sync::CancellationToken;
 
 use crate::assets::Assets;
@@ -49,7 +49,7 @@ impl AppState {
     }
 
     /// Compresses the stylesheet and the scripts.
-    pub fn new(admin: Admin, clock: Arc<dyn Clock>, shutdown: CancellationToken, settings: Settings) -> Self {
+    pub fn new(admin: AdminServices, clock: Arc<dyn Clock>, shutdown: CancellationToken, settings: Settings) -> Self {
         Self {
             admin: ClusterView::shared(admin),
             clock,

@@ -7,15 +7,13 @@ use portcullis_backends::Reconciler;
 use portcullis_cluster::Cluster;
 use portcullis_model::tasks::supervise;
 use portcullis_server::adapters::NatsCallout;
-use portcullis_server::admin::Admin;
-use portcullis_server::admin::AuditService;
-use portcullis_server::admin::CentreService;
-use portcullis_server::admin::DenialService;
-use portcullis_server::admin::NodeService;
-use portcullis_server::admin::OperatorService;
+use portcullis_server::admin::{
+    AdminServices, AuditService, CentreService, DenialService, NodeService, OperatorService,
+};
 use portcullis_server::audit::AuditLog;
 use portcullis_server::login::{LoginCaches, LoginService};
-use portcullis_server::upkeep::{Bootstrapper, RehashWorker};
+use portcullis_server::replication::FollowerService;
+use portcullis_server::upkeep::{Bootstrapper, RehashWorker, keep_removing_expired_bans};
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
@@ -26,7 +24,7 @@ use crate::config::Settings;
 /// Starts the tasks. They end when the returned set is dropped.
 pub(super) fn start(
     settings: &Settings,
-    admin: &Admin,
+    admin: &AdminServices,
     login: &Arc<LoginService>,
     local: &Arc<LocalNode>,
     rehash: RehashWorker,
@@ -95,8 +93,8 @@ pub(super) fn start(
     ));
     set.spawn(supervise(
         "expired-bans",
-        admin.clone(),
-        Admin::keep_removing_expired_bans,
+        admin.context.clone(),
+        keep_removing_expired_bans,
     ));
     let login_interval = Duration::from_secs(settings.admin.last_login_interval_s.get().into());
     set.spawn(supervise(
@@ -104,13 +102,17 @@ pub(super) fn start(
         admin.centre.clone(),
         CentreService::keep_waking_sites,
     ));
-    let state = (admin.clone(), settings.node.data_dir.clone());
-    set.spawn(supervise("site-contacts", state, |(admin, folder)| {
-        admin.centre.keep_site_contacts(folder)
+    let state = (admin.centre.clone(), settings.node.data_dir.clone());
+    set.spawn(supervise("site-contacts", state, |(centre, folder)| {
+        centre.keep_site_contacts(folder)
     }));
-    let state = (admin.clone(), settings.site.clone(), login_interval);
-    set.spawn(supervise("centre", state, |(admin, site, interval)| {
-        admin.keep_following(site, interval)
+    let state = (
+        Arc::new(FollowerService::new(admin)),
+        settings.site.clone(),
+        login_interval,
+    );
+    set.spawn(supervise("centre", state, |(follower, site, interval)| {
+        follower.keep_following(site, interval)
     }));
     let state = (login.clone(), login_interval);
     set.spawn(supervise("last-logins", state, |(login, interval)| {
@@ -121,17 +123,21 @@ pub(super) fn start(
     set.spawn(supervise("format-file", state, |(folder, store)| {
         format::keep_marking(folder, store)
     }));
-    let state = (settings.node.data_dir.clone(), admin.clone());
-    set.spawn(supervise("control-socket", state, |(folder, admin)| {
-        control::serve(folder, admin)
+    let state = (
+        settings.node.data_dir.clone(),
+        admin.nodes.clone(),
+        admin.own_copy.clone(),
+    );
+    set.spawn(supervise("control-socket", state, |(folder, nodes, own_copy)| {
+        control::serve(folder, nodes, own_copy)
     }));
     let state = (
         Arc::new(Mutex::new(rehash)),
-        admin.clone(),
+        admin.context.clone(),
         Arc::clone(&login.caches.passwords),
     );
-    set.spawn(supervise("rehash", state, |(worker, admin, passwords)| async move {
-        worker.lock().await.run(admin, &passwords).await
+    set.spawn(supervise("rehash", state, |(worker, context, passwords)| async move {
+        worker.lock().await.run(&context, &passwords).await
     }));
     let state = (
         admin.clone(),
@@ -139,7 +145,7 @@ pub(super) fn start(
         changes(),
     );
     set.spawn(supervise("bootstrap", state, |(admin, folder, changes)| {
-        Bootstrapper::new(admin, folder).run(changes)
+        Bootstrapper::new(&admin, folder).run(changes)
     }));
     set
 }

@@ -5,12 +5,13 @@
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
 use futures_util::{StreamExt as _, stream};
 use portcullis_cluster::Cluster;
-use portcullis_server::admin::Admin;
+use portcullis_server::admin::{NodeService, OwnCopyService};
 use sd_notify::NotifyState;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -41,7 +42,11 @@ pub async fn send_request(data_dir: &Path, request: ControlRequest) -> io::Resul
 }
 
 /// Answers requests on the socket. The caller must hold the lock of the data folder.
-pub(super) async fn serve(data_dir: PathBuf, admin: Admin) -> Result<(), String> {
+pub(super) async fn serve(
+    data_dir: PathBuf,
+    nodes: Arc<NodeService>,
+    own_copy: Arc<OwnCopyService>,
+) -> Result<(), String> {
     let listener =
         bind(&data_dir).map_err(|error| format!("socket not opened, so `portcullis health` fails: {error}"))?;
     stream::poll_fn(|context| listener.poll_accept(context).map(Some))
@@ -51,7 +56,7 @@ pub(super) async fn serve(data_dir: PathBuf, admin: Admin) -> Result<(), String>
                 tokio::time::sleep(INTERVAL).await;
                 return;
             };
-            let _ = timeout(TIMEOUT, answer(stream, &admin)).await;
+            let _ = timeout(TIMEOUT, answer(stream, &nodes, &own_copy)).await;
         })
         .await;
     Err("the socket accepts no more connections".to_owned())
@@ -65,13 +70,11 @@ fn bind(data_dir: &Path) -> io::Result<UnixListener> {
     Ok(listener)
 }
 
-async fn answer(mut stream: UnixStream, admin: &Admin) -> io::Result<()> {
+async fn answer(mut stream: UnixStream, nodes: &NodeService, own_copy: &OwnCopyService) -> io::Result<()> {
     let response = match receive(&mut stream).await? {
         ControlRequest::IsLive => Ok("running".to_owned()),
-        ControlRequest::IsReady => admin.own_copy.readiness().map(|()| "ready".to_owned()),
-        ControlRequest::RecoverAdmin => Box::pin(admin.nodes.recover_admin())
-            .await
-            .map_err(|error| error.to_string()),
+        ControlRequest::IsReady => own_copy.readiness().map(|()| "ready".to_owned()),
+        ControlRequest::RecoverAdmin => Box::pin(nodes.recover_admin()).await.map_err(|error| error.to_string()),
     };
     send(&mut stream, &response).await
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use portcullis_cluster::net::{Connections, Port, Serving};
 use portcullis_dashboard::AppState;
 use portcullis_server::adapters::Adapters;
-use portcullis_server::admin::Admin;
+use portcullis_server::admin::AdminServices;
 use portcullis_server::api::{GuardedServices, PublicParts};
 use portcullis_server::{api, telemetry};
 use tokio::net::TcpListener;
@@ -21,7 +21,7 @@ impl Node {
         settings: &Settings,
         listeners: Listeners,
         connections: Connections,
-        admin: Admin,
+        admin: AdminServices,
     ) -> Result<(), NodeError> {
         let pages = AppState::new(
             admin.clone(),
@@ -32,15 +32,20 @@ impl Node {
         let peer = self.peer_server(listeners.peer, connections.clone())?;
 
         if let Some(listener) = listeners.adapters {
-            let server = Adapters::port(&settings.adapters, listener, admin.clone(), self.login.clone())
-                .serve(connections.clone(), self.shutdown.clone())
-                .map_err(start_error("cannot use `adapters.tls`"))?;
+            let server = Adapters::port(
+                &settings.adapters,
+                listener,
+                admin.operators.clone(),
+                self.login.clone(),
+            )
+            .serve(connections.clone(), self.shutdown.clone())
+            .map_err(start_error("cannot use `adapters.tls`"))?;
             self.servers
                 .spawn(async move { server.await.map_err(|error| format!("adapters: {error}")) });
         }
 
         let parts = PublicParts {
-            admin,
+            admin: admin.clone(),
             login: self.login.clone(),
             shutdown: self.shutdown.clone(),
         };
@@ -53,7 +58,7 @@ impl Node {
         }
 
         if let Some(listener) = listeners.http {
-            let server = self.http_server(settings, listener, connections, services, pages)?;
+            let server = self.http_server(settings, listener, connections, services, pages, &admin)?;
             self.servers
                 .spawn(async move { server.await.map_err(|error| format!("HTTP: {error}")) });
         }
@@ -78,8 +83,9 @@ impl Node {
         connections: Connections,
         services: GuardedServices,
         pages: AppState,
+        admin: &AdminServices,
     ) -> Result<Serving, NodeError> {
-        let monitoring = telemetry::routes(self.metric_sources(connections.clone(), &services));
+        let monitoring = telemetry::routes(self.metric_sources(connections.clone(), &services, admin));
         let mut routes = monitoring.clone();
 
         // JSON must be no way around the client certificates that the gRPC port demands.
@@ -100,11 +106,16 @@ impl Node {
             .map_err(start_error("cannot use `http.tls`"))
     }
 
-    fn metric_sources(&self, connections: Connections, services: &GuardedServices) -> telemetry::Sources {
-        let admin = services.admin().clone();
+    fn metric_sources(
+        &self,
+        connections: Connections,
+        services: &GuardedServices,
+        admin: &AdminServices,
+    ) -> telemetry::Sources {
+        let own_copy = admin.own_copy.clone();
         let login = &self.login;
         let caches = login.caches.clone();
-        let centre = admin.clone();
+        let sites = admin.sites.clone();
         telemetry::Sources {
             cluster: self.cluster.clone(),
             logins: login.metrics.clone(),
@@ -116,8 +127,8 @@ impl Node {
             readmissions: login.log.readmissions.clone(),
             remembered: Arc::new(move || caches.counts()),
             guesses: login.caches.guesses.clone(),
-            sites: Arc::new(move || centre.sites.site_samples()),
-            readiness: Arc::new(move || admin.own_copy.readiness()),
+            sites: Arc::new(move || sites.site_samples()),
+            readiness: Arc::new(move || own_copy.readiness()),
             authenticators: login.authenticators.clone(),
             connections,
             clock: login.clock.clone(),

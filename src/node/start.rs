@@ -12,7 +12,7 @@ use portcullis_cluster::{Cluster, JoinSecrets, NodeAddresses, NodeClock, NodeSec
 use portcullis_hash::Hasher;
 use portcullis_model::auth::SystemClock;
 use portcullis_server::adapters::NatsCallout;
-use portcullis_server::admin::{Admin, AdminParts, FirstAdmin};
+use portcullis_server::admin::{AdminParts, AdminServices, FirstAdmin};
 use portcullis_server::api;
 use portcullis_server::audit::AuditLog;
 use portcullis_server::login::{LoginCaches, LoginLog, LoginService, SavedLogins};
@@ -243,10 +243,10 @@ impl PartsBuilder<'_> {
         Ok(Cluster::start(secrets, settings, addresses, raft, peers, clock, local))
     }
 
-    fn admin(&self, local: &LocalNode, cluster: &Cluster) -> Result<Admin, NodeError> {
+    fn admin(&self, local: &LocalNode, cluster: &Cluster) -> Result<AdminServices, NodeError> {
         let adapters = &self.settings.adapters;
         let has_adapters = !adapters.listen.is_empty() || !adapters.nats.servers.is_empty();
-        Ok(Admin::new(AdminParts {
+        Ok(AdminServices::new(AdminParts {
             cluster: cluster.clone(),
             store: self.store.clone(),
             hasher: self.hasher.clone(),

@@ -141,8 +141,8 @@ pub(super) async fn channel_for(
     code: &'static str,
 ) -> Result<Channel, EmqxError> {
     let channel = gateway.channel("emqx", Some(key), extensions.clone());
-    let is_valid = client_address(extensions)
-        .is_some_and(|address| gateway.api.admin().operators.authenticate(key, address).is_some());
+    let is_valid =
+        client_address(extensions).is_some_and(|address| gateway.api.operators().authenticate(key, address).is_some());
     if !is_valid {
         // Any call will do here.
         // The guard records the refusal, and knows whether this node may just not have heard of the key yet.

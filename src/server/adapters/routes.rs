@@ -24,7 +24,7 @@ use super::refusals::UNKNOWN_PATH;
 use super::settings::Settings;
 use super::visitor_groups::DemandedGroups;
 use super::{emqx, envoy, exhook, forward_auth, freeradius, go_auth, mosquitto, rabbitmq, vernemq};
-use crate::admin::{AccessError, Admin, Caller, Policy, op};
+use crate::admin::{AccessError, Caller, OperatorService, Policy, op};
 use crate::login::{BrokerChecks, LoginRequest, LoginService};
 use crate::permissions::{LaterQuestions, PastLogin};
 
@@ -40,15 +40,20 @@ const GRPC_SERVICES: [(&str, Adapter); 4] = [
 
 /// Serves brokers and proxies.
 pub struct Adapters {
-    admin: Admin,
+    operators: Arc<OperatorService>,
     login: Arc<LoginService>,
     timeout: Duration,
 }
 
 impl Adapters {
-    pub fn port(settings: &Settings, listener: TcpListener, admin: Admin, login: Arc<LoginService>) -> Port {
+    pub fn port(
+        settings: &Settings,
+        listener: TcpListener,
+        operators: Arc<OperatorService>,
+        login: Arc<LoginService>,
+    ) -> Port {
         let adapters = Arc::new(Self {
-            admin,
+            operators,
             login,
             timeout: Duration::from_millis(settings.timeout_ms),
         });
@@ -125,14 +130,14 @@ impl Adapters {
     /// Path and certificate come first, because the visitors of a proxy can add headers.
     fn caller(&self, adapter: Adapter, path_key: &str, request: &Request) -> Option<Caller> {
         let address = client_address(request.extensions())?;
-        let with_key = |key: &str| self.admin.operators.authenticate_request(key, request.extensions());
+        let with_key = |key: &str| self.operators.authenticate_request(key, request.extensions());
         if !path_key.is_empty() {
             return with_key(path_key);
         }
         let certificate = request.extensions().get::<ClientCertificate>();
         let in_header = |name: &HeaderName| with_key(&header(request.headers(), name));
         let caller =
-            certificate.and_then(|certificate| self.admin.operators.authenticate_certificate(certificate.0, address));
+            certificate.and_then(|certificate| self.operators.authenticate_certificate(certificate.0, address));
         let caller = caller.or_else(|| in_header(&KEY_HEADER));
         // Behind a proxy, the other headers belong to the visitor.
         if caller.is_some() || adapter == Adapter::ForwardAuth {

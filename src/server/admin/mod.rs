@@ -133,7 +133,7 @@ pub use self::rules::service::RuleService;
 pub use self::safeguards::Consequence;
 pub use self::safeguards::ban_subjects::{ban_kind, ban_subject};
 pub use self::safeguards::service::SafeguardService;
-pub use self::services::{Admin, AdminParts};
+pub use self::services::{AdminParts, AdminServices};
 pub use self::settings::Settings;
 pub use self::sign_in::invitations::{Invitation, invitation_link};
 pub use self::sign_in::passwords::{SignInError, SignInStep};

@@ -43,9 +43,9 @@ use super::versions::service::VersionService;
 use crate::audit::AuditLog;
 use crate::login::LoginCaches;
 
-/// All administrative operations.
+/// The services of administration. An interface takes those that it calls.
 #[derive(Clone)]
-pub struct Admin {
+pub struct AdminServices {
     pub history: Arc<HistoryService>,
     pub key_holders: Arc<KeyHolderService>,
     pub context: Arc<AdminContext>,
@@ -75,7 +75,7 @@ pub struct Admin {
     pub diagnosis: Arc<DiagnosisService>,
 }
 
-/// The parts of a node that [`Admin`] works with.
+/// The parts of a node that the services work with.
 pub struct AdminParts {
     pub cluster: Cluster,
     pub store: Store,
@@ -95,7 +95,7 @@ pub struct AdminParts {
     pub login_caches: Arc<LoginCaches>,
 }
 
-impl Admin {
+impl AdminServices {
     pub fn new(parts: AdminParts) -> Self {
         let history = Arc::new(HistoryService::new(parts.store.clone()));
         let key_holders = Arc::new(KeyHolderService::new(parts.store.clone()));

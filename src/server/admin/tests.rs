@@ -18,8 +18,8 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::diagnosis::login_test::MAX_LOGIN_TESTS;
-use crate::admin::{
-    AccountPatch, Admin, AdminError, AuthenticatorDraft, BrowserInfo, BulkJobs, Call, ImportJobs, Operation,
+use super::{
+    AccountPatch, AdminError, AdminServices, AuthenticatorDraft, BrowserInfo, BulkJobs, Call, ImportJobs, Operation,
     SecretToken, SignInError, SignInStep, UnavailableReason, WholeCluster,
 };
 use crate::login::{LoginCaches, SavedLogins};
@@ -47,7 +47,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const BEGIN: u64 = 1_700_000_000_000;
 
 struct TestNode {
-    admin: Admin,
+    admin: AdminServices,
     init_key: String,
     imports: Arc<ImportJobs>,
     bulk_changes: Arc<BulkJobs>,
@@ -141,7 +141,7 @@ impl TestNode {
         let init_key = first_admin.init_key.as_ref().unwrap().to_string();
         Self {
             hasher: hasher.clone(),
-            admin: Admin::new(super::AdminParts {
+            admin: AdminServices::new(super::AdminParts {
                 cluster: cluster.clone(),
                 store,
                 hasher,
@@ -206,9 +206,9 @@ impl TestNode {
     }
 
     /// The services on the cluster of this node, but with the store of another one.
-    fn admin_with_store_of(&self, other: &Self) -> Admin {
+    fn admin_with_store_of(&self, other: &Self) -> AdminServices {
         let context = &self.admin.context;
-        Admin::new(super::AdminParts {
+        AdminServices::new(super::AdminParts {
             cluster: self.cluster.clone(),
             store: other.admin.context.store.clone(),
             hasher: self.hasher.clone(),
@@ -287,7 +287,7 @@ async fn a_missing_bootstrap_file_is_imported_once_it_exists() {
         .await
         .unwrap();
     let folder = tempfile::tempdir().unwrap();
-    let mut bootstrapper = Bootstrapper::new(node.admin.clone(), folder.path().to_owned());
+    let mut bootstrapper = Bootstrapper::new(&node.admin, folder.path().to_owned());
     for _ in 0..2 {
         assert!(!bootstrapper.import_all().await, "it does not try again");
     }

@@ -29,14 +29,14 @@ use super::nodes::members::{MemberStatus, NodeList};
 use super::nodes::settings::SettingsView;
 use super::operators::exposed_secrets::FormerAdmin;
 use super::paging::ListPage;
-use super::services::Admin;
+use super::services::AdminServices;
 use crate::audit::{AuditEvent, Difference};
 use crate::permissions::{AllowedLogin, StoreView, rules_at_login};
 use portcullis_foreign::user_files::ImportFormat;
 
 /// The cluster as one caller may see it. It leaves out what the caller's role hides. Needs no quorum.
 pub struct ClusterView {
-    admin: Admin,
+    admin: AdminServices,
     caller: Caller,
 }
 
@@ -49,32 +49,32 @@ pub struct UserDenials {
 
 /// The operations, each of which needs its own call.
 impl Deref for ClusterView {
-    type Target = Admin;
+    type Target = AdminServices;
 
-    fn deref(&self) -> &Admin {
+    fn deref(&self) -> &AdminServices {
         &self.admin
     }
 }
 
-/// Reads that are the same for every role. The methods of [`Admin`] with these names describe them.
+/// Reads that are the same for every role. The methods of the services describe them.
 macro_rules! same_for_all {
-    ($($([$service:ident])? $name:ident($($argument:ident: $kind:ty),*) $(-> $result:ty)?;)+) => {$(
+    ($($service:ident.$name:ident($($argument:ident: $kind:ty),*) $(-> $result:ty)?;)+) => {$(
         pub fn $name(&self, $($argument: $kind),*) $(-> $result)? {
-            self.admin$(.$service)?.$name($($argument),*)
+            self.admin.$service.$name($($argument),*)
         }
     )+};
 }
 
 impl ClusterView {
     /// Fails unless the caller may use [`op::ViewCluster`].
-    pub fn new(admin: &Admin, caller: Caller) -> Result<Self, AdminError> {
+    pub fn new(admin: &AdminServices, caller: Caller) -> Result<Self, AdminError> {
         admin.context.call(op::ViewCluster, caller.clone(), WholeCluster)?;
         let admin = admin.clone();
         Ok(Self { admin, caller })
     }
 
     /// The view for the account of a namespace. It has no authenticators, and no users or denials of other namespaces.
-    pub fn of_namespace(admin: &Admin, caller: Caller) -> Result<Self, AdminError> {
+    pub fn of_namespace(admin: &AdminServices, caller: Caller) -> Result<Self, AdminError> {
         admin.context.call(op::ListDatabases, caller.clone(), ())?;
         Ok(Self {
             admin: admin.clone(),
@@ -190,40 +190,40 @@ impl ClusterView {
     }
 
     /// The view of the lowest role that has one, for parts of pages that are rendered once for all sessions.
-    pub fn shared(admin: Admin) -> Self {
+    pub fn shared(admin: AdminServices) -> Self {
         let caller = Caller::account(String::new(), Role::Viewer);
         Self { admin, caller }
     }
 
     same_for_all! {
-        [chains] chains() -> Vec<String>;
-        [authenticators] check_new_chain(name: &str) -> Result<(), AdminError>;
-        [chains] effective_chain(chain: &str) -> EffectiveChain;
-        [chains] effective_chain_if_disabled(key: &AuthenticatorKey) -> EffectiveChain;
-        [chains] chain_rules(chain: &str) -> Result<Arc<ChainRules>, AdminError>;
-        [chains] chain_status(chain: &str) -> Vec<(AuthenticatorView, AuthenticatorStatus)>;
-        [chains] authenticator_status(key: &AuthenticatorKey) -> Result<AuthenticatorStatus, AdminError>;
-        [directory] count_users(authenticator: &AuthenticatorKey) -> u64;
-        [imports] check_import(options: &ImportOptions) -> Result<(), AdminError>;
-        [imports] find_import(id: &str) -> Option<NodeImport>;
-        [imports] imports_with_passwords(session: &str) -> Vec<NodeImport>;
-        [imports] import_template(owner: Option<&UserOwner>, format: ImportFormat, password_type: PasswordType)
+        chains.chains() -> Vec<String>;
+        authenticators.check_new_chain(name: &str) -> Result<(), AdminError>;
+        chains.effective_chain(chain: &str) -> EffectiveChain;
+        chains.effective_chain_if_disabled(key: &AuthenticatorKey) -> EffectiveChain;
+        chains.chain_rules(chain: &str) -> Result<Arc<ChainRules>, AdminError>;
+        chains.chain_status(chain: &str) -> Vec<(AuthenticatorView, AuthenticatorStatus)>;
+        chains.authenticator_status(key: &AuthenticatorKey) -> Result<AuthenticatorStatus, AdminError>;
+        directory.count_users(authenticator: &AuthenticatorKey) -> u64;
+        imports.check_import(options: &ImportOptions) -> Result<(), AdminError>;
+        imports.find_import(id: &str) -> Option<NodeImport>;
+        imports.imports_with_passwords(session: &str) -> Vec<NodeImport>;
+        imports.import_template(owner: Option<&UserOwner>, format: ImportFormat, password_type: PasswordType)
             -> Result<ImportTemplate, AdminError>;
-        [nodes] cluster_health() -> ClusterHealth;
-        [nodes] voters_without(node: u64) -> portcullis_cluster::VoterCount;
-        [nodes] list_nodes() -> NodeList;
-        [nodes] node_status(id: u64) -> Result<MemberStatus, AdminError>;
-        [nodes] settings() -> SettingsView;
-        [diagnosis] diagnose() -> Vec<Finding>;
-        [denials] collect_denials();
+        nodes.cluster_health() -> ClusterHealth;
+        nodes.voters_without(node: u64) -> portcullis_cluster::VoterCount;
+        nodes.list_nodes() -> NodeList;
+        nodes.node_status(id: u64) -> Result<MemberStatus, AdminError>;
+        nodes.settings() -> SettingsView;
+        diagnosis.diagnose() -> Vec<Finding>;
+        denials.collect_denials();
 
-        [denials] denials_known_since() -> Timestamp;
-        [history] setting_changes() -> impl Iterator<Item = ObjectEdit>;
-        [history] changed_nothing(revision: u64) -> bool;
-        [history] changed_objects(revision: u64) -> Vec<VersionedObject>;
-        [operators] author_name(by: &str) -> String;
-        [key_holders] colleague_behind(key: &OperatorRecord) -> Option<Colleague>;
-        [operators] former_holder(key: &OperatorRecord, accounts: &[Arc<AccountRecord>]) -> Option<FormerAdmin>;
+        denials.denials_known_since() -> Timestamp;
+        history.setting_changes() -> impl Iterator<Item = ObjectEdit>;
+        history.changed_nothing(revision: u64) -> bool;
+        history.changed_objects(revision: u64) -> Vec<VersionedObject>;
+        operators.author_name(by: &str) -> String;
+        key_holders.colleague_behind(key: &OperatorRecord) -> Option<Colleague>;
+        operators.former_holder(key: &OperatorRecord, accounts: &[Arc<AccountRecord>]) -> Option<FormerAdmin>;
     }
 
     /// The authenticators of a chain as a viewer sees them. An empty name means all chains.

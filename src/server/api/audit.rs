@@ -1,6 +1,7 @@
 //! The `Audit` service.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
@@ -12,15 +13,33 @@ use tonic::Request;
 
 use super::convert::{MessageStream, RpcResult, timestamp, with_caller};
 use super::guard::while_key_works;
-use crate::admin::{Admin, WholeCluster, op};
+use crate::admin::{AdminContext, AdminServices, AuditService, OperatorService, VersionService, WholeCluster, op};
 
 /// How often a watch asks the nodes.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 /// The clock of another node may be behind by this many milliseconds.
 const CLOCK_TOLERANCE_MS: u64 = 60_000;
 
+pub(super) struct AuditApi {
+    context: Arc<AdminContext>,
+    audit: Arc<AuditService>,
+    operators: Arc<OperatorService>,
+    versions: Arc<VersionService>,
+}
+
+impl AuditApi {
+    pub(super) fn new(admin: &AdminServices) -> Self {
+        Self {
+            context: Arc::clone(&admin.context),
+            audit: Arc::clone(&admin.audit),
+            operators: Arc::clone(&admin.operators),
+            versions: Arc::clone(&admin.versions),
+        }
+    }
+}
+
 #[tonic::async_trait]
-impl Audit for Admin {
+impl Audit for AuditApi {
     async fn list(&self, request: Request<pb::AuditFilter>) -> RpcResult<pb::AuditEvents> {
         let (caller, filter) = with_caller(request)?;
         let call = self.context.call(op::ReadAudit, caller, WholeCluster)?;
@@ -42,15 +61,15 @@ impl Audit for Admin {
 
         let mut ticks = tokio::time::interval(WATCH_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let later = stream::try_unfold((self.clone(), call, filter, cursor, ticks), async |mut state| {
-            let (admin, call, filter, cursor, ticks) = &mut state;
-            ticks.tick().await;
-            Ok(Some((
-                admin.audit.audit_events_after(call, filter, cursor).await,
-                state,
-            )))
-        });
-        let messages = while_key_works(self, &caller, stream::iter([Ok(first)]).chain(later));
+        let later = stream::try_unfold(
+            (Arc::clone(&self.audit), call, filter, cursor, ticks),
+            async |mut state| {
+                let (audit, call, filter, cursor, ticks) = &mut state;
+                ticks.tick().await;
+                Ok(Some((audit.audit_events_after(call, filter, cursor).await, state)))
+            },
+        );
+        let messages = while_key_works(&self.operators, &caller, stream::iter([Ok(first)]).chain(later));
         Ok(messages.boxed().into())
     }
 

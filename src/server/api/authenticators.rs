@@ -1,31 +1,58 @@
 //! The `Authenticators` service.
 
+use std::sync::Arc;
+
 use portcullis_backends::{BackendInfo, kinds};
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::authenticator::OnFailure as PbOnFailure;
 use portcullis_client::pb::v1::authenticators_server::Authenticators;
 use portcullis_client::pb::v1::move_authenticator_request::Position as PbPosition;
-use portcullis_model::auth::{ChainRules, OnFailure, TrustedAuthority};
+use portcullis_model::auth::{OnFailure, TrustedAuthority};
 use portcullis_model::fields::Violation;
-use portcullis_model::text::non_empty;
 use portcullis_store::Position;
 use tonic::Request;
 
 use super::backend_status::{authenticator_status, node_test};
+use super::chain_rules::{rules_patch, rules_with_author};
 use super::convert::{
     RpcResult, call_by_id, duration_from, json_to_struct, key_name, key_of, known_timestamp, named_authenticator,
     optional_duration, or_collect, required, revision_from, struct_to_json, with_caller,
 };
 use super::mask::UpdateMask;
 use crate::admin::{
-    Admin, AdminError, AuthenticatorDraft, AuthenticatorPatch, AuthenticatorView, ChainName, ChainRulesPatch,
-    Consequence, ListPage, NodeResult, authenticator_key, chain_or_global, op, test_warnings,
+    AdminContext, AdminError, AdminServices, AuthenticatorDraft, AuthenticatorPatch, AuthenticatorService,
+    AuthenticatorView, ChainName, ChainService, DirectoryService, HistoryService, ListPage, NodeResult, RuleService,
+    VersionService, authenticator_key, chain_or_global, op, test_warnings,
 };
 
 const UPDATABLE: [&str; 5] = ["settings", "precondition", "on_failure", "timeout", "enabled"];
 
+pub(super) struct AuthenticatorsApi {
+    context: Arc<AdminContext>,
+    authenticators: Arc<AuthenticatorService>,
+    chains: Arc<ChainService>,
+    directory: Arc<DirectoryService>,
+    history: Arc<HistoryService>,
+    rules: Arc<RuleService>,
+    versions: Arc<VersionService>,
+}
+
+impl AuthenticatorsApi {
+    pub(super) fn new(admin: &AdminServices) -> Self {
+        Self {
+            context: Arc::clone(&admin.context),
+            authenticators: Arc::clone(&admin.authenticators),
+            chains: Arc::clone(&admin.chains),
+            directory: Arc::clone(&admin.directory),
+            history: Arc::clone(&admin.history),
+            rules: Arc::clone(&admin.rules),
+            versions: Arc::clone(&admin.versions),
+        }
+    }
+}
+
 #[tonic::async_trait]
-impl Authenticators for Admin {
+impl Authenticators for AuthenticatorsApi {
     async fn list(&self, request: Request<pb::ListAuthenticatorsRequest>) -> RpcResult<pb::ListAuthenticatorsResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self
@@ -33,13 +60,13 @@ impl Authenticators for Admin {
             .call(op::ListAuthenticators, caller, ChainName(request.chain))?;
         let views = self.chains.list_authenticators(&call).await?;
         let page = ListPage::new(views, request.page_size, &request.page_token)?;
-        Ok(list(self, page.items, page.next_page_token).into())
+        Ok(list(&self.history, page.items, page.next_page_token).into())
     }
 
     async fn get(&self, request: Request<pb::GetAuthenticatorRequest>) -> RpcResult<pb::Authenticator> {
         let (caller, request) = with_caller(request)?;
-        let call = call_by_id(self, op::GetAuthenticator, caller, &request.chain, &request.id)?;
-        Ok(with_author(self, self.chains.get_authenticator(&call).await?).into())
+        let call = call_by_id(&self.context, op::GetAuthenticator, caller, &request.chain, &request.id)?;
+        Ok(with_author(&self.history, self.chains.get_authenticator(&call).await?).into())
     }
 
     async fn create(&self, request: Request<pb::CreateAuthenticatorRequest>) -> RpcResult<pb::Authenticator> {
@@ -49,7 +76,11 @@ impl Authenticators for Admin {
             .call(op::CreateAuthenticator, caller, key_of(request.authenticator.as_ref()))?;
         let call = call.request_id(request.request_id);
         let draft = draft(required(request.authenticator, "authenticator").map_err(AdminError::from)?);
-        Ok(with_author(self, self.authenticators.create_authenticator(&call, draft).await?).into())
+        Ok(with_author(
+            &self.history,
+            self.authenticators.create_authenticator(&call, draft).await?,
+        )
+        .into())
     }
 
     async fn update(&self, request: Request<pb::UpdateAuthenticatorRequest>) -> RpcResult<pb::Authenticator> {
@@ -63,7 +94,11 @@ impl Authenticators for Admin {
         let sent = required(request.authenticator, "authenticator").map_err(AdminError::from)?;
         authenticator_key(&sent.chain, &sent.id)?;
         let patch = patch(sent, &request.update_mask.unwrap_or_default().paths);
-        Ok(with_author(self, self.authenticators.update_authenticator(&call, patch).await?).into())
+        Ok(with_author(
+            &self.history,
+            self.authenticators.update_authenticator(&call, patch).await?,
+        )
+        .into())
     }
 
     async fn delete(
@@ -71,7 +106,13 @@ impl Authenticators for Admin {
         request: Request<pb::DeleteAuthenticatorRequest>,
     ) -> RpcResult<pb::DeleteAuthenticatorResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = call_by_id(self, op::DeleteAuthenticator, caller, &request.chain, &request.id)?;
+        let call = call_by_id(
+            &self.context,
+            op::DeleteAuthenticator,
+            caller,
+            &request.chain,
+            &request.id,
+        )?;
         let call = call
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
@@ -112,7 +153,7 @@ impl Authenticators for Admin {
             .call(op::GetRules, caller, ChainName(chain_or_global(&request.chain)))?;
         let rules = self.chains.get_rules(&call).await?;
         let ChainName(chain) = call.target();
-        Ok(rules_with_author(self, &rules, chain.clone()).into())
+        Ok(rules_with_author(&self.history, &rules, chain.clone()).into())
     }
 
     async fn update_rules(&self, request: Request<pb::UpdateRulesRequest>) -> RpcResult<pb::ChainRules> {
@@ -128,17 +169,23 @@ impl Authenticators for Admin {
         let patch = rules_patch(sent, &request.update_mask.unwrap_or_default().paths)?;
         let rules = self.rules.update_chain_rules(&call, patch).await?;
         let ChainName(chain) = call.target();
-        Ok(rules_with_author(self, &rules, chain.clone()).into())
+        Ok(rules_with_author(&self.history, &rules, chain.clone()).into())
     }
 
     async fn set_enabled(&self, request: Request<pb::SetEnabledRequest>) -> RpcResult<pb::Authenticator> {
         let (caller, request) = with_caller(request)?;
-        let call = call_by_id(self, op::UpdateAuthenticator, caller, &request.chain, &request.id)?;
+        let call = call_by_id(
+            &self.context,
+            op::UpdateAuthenticator,
+            caller,
+            &request.chain,
+            &request.id,
+        )?;
         let call = call
             .request_id(request.request_id)
             .if_revision(revision_from(request.if_revision));
         Ok(with_author(
-            self,
+            &self.history,
             self.authenticators
                 .set_authenticator_enabled(&call, request.enabled)
                 .await?,
@@ -158,7 +205,7 @@ impl Authenticators for Admin {
         let key = authenticator_key(&request.chain, &request.id)?;
         let position = position(request.position).map_err(AdminError::from)?;
         Ok(list(
-            self,
+            &self.history,
             self.authenticators.move_authenticator(&call, &key.id, position).await?,
             String::new(),
         )
@@ -178,7 +225,7 @@ impl Authenticators for Admin {
             .authenticators
             .reorder_authenticators(&call, None, request.ids)
             .await?;
-        Ok(list(self, chain, String::new()).into())
+        Ok(list(&self.history, chain, String::new()).into())
     }
 
     async fn test(&self, request: Request<pb::TestAuthenticatorRequest>) -> RpcResult<pb::TestAuthenticatorResponse> {
@@ -202,13 +249,13 @@ impl Authenticators for Admin {
 
     async fn reset_metrics(&self, request: Request<pb::ResetMetricsRequest>) -> RpcResult<pb::EveryNodeResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = call_by_id(self, op::ResetMetrics, caller, &request.chain, &request.id)?;
+        let call = call_by_id(&self.context, op::ResetMetrics, caller, &request.chain, &request.id)?;
         Ok(every_node(self.authenticators.reset_metrics(&call).await?).into())
     }
 
     async fn purge_cache(&self, request: Request<pb::PurgeCacheRequest>) -> RpcResult<pb::EveryNodeResponse> {
         let (caller, request) = with_caller(request)?;
-        let call = call_by_id(self, op::PurgeCache, caller, &request.chain, &request.id)?;
+        let call = call_by_id(&self.context, op::PurgeCache, caller, &request.chain, &request.id)?;
         Ok(every_node(self.authenticators.purge_cache(&call).await?).into())
     }
 
@@ -217,7 +264,7 @@ impl Authenticators for Admin {
         request: Request<pb::GetAuthenticatorStatusRequest>,
     ) -> RpcResult<pb::AuthenticatorStatus> {
         let (caller, request) = with_caller(request)?;
-        let call = call_by_id(self, op::GetAuthenticator, caller, &request.chain, &request.id)?;
+        let call = call_by_id(&self.context, op::GetAuthenticator, caller, &request.chain, &request.id)?;
         let status = self.chains.get_authenticator_status(&call).await?;
         Ok(authenticator_status(status, self.directory.get_user_count(&call)).into())
     }
@@ -228,16 +275,20 @@ impl Authenticators for Admin {
     }
 }
 
-fn list(admin: &Admin, views: Vec<AuthenticatorView>, next_page_token: String) -> pb::ListAuthenticatorsResponse {
+fn list(
+    history: &HistoryService,
+    views: Vec<AuthenticatorView>,
+    next_page_token: String,
+) -> pb::ListAuthenticatorsResponse {
     pb::ListAuthenticatorsResponse {
-        authenticators: views.into_iter().map(|view| with_author(admin, view)).collect(),
+        authenticators: views.into_iter().map(|view| with_author(history, view)).collect(),
         next_page_token,
     }
 }
 
-fn with_author(admin: &Admin, view: AuthenticatorView) -> pb::Authenticator {
+fn with_author(history: &HistoryService, view: AuthenticatorView) -> pb::Authenticator {
     pb::Authenticator {
-        updated_by_name: key_name(admin, &view.record.updated_by),
+        updated_by_name: key_name(history, &view.record.updated_by),
         ..authenticator(view)
     }
 }
@@ -317,38 +368,6 @@ pub(super) fn patch(sent: pb::Authenticator, paths: &[String]) -> AuthenticatorP
     }
 }
 
-pub(super) fn rules_patch(sent: pb::ChainRules, paths: &[String]) -> Result<ChainRulesPatch, AdminError> {
-    let mut mask = UpdateMask::new(
-        paths,
-        &[
-            "acl",
-            "no_match",
-            "deny_forgotten",
-            "client_id_prefix",
-            "share_tenant_topics",
-            "emqx_ignores_denials",
-        ],
-    );
-    let allows = match pb::Decision::try_from(sent.no_match) {
-        Ok(pb::Decision::Unspecified) => None,
-        Ok(pb::Decision::Allow) => Some(Ok(true)),
-        Ok(pb::Decision::Deny) => Some(Ok(false)),
-        _ => Some(Err(Violation::new("no_match", "must be ALLOW or DENY"))),
-    };
-    let patch = ChainRulesPatch {
-        allows_no_match: mask.replaced("no_match", allows),
-        acl: mask.changed("acl", sent.acl.into_iter().map(Into::into).collect()),
-        denies_forgotten: mask.changed("deny_forgotten", sent.deny_forgotten.unwrap_or_default()),
-        client_id_prefix: mask.changed("client_id_prefix", sent.client_id_prefix.unwrap_or_default()),
-        shares_tenant_topics: mask.changed("share_tenant_topics", sent.share_tenant_topics).flatten(),
-        emqx_ignores_denials: mask
-            .changed("emqx_ignores_denials", sent.emqx_ignores_denials)
-            .flatten(),
-    };
-    AdminError::unless_empty(mask.violations)?;
-    Ok(patch)
-}
-
 fn on_failure(sent: i32) -> Result<OnFailure, Violation> {
     match PbOnFailure::try_from(sent) {
         Ok(PbOnFailure::Next) => Ok(OnFailure::Next),
@@ -388,36 +407,6 @@ fn every_node(nodes: Vec<NodeResult<()>>) -> pb::EveryNodeResponse {
     };
     pb::EveryNodeResponse {
         nodes: nodes.into_iter().map(outcome).collect(),
-    }
-}
-
-fn rules_with_author(admin: &Admin, rules: &ChainRules, chain: String) -> pb::ChainRules {
-    pb::ChainRules {
-        updated_by_name: key_name(admin, &rules.updated_by),
-        warnings: Consequence::of_rules(&chain, rules),
-        ..chain_rules(rules, chain)
-    }
-}
-
-pub(super) fn chain_rules(rules: &ChainRules, chain: String) -> pb::ChainRules {
-    let no_match = if rules.allows_no_match {
-        pb::Decision::Allow
-    } else {
-        pb::Decision::Deny
-    };
-    pb::ChainRules {
-        chain,
-        acl: rules.acl.iter().cloned().map(Into::into).collect(),
-        no_match: no_match.into(),
-        revision: rules.revision,
-        updated_at: known_timestamp(rules.updated_at),
-        updated_by: rules.updated_by.clone(),
-        updated_by_name: String::new(),
-        warnings: Vec::new(),
-        deny_forgotten: rules.denies_forgotten.then_some(true),
-        client_id_prefix: non_empty(rules.client_id_prefix.clone()),
-        share_tenant_topics: rules.shares_tenant_topics.then_some(true),
-        emqx_ignores_denials: rules.emqx_ignores_denials.then_some(true),
     }
 }
 

@@ -1,5 +1,7 @@
 //! The `Bans` service.
 
+use std::sync::Arc;
+
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::bans_server::Bans;
 use portcullis_model::auth::Ban;
@@ -8,10 +10,29 @@ use portcullis_store::command::NewBan;
 use tonic::Request;
 
 use super::convert::{RpcResult, optional_timestamp, timestamp, with_caller};
-use crate::admin::{AddedBans, Admin, AdminError, BanFilter, ReadFor, WholeCluster, ban_kind, ban_subject, op};
+use crate::admin::{
+    AddedBans, AdminContext, AdminError, AdminServices, BanFilter, BanService, HistoryService, ReadFor, WholeCluster,
+    ban_kind, ban_subject, op,
+};
+
+pub(super) struct BansApi {
+    context: Arc<AdminContext>,
+    bans: Arc<BanService>,
+    history: Arc<HistoryService>,
+}
+
+impl BansApi {
+    pub(super) fn new(admin: &AdminServices) -> Self {
+        Self {
+            context: Arc::clone(&admin.context),
+            bans: Arc::clone(&admin.bans),
+            history: Arc::clone(&admin.history),
+        }
+    }
+}
 
 #[tonic::async_trait]
-impl Bans for Admin {
+impl Bans for BansApi {
     async fn list(&self, request: Request<pb::ListBansRequest>) -> RpcResult<pb::ListBansResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::ListBans, caller, WholeCluster)?;
@@ -26,7 +47,7 @@ impl Bans for Admin {
             .list_bans(&call, filter, request.page_size, &request.page_token)
             .await?;
         let response = pb::ListBansResponse {
-            bans: page.items.into_iter().map(|ban| message(self, ban)).collect(),
+            bans: page.items.into_iter().map(|ban| message(&self.history, ban)).collect(),
             next_page_token: page.next_page_token,
             has_files: self.bans.records_ban_files(),
         };
@@ -62,7 +83,7 @@ impl Bans for Admin {
         let response = pb::AddBansResponse {
             warnings,
             is_doubtful,
-            bans: bans.into_iter().map(|ban| message(self, ban)).collect(),
+            bans: bans.into_iter().map(|ban| message(&self.history, ban)).collect(),
             revision,
         };
         Ok(response.into())
@@ -89,9 +110,9 @@ pub(super) fn read_each<T>(
     bans.into_iter().enumerate().map(read).collect()
 }
 
-fn message(admin: &Admin, ban: Ban) -> pb::Ban {
+fn message(history: &HistoryService, ban: Ban) -> pb::Ban {
     pb::Ban {
-        created_by: admin.history.event_by(&ban.created_by).actor,
+        created_by: history.event_by(&ban.created_by).actor,
         ..without_author(ban)
     }
 }

@@ -8,12 +8,12 @@ use portcullis_store::SettingsChange;
 
 use super::convert::{duration_from, key_name, known_timestamp};
 use super::mask::UpdateMask;
-use crate::admin::{Admin, SettingsView};
+use crate::admin::{HistoryService, SettingsView};
 use crate::cluster_settings::{SETTINGS, Setting, SettingKind, durations_last, read_networks};
 
-pub(super) fn with_author(admin: &Admin, view: SettingsView) -> pb::ClusterSettings {
+pub(super) fn with_author(history: &HistoryService, view: SettingsView) -> pb::ClusterSettings {
     pb::ClusterSettings {
-        updated_by_name: key_name(admin, &view.settings.updated_by),
+        updated_by_name: key_name(history, &view.settings.updated_by),
         ..message(view)
     }
 }

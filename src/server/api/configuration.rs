@@ -1,19 +1,42 @@
 //! The `Configuration` service.
 
+use std::sync::Arc;
+
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::configuration_server::Configuration;
 use portcullis_model::fields::Violation;
 use tonic::Request;
 
+use super::chain_rules::chain_rules;
 use super::convert::{RpcResult, required, with_caller};
 use super::{authenticators, cluster_settings, preview, sign_in};
 use crate::admin::{
-    Admin, AdminError, ChainRulesPatch, DeclaredChain, DeclaredState, DumpedChain, ReadFor, WholeCluster,
-    chain_or_global, op,
+    AdminContext, AdminError, AdminServices, ChainRulesPatch, ConfigurationService, DeclaredChain, DeclaredState,
+    DumpedChain, HistoryService, PreviewService, ReadFor, SafeguardService, WholeCluster, chain_or_global, op,
 };
 
+pub(super) struct ConfigurationApi {
+    pub(super) context: Arc<AdminContext>,
+    pub(super) configuration: Arc<ConfigurationService>,
+    pub(super) history: Arc<HistoryService>,
+    pub(super) previews: Arc<PreviewService>,
+    pub(super) safeguards: Arc<SafeguardService>,
+}
+
+impl ConfigurationApi {
+    pub(super) fn new(admin: &AdminServices) -> Self {
+        Self {
+            context: Arc::clone(&admin.context),
+            configuration: Arc::clone(&admin.configuration),
+            history: Arc::clone(&admin.history),
+            previews: Arc::clone(&admin.previews),
+            safeguards: Arc::clone(&admin.safeguards),
+        }
+    }
+}
+
 #[tonic::async_trait]
-impl Configuration for Admin {
+impl Configuration for ConfigurationApi {
     async fn dump(&self, request: Request<pb::DumpRequest>) -> RpcResult<pb::DeclaredState> {
         let (caller, _) = with_caller(request)?;
         let call = self.context.call(op::DumpConfiguration, caller, WholeCluster)?;
@@ -22,7 +45,7 @@ impl Configuration for Admin {
             revision: state.revision,
             cluster_id: state.cluster_id,
             settings: Some(cluster_settings::message(state.settings)),
-            sign_in: state.sign_in.map(|view| sign_in::message(self, view)),
+            sign_in: state.sign_in.map(|view| sign_in::message(&self.history, view)),
             chains: state.chains.into_iter().map(dumped).collect(),
             sites: state.sites,
         };
@@ -72,7 +95,7 @@ fn dumped(chain: DumpedChain) -> pb::DeclaredChain {
         group: key.name,
         acl: set.acl.into_iter().map(Into::into).collect(),
     });
-    let mut rules = authenticators::chain_rules(&chain.rules, chain.name.clone());
+    let mut rules = chain_rules(&chain.rules, chain.name.clone());
     if chain.names_tenant_topics {
         rules.share_tenant_topics.get_or_insert(false);
     }

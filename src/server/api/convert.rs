@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use pbjson_types::value::Kind;
-pub(super) use portcullis_client::pb::timestamp;
 use portcullis_client::pb::v1 as pb;
 use portcullis_model::auth::{AuthenticatorKey, Timestamp, UserOwner};
 use portcullis_model::fields::Violation;
@@ -15,9 +14,11 @@ use tonic::{Request, Response, Status};
 
 use super::error::unauthenticated;
 use crate::admin::{
-    Admin, AdminError, Call, Caller, Operation, audit_authenticator, audit_object, authenticator_key, chain_or_global,
-    user_database,
+    AdminContext, AdminError, Call, Caller, HistoryService, Operation, audit_authenticator, audit_object,
+    authenticator_key, chain_or_global, user_database,
 };
+
+pub(super) use portcullis_client::pb::timestamp;
 
 /// The end of the year 9999, the latest time that a protobuf timestamp can hold.
 const MAX_SECONDS: u64 = 253_402_300_799;
@@ -58,13 +59,13 @@ pub(super) fn named_database(chain: &str, id: &str, namespace: &str) -> UserOwne
 
 /// A call about an authenticator whose id the request must have.
 pub(super) fn call_by_id<O: Operation<Target = AuthenticatorKey>>(
-    admin: &Admin,
+    context: &AdminContext,
     operation: O,
     caller: Caller,
     chain: &str,
     id: &str,
 ) -> Result<Call<O>, AdminError> {
-    let call = admin.context.call(operation, caller, named_authenticator(chain, id))?;
+    let call = context.call(operation, caller, named_authenticator(chain, id))?;
     authenticator_key(chain, id)?;
     Ok(call)
 }
@@ -198,8 +199,8 @@ pub(super) fn role_from(sent: i32) -> Result<Role, Violation> {
 }
 
 /// The name of the API key that a record has as its author. It is empty for an account, and for a key that was deleted.
-pub(super) fn key_name(admin: &Admin, author: &str) -> String {
-    let event = admin.history.event_by(author);
+pub(super) fn key_name(history: &HistoryService, author: &str) -> String {
+    let event = history.event_by(author);
     if event.key_id.is_empty() {
         return String::new();
     }

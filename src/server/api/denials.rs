@@ -1,5 +1,7 @@
 //! The `Denials` service.
 
+use std::sync::Arc;
+
 use portcullis_backends::LimitedAddress;
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::denials_server::Denials;
@@ -9,13 +11,29 @@ use tonic::Request;
 use super::convert::{RpcResult, optional_timestamp, timestamp, with_caller};
 use super::login_messages::{reason, step};
 use crate::admin::{
-    Admin, AdminError, ChainName, ClusterDenial, ClusterTopicDenial, DenialFilter, DenialList, TopicDenialFilter,
-    WholeCluster, op,
+    AdminContext, AdminError, AdminServices, ChainName, ClusterDenial, ClusterTopicDenial, DenialFilter, DenialList,
+    DenialService, DiagnosisService, TopicDenialFilter, WholeCluster, op,
 };
 use crate::words;
 
+pub(super) struct DenialsApi {
+    context: Arc<AdminContext>,
+    denials: Arc<DenialService>,
+    diagnosis: Arc<DiagnosisService>,
+}
+
+impl DenialsApi {
+    pub(super) fn new(admin: &AdminServices) -> Self {
+        Self {
+            context: Arc::clone(&admin.context),
+            denials: Arc::clone(&admin.denials),
+            diagnosis: Arc::clone(&admin.diagnosis),
+        }
+    }
+}
+
 #[tonic::async_trait]
-impl Denials for Admin {
+impl Denials for DenialsApi {
     async fn list(&self, request: Request<pb::ListDenialsRequest>) -> RpcResult<pb::ListDenialsResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self

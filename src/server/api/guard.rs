@@ -16,9 +16,10 @@ use super::convert::role;
 use super::error::{no_keys_yet, permission_denied, status, unauthenticated};
 use super::own_writes;
 use super::server::Services;
-use crate::admin::{Caller, ReadFor};
+use crate::admin::{AdminContext, Caller, HistoryService, OperatorService, ReadFor};
 use crate::audit::{AuditClass, AuditEvent, AuditOutcome};
 use crate::login::LoginLog;
+use crate::replication::FeedService;
 use crate::{admin, audit};
 
 /// The largest request of a method that needs no API key.
@@ -44,7 +45,10 @@ pub struct Interface(pub &'static str);
 
 /// Checks the access of every call.
 pub(super) struct Guard {
-    pub(super) admin: admin::Admin,
+    pub(super) context: Arc<AdminContext>,
+    pub(super) feed: FeedService,
+    pub(super) history: Arc<HistoryService>,
+    pub(super) operators: Arc<OperatorService>,
     pub(super) cluster: Cluster,
     pub(super) log: Arc<LoginLog>,
 }
@@ -55,8 +59,8 @@ impl Guard {
         let path = request.uri().path();
         let headers = request.headers();
         let address = client_address(request.extensions());
-        let find_caller = |key: &str| self.admin.operators.authenticate_request(key, request.extensions());
-        let name = |id: &str| self.admin.history.event_by(id).actor;
+        let find_caller = |key: &str| self.operators.authenticate_request(key, request.extensions());
+        let name = |id: &str| self.history.event_by(id).actor;
         let policy = admin::Policy::of_method(method(path));
         // Our own client moves to another node at once, so a node that stops need not wait for it.
         if path.starts_with("/grpc.health.") && !has_agent(headers, CLI_AGENT) && !has_agent(headers, SITE_AGENT) {
@@ -64,7 +68,7 @@ impl Guard {
         }
         if policy.is_some_and(admin::Policy::is_for_sites)
             && let Some((token, address)) = bearer(headers).zip(address)
-            && let Some(site) = self.admin.authenticate_site(token, address)
+            && let Some(site) = self.feed.authenticate_site(token, address)
         {
             let mut request = request;
             request.extensions_mut().insert(site);
@@ -76,9 +80,7 @@ impl Guard {
         let (checked, actor) = match authorize(path, policy, headers, find_caller, name, knows_key) {
             Ok(caller) if class == AuditClass::Unrecorded && !is_behind => return pass_on(caller, request, next).await,
             Ok(caller) => {
-                let checked = policy.map_or(Ok(()), |policy| {
-                    self.admin.context.check_node_for(policy, caller.as_ref())
-                });
+                let checked = policy.map_or(Ok(()), |policy| self.context.check_node_for(policy, caller.as_ref()));
                 (checked.map_err(Status::from), caller)
             }
             Err(status) => {
@@ -97,7 +99,7 @@ impl Guard {
             interface: interface_of(&request).to_owned(),
             ..actor
                 .as_ref()
-                .map(|caller| self.admin.history.event_by(&caller.id))
+                .map(|caller| self.history.event_by(&caller.id))
                 .unwrap_or_default()
         };
         let call = async {
@@ -112,7 +114,7 @@ impl Guard {
             response
         };
         // The call is boxed, so that the future of a login stays small.
-        Box::pin(self.admin.context.audit.record_call(class, event, call)).await
+        Box::pin(self.context.audit.record_call(class, event, call)).await
     }
 
     async fn pass_on_with_revisions(
@@ -129,7 +131,7 @@ impl Guard {
         let purpose = if is_change { ReadFor::Change } else { ReadFor::Response };
         if has_key
             && is_behind
-            && let Err(error) = Box::pin(self.admin.context.ensure_linearizable(purpose)).await
+            && let Err(error) = Box::pin(self.context.ensure_linearizable(purpose)).await
         {
             return Status::from(error).into_http();
         }
@@ -179,7 +181,7 @@ impl Guard {
             _ => false,
         };
         if is_noted {
-            let now = self.admin.context.clock.instant();
+            let now = self.context.clock.instant();
             let address = client_address(request.extensions());
             let key_id = key.and_then(admin::shown_key_id);
             self.log.refused_keys.add(key_id, address, now);
@@ -207,14 +209,14 @@ fn interface_of(request: &Request<RequestBody>) -> &'static str {
 
 /// Fails each message of a stream once the caller's key no longer works. The guard checks the key only when a call begins.
 pub(super) fn while_key_works<T, S: Stream<Item = Result<T, Status>>>(
-    admin: &admin::Admin,
+    operators: &Arc<OperatorService>,
     caller: &Caller,
     messages: S,
 ) -> impl Stream<Item = Result<T, Status>> + use<T, S> {
-    let admin = admin.clone();
+    let operators = Arc::clone(operators);
     let caller = caller.clone();
     messages.map(move |message| {
-        if admin.operators.is_still_valid(&caller) {
+        if operators.is_still_valid(&caller) {
             message
         } else {
             Err(unauthenticated("the API key was deleted or rotated, or has expired"))

@@ -1,5 +1,6 @@
 //! The standard health service of gRPC. Each name says what this node can do.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
@@ -17,7 +18,7 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use super::convert::{MessageStream, RpcResult};
 use super::server::PUBLIC_SERVICES;
-use crate::admin::Admin;
+use crate::admin::OwnCopyService;
 
 /// A node loses its quorum, and the copy of a site expires, without any event.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -46,16 +47,16 @@ impl Ability {
 
 #[derive(Clone)]
 pub(super) struct HealthApi {
-    admin: Admin,
+    own_copy: Arc<OwnCopyService>,
     cluster: Cluster,
     /// Wakes the open streams, so that none of them needs a timer.
     last_ability: watch::Sender<Ability>,
 }
 
 impl HealthApi {
-    pub(super) fn new(admin: Admin, cluster: Cluster) -> Self {
+    pub(super) fn new(own_copy: Arc<OwnCopyService>, cluster: Cluster) -> Self {
         Self {
-            admin,
+            own_copy,
             cluster,
             last_ability: watch::Sender::new(Ability::Nothing),
         }
@@ -66,7 +67,7 @@ impl HealthApi {
         let cluster = &self.cluster;
         let ability = if cluster.verdict().is_serving() {
             Ability::LoginsWithQuorum
-        } else if self.admin.own_copy.readiness().is_ok() {
+        } else if self.own_copy.readiness().is_ok() {
             Ability::Logins
         } else if cluster.ready().is_ok() {
             Ability::Administration

@@ -19,7 +19,7 @@ use super::login_messages::{
 use super::pipeline::pipeline;
 use super::revocations;
 use super::settings::Settings;
-use crate::admin::{Admin, AdminError, Caller, Policy, ReadFor, op};
+use crate::admin::{AdminContext, AdminError, AdminServices, Caller, OperatorService, Policy, ReadFor, op};
 use crate::login::{Authorization, BrokerChecks, CallSpan, LoginError, LoginResponse, LoginService};
 
 /// How a caller wants to learn that an authenticator or a rule source has failed.
@@ -59,7 +59,8 @@ impl FailureForm {
 
 pub(super) struct LoginApi {
     login: Arc<LoginService>,
-    admin: Admin,
+    context: Arc<AdminContext>,
+    operators: Arc<OperatorService>,
     /// Id of this node.
     node: Arc<str>,
     default_timeout: Duration,
@@ -70,11 +71,12 @@ pub(super) struct LoginApi {
 }
 
 impl LoginApi {
-    pub(super) fn new(login: Arc<LoginService>, admin: Admin, settings: &Settings) -> Self {
+    pub(super) fn new(login: Arc<LoginService>, admin: &AdminServices, settings: &Settings) -> Self {
         Self {
             node: login.cluster.node_id().to_string().into(),
             login,
-            admin,
+            context: Arc::clone(&admin.context),
+            operators: Arc::clone(&admin.operators),
             default_timeout: Duration::from_millis(settings.default_timeout_ms),
             max_pipelined: settings.max_pipelined,
             open_streams: Arc::default(),
@@ -89,7 +91,7 @@ impl LoginApi {
         // A stream ends with the maximum age of its connection, because the client's certificate may have been revoked.
         let ConnectionEnd(end) = request.extensions().get::<ConnectionEnd>().cloned().unwrap_or_default();
         let (caller, requests) = with_caller(request)?;
-        let requests = while_key_works(&self.admin, &caller, requests);
+        let requests = while_key_works(&self.operators, &caller, requests);
         Ok((caller, Box::pin(requests.take_until(end.cancelled_owned()))))
     }
 }
@@ -181,12 +183,11 @@ impl Login for LoginApi {
     ) -> RpcResult<Self::WatchRevocationsStream> {
         let ConnectionEnd(end) = request.extensions().get::<ConnectionEnd>().cloned().unwrap_or_default();
         let (caller, request) = with_caller(request)?;
-        self.admin
-            .context
+        self.context
             .require_finalised("revocations need", ReadFor::Response)
             .await?;
         let messages = revocations::watch(Arc::clone(&self.login), &caller, request.after_revision);
-        let messages = while_key_works(&self.admin, &caller, messages).take_until(end.cancelled_owned());
+        let messages = while_key_works(&self.operators, &caller, messages).take_until(end.cancelled_owned());
         Ok(messages.boxed().into())
     }
 

@@ -5,6 +5,7 @@ mod audit;
 mod authenticators;
 mod backend_status;
 mod bans;
+mod chain_rules;
 mod cluster_settings;
 mod configuration;
 mod convert;

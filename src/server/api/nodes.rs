@@ -1,5 +1,6 @@
 //! The `Nodes` service: nodes, membership and the settings of the cluster.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
@@ -12,10 +13,35 @@ use super::backend_status::authenticator_status;
 use super::cluster_settings;
 use super::convert::{MessageStream, RpcResult, optional_duration, required, revision_from, with_caller};
 use super::guard::while_key_works;
-use crate::admin::{Admin, AdminError, NodeList, WholeCluster, op};
+use crate::admin::{
+    AdminContext, AdminError, AdminServices, DiagnosisService, HistoryService, NodeList, NodeService, OperatorService,
+    VersionService, WholeCluster, op,
+};
+
+pub(super) struct NodesApi {
+    context: Arc<AdminContext>,
+    diagnosis: Arc<DiagnosisService>,
+    history: Arc<HistoryService>,
+    nodes: Arc<NodeService>,
+    operators: Arc<OperatorService>,
+    versions: Arc<VersionService>,
+}
+
+impl NodesApi {
+    pub(super) fn new(admin: &AdminServices) -> Self {
+        Self {
+            context: Arc::clone(&admin.context),
+            diagnosis: Arc::clone(&admin.diagnosis),
+            history: Arc::clone(&admin.history),
+            nodes: Arc::clone(&admin.nodes),
+            operators: Arc::clone(&admin.operators),
+            versions: Arc::clone(&admin.versions),
+        }
+    }
+}
 
 #[tonic::async_trait]
-impl Nodes for Admin {
+impl Nodes for NodesApi {
     async fn init_cluster(&self, request: Request<pb::InitClusterRequest>) -> RpcResult<pb::InitClusterResponse> {
         Ok(self.nodes.init_cluster(&request.get_ref().init_key).await?.into())
     }
@@ -133,7 +159,7 @@ impl Nodes for Admin {
     async fn backup(&self, request: Request<pb::BackupRequest>) -> RpcResult<Self::BackupStream> {
         let (caller, _) = with_caller(request)?;
         let call = self.context.call(op::Backup, caller.clone(), WholeCluster)?;
-        let messages = while_key_works(self, &caller, self.nodes.backup(&call).await?.err_into());
+        let messages = while_key_works(&self.operators, &caller, self.nodes.backup(&call).await?.err_into());
         Ok(messages.boxed().into())
     }
 
@@ -184,7 +210,7 @@ impl Nodes for Admin {
     async fn get_settings(&self, request: Request<pb::GetSettingsRequest>) -> RpcResult<pb::ClusterSettings> {
         let (caller, _) = with_caller(request)?;
         let call = self.context.call(op::GetSettings, caller, WholeCluster)?;
-        Ok(cluster_settings::with_author(self, self.nodes.get_settings(&call).await?).into())
+        Ok(cluster_settings::with_author(&self.history, self.nodes.get_settings(&call).await?).into())
     }
 
     async fn update_settings(&self, request: Request<pb::UpdateSettingsRequest>) -> RpcResult<pb::ClusterSettings> {
@@ -198,7 +224,11 @@ impl Nodes for Admin {
             &required(request.settings, "settings").map_err(AdminError::from)?,
             &request.update_mask,
         );
-        Ok(cluster_settings::with_author(self, self.nodes.update_settings(&call, change, violations).await?).into())
+        Ok(cluster_settings::with_author(
+            &self.history,
+            self.nodes.update_settings(&call, change, violations).await?,
+        )
+        .into())
     }
 }
 

@@ -16,14 +16,34 @@ use super::convert::{
 use super::mask::UpdateMask;
 use super::sign_in;
 use crate::admin::{
-    AccountPatch, Admin, AdminError, Call, ListPage, NewOperator, Operation, SeenKeys, WholeCluster,
-    certificate_fingerprint, key_scope, op,
+    AccountPatch, AdminContext, AdminError, AdminServices, Call, HistoryService, ListPage, NewOperator, Operation,
+    OperatorService, SeenKeys, SignInService, VersionService, WholeCluster, certificate_fingerprint, key_scope, op,
 };
 
 const UPDATABLE: [&str; 2] = ["role", "password"];
 
+pub(super) struct OperatorsApi {
+    context: Arc<AdminContext>,
+    history: Arc<HistoryService>,
+    operators: Arc<OperatorService>,
+    sign_in: Arc<SignInService>,
+    versions: Arc<VersionService>,
+}
+
+impl OperatorsApi {
+    pub(super) fn new(admin: &AdminServices) -> Self {
+        Self {
+            context: Arc::clone(&admin.context),
+            history: Arc::clone(&admin.history),
+            operators: Arc::clone(&admin.operators),
+            sign_in: Arc::clone(&admin.sign_in),
+            versions: Arc::clone(&admin.versions),
+        }
+    }
+}
+
 #[tonic::async_trait]
-impl Operators for Admin {
+impl Operators for OperatorsApi {
     async fn list(&self, request: Request<pb::ListOperatorsRequest>) -> RpcResult<pb::ListOperatorsResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::ListKeys, caller, WholeCluster)?;
@@ -34,7 +54,11 @@ impl Operators for Admin {
         )?;
         let seen = self.operators.seen_keys(&call);
         let response = pb::ListOperatorsResponse {
-            operators: page.items.iter().map(|record| operator(self, record, &seen)).collect(),
+            operators: page
+                .items
+                .iter()
+                .map(|record| operator(&self.history, record, &seen))
+                .collect(),
             next_page_token: page.next_page_token,
         };
         Ok(response.into())
@@ -60,7 +84,7 @@ impl Operators for Admin {
             .operators
             .create_operator(&call, &request.name, role, scope, certificate)
             .await?;
-        Ok(with_key(self, operator, &self.operators.seen_keys(&call)).into())
+        Ok(with_key(&self.history, operator, &self.operators.seen_keys(&call)).into())
     }
 
     async fn rotate(&self, request: Request<pb::RotateOperatorRequest>) -> RpcResult<pb::CreateOperatorResponse> {
@@ -79,7 +103,7 @@ impl Operators for Admin {
             .operators
             .rotate_operator(&call, &request.id, overlap, expires_at)
             .await?;
-        Ok(with_key(self, operator, &self.operators.seen_keys(&call)).into())
+        Ok(with_key(&self.history, operator, &self.operators.seen_keys(&call)).into())
     }
 
     async fn delete(&self, request: Request<pb::DeleteOperatorRequest>) -> RpcResult<pb::DeleteOperatorResponse> {
@@ -106,7 +130,10 @@ impl Operators for Admin {
             name,
             key_ids: ids_of(&keys),
         });
-        let accounts = page.items.iter().map(|record| account_with(self, &call, record, &seen));
+        let accounts = page
+            .items
+            .iter()
+            .map(|record| account_with(&self.sign_in, &call, record, &seen));
         let response = pb::ListAccountsResponse {
             accounts: accounts.collect(),
             former_accounts: former_accounts.collect(),
@@ -224,7 +251,7 @@ impl Operators for Admin {
     async fn get_sign_in(&self, request: Request<pb::GetSignInRequest>) -> RpcResult<pb::SignInSettings> {
         let (caller, _) = with_caller(request)?;
         let call = self.context.call(op::GetSettings, caller, WholeCluster)?;
-        Ok(sign_in::message(self, self.sign_in.get_sign_in(&call).await?).into())
+        Ok(sign_in::message(&self.history, self.sign_in.get_sign_in(&call).await?).into())
     }
 
     async fn update_sign_in(&self, request: Request<pb::UpdateSignInRequest>) -> RpcResult<pb::SignInSettings> {
@@ -239,7 +266,7 @@ impl Operators for Admin {
             .sign_in
             .update_sign_in(&call, sign_in::patch(sent), request.skip_test)
             .await?;
-        Ok(sign_in::message(self, updated).into())
+        Ok(sign_in::message(&self.history, updated).into())
     }
 
     async fn test_sign_in(&self, request: Request<pb::TestSignInRequest>) -> RpcResult<pb::TestSignInResponse> {
@@ -295,14 +322,14 @@ fn account_patch(mask: &mut UpdateMask<'_>, role: i32, password: Option<String>)
     }
 }
 
-fn with_key(admin: &Admin, created: NewOperator, seen: &SeenKeys) -> pb::CreateOperatorResponse {
+fn with_key(history: &HistoryService, created: NewOperator, seen: &SeenKeys) -> pb::CreateOperatorResponse {
     pb::CreateOperatorResponse {
-        operator: Some(operator(admin, &created.operator, seen)),
+        operator: Some(operator(history, &created.operator, seen)),
         api_key: created.api_key.map(|key| key.reveal().to_owned()).unwrap_or_default(),
     }
 }
 
-fn operator(admin: &Admin, record: &OperatorRecord, seen: &SeenKeys) -> pb::Operator {
+fn operator(history: &HistoryService, record: &OperatorRecord, seen: &SeenKeys) -> pb::Operator {
     pb::Operator {
         id: record.id.clone(),
         last_used_at: record.last_used_at.map(timestamp),
@@ -321,7 +348,7 @@ fn operator(admin: &Admin, record: &OperatorRecord, seen: &SeenKeys) -> pb::Oper
         revision: record.revision,
         created_at: known_timestamp(record.created_at),
         created_by: record.created_by.clone(),
-        created_by_name: key_name(admin, &record.created_by),
+        created_by_name: key_name(history, &record.created_by),
         seen_by: seen.account_behind(&record.id).unwrap_or_default().to_owned(),
         rotated_by: record.rotation.clone().map(|rotation| rotation.to).unwrap_or_default(),
     }
@@ -331,11 +358,16 @@ fn ids_of(keys: &[Arc<OperatorRecord>]) -> Vec<String> {
     keys.iter().map(|key| key.id.clone()).collect()
 }
 
-fn account<O: Operation>(admin: &Admin, call: &Call<O>, record: &AccountRecord) -> pb::Account {
-    account_with(admin, call, record, &admin.operators.seen_keys(call))
+fn account<O: Operation>(api: &OperatorsApi, call: &Call<O>, record: &AccountRecord) -> pb::Account {
+    account_with(&api.sign_in, call, record, &api.operators.seen_keys(call))
 }
 
-fn account_with<O: Operation>(admin: &Admin, call: &Call<O>, record: &AccountRecord, seen: &SeenKeys) -> pb::Account {
+fn account_with<O: Operation>(
+    sign_in: &SignInService,
+    call: &Call<O>,
+    record: &AccountRecord,
+    seen: &SeenKeys,
+) -> pb::Account {
     let identity = record.provider.as_ref().map(|link| &link.identity);
     pb::Account {
         issuer: identity.map(|identity| identity.issuer.clone()).unwrap_or_default(),
@@ -347,7 +379,7 @@ fn account_with<O: Operation>(admin: &Admin, call: &Call<O>, record: &AccountRec
         created_at: known_timestamp(record.created_at),
         created_by: record.created_by.clone(),
         password_changed_at: known_timestamp(record.password_changed_at),
-        sessions: u32::try_from(admin.sign_in.count_sessions(call, &record.name)).unwrap_or(u32::MAX),
+        sessions: u32::try_from(sign_in.count_sessions(call, &record.name)).unwrap_or(u32::MAX),
         key_ids: ids_of(&seen.of_account(record)),
         warnings: Vec::new(),
         has_second_factor: record.second_factor.is_some(),

@@ -1,6 +1,7 @@
 //! The `RuleSets` service.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::rule_set::Kind;
@@ -12,10 +13,35 @@ use tonic::Request;
 use super::applied_rules;
 use super::convert::{RpcResult, key_name, known_timestamp, revision_from, with_caller};
 use super::login_messages::access;
-use crate::admin::{Admin, AdminError, ChainName, CheckedClient, ReadFor, RuleSetList, chain_or_global, op};
+use crate::admin::{
+    AdminContext, AdminError, AdminServices, AppliedRuleService, ChainName, ChainService, CheckedClient,
+    DirectoryService, HistoryService, ReadFor, RuleService, RuleSetList, chain_or_global, op,
+};
+
+pub(super) struct RuleSetsApi {
+    context: Arc<AdminContext>,
+    applied_rules: Arc<AppliedRuleService>,
+    chains: Arc<ChainService>,
+    directory: Arc<DirectoryService>,
+    history: Arc<HistoryService>,
+    rules: Arc<RuleService>,
+}
+
+impl RuleSetsApi {
+    pub(super) fn new(admin: &AdminServices) -> Self {
+        Self {
+            context: Arc::clone(&admin.context),
+            applied_rules: Arc::clone(&admin.applied_rules),
+            chains: Arc::clone(&admin.chains),
+            directory: Arc::clone(&admin.directory),
+            history: Arc::clone(&admin.history),
+            rules: Arc::clone(&admin.rules),
+        }
+    }
+}
 
 #[tonic::async_trait]
-impl RuleSets for Admin {
+impl RuleSets for RuleSetsApi {
     async fn list(&self, request: Request<pb::ListRuleSetsRequest>) -> RpcResult<pb::ListRuleSetsResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self
@@ -29,7 +55,7 @@ impl RuleSets for Admin {
         let sets = page
             .items
             .into_iter()
-            .map(|(name, set)| with_author(self, kind, name, set))
+            .map(|(name, set)| with_author(&self.history, kind, name, set))
             .collect();
         let mut groups_without_rules = BTreeMap::new();
         if kind == RuleSetKind::Group && request.page_token.is_empty() {
@@ -60,7 +86,7 @@ impl RuleSets for Admin {
         }
         Ok(pb::RuleSet {
             members,
-            ..with_author(self, kind, request.name, set)
+            ..with_author(&self.history, kind, request.name, set)
         }
         .into())
     }
@@ -124,9 +150,9 @@ fn kind_from(sent: i32) -> Result<RuleSetKind, AdminError> {
     }
 }
 
-fn with_author(admin: &Admin, kind: RuleSetKind, name: String, set: RuleSet) -> pb::RuleSet {
+fn with_author(history: &HistoryService, kind: RuleSetKind, name: String, set: RuleSet) -> pb::RuleSet {
     pb::RuleSet {
-        updated_by_name: key_name(admin, &set.updated_by),
+        updated_by_name: key_name(history, &set.updated_by),
         ..message(kind, name, set)
     }
 }

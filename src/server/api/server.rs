@@ -17,7 +17,7 @@ use portcullis_client::pb::v1::nodes_server::NodesServer;
 use portcullis_client::pb::v1::operators_server::OperatorsServer;
 use portcullis_client::pb::v1::rule_sets_server::RuleSetsServer;
 use portcullis_client::pb::v1::sites_server::SitesServer;
-use portcullis_client::pb::v1::users_server::{Users, UsersServer};
+use portcullis_client::pb::v1::users_server::{Users as _, UsersServer};
 use portcullis_client::pb::v1::{
     AuthenticateRequest, CreateUserRequest, audit_server, authenticators_server, bans_server, configuration_server,
     denials_server, login_server, nodes_server, operators_server, rule_sets_server, sites_server, users_server,
@@ -38,13 +38,24 @@ use tonic_health::pb::health_server::HealthServer;
 use tower::Service as _;
 
 use super::Settings;
+use super::audit::AuditApi;
+use super::authenticators::AuthenticatorsApi;
+use super::bans::BansApi;
+use super::configuration::ConfigurationApi;
 use super::convert::RpcResult;
 use super::counting::CountedCall;
+use super::denials::DenialsApi;
 use super::guard::{Guard, PUBLIC_REQUEST_BYTES};
 use super::health::HealthApi;
 use super::login::LoginApi;
-use crate::admin::Admin;
+use super::nodes::NodesApi;
+use super::operators::OperatorsApi;
+use super::rule_sets::RuleSetsApi;
+use super::sites::SitesApi;
+use super::users::UsersApi;
+use crate::admin::{AdminServices, OperatorService};
 use crate::login::LoginService;
+use crate::replication::FeedService;
 use crate::telemetry::CallCounts;
 
 pub(super) const PUBLIC_SERVICES: &[&str] = &[
@@ -70,7 +81,7 @@ pub enum ServeError {
 }
 
 pub struct PublicParts {
-    pub admin: Admin,
+    pub admin: AdminServices,
     pub login: Arc<LoginService>,
     pub shutdown: CancellationToken,
 }
@@ -80,7 +91,7 @@ pub(super) struct Services {
     /// Logins bypass the router, which would add to the cost of each login.
     logins: LoginServer<LoginApi>,
     login_api: Arc<LoginApi>,
-    admin: Admin,
+    users: UsersApi,
     max_message_bytes: usize,
     others: Router,
 }
@@ -103,7 +114,7 @@ impl Services {
             return self.call(request).await;
         };
         let request = tonic::Request::from_http(request.map(|_| sent));
-        whole_response(Users::create(&self.admin, request).await)
+        whole_response(self.users.create(request).await)
     }
 
     /// Services are always ready. Each call needs its own clone.
@@ -157,8 +168,8 @@ impl GuardedServices {
         Arc::clone(&self.guarded.calls)
     }
 
-    pub fn admin(&self) -> &Admin {
-        &self.guarded.guard.admin
+    pub fn operators(&self) -> &OperatorService {
+        &self.guarded.guard.operators
     }
 
     pub fn cluster(&self) -> &Cluster {
@@ -174,14 +185,17 @@ pub fn public_server(
     parts: PublicParts,
 ) -> Result<(Serving, GuardedServices), ServeError> {
     let PublicParts { admin, login, shutdown } = parts;
-    let health = HealthApi::new(admin.clone(), login.cluster.clone());
+    let health = HealthApi::new(Arc::clone(&admin.own_copy), login.cluster.clone());
     let max = settings.max_message_bytes;
     let guard = Guard {
-        admin: admin.clone(),
+        context: Arc::clone(&admin.context),
+        feed: FeedService::new(&admin),
+        history: Arc::clone(&admin.history),
+        operators: Arc::clone(&admin.operators),
         cluster: login.cluster.clone(),
         log: Arc::clone(&login.log),
     };
-    let login_api = Arc::new(LoginApi::new(login, admin.clone(), settings));
+    let login_api = Arc::new(LoginApi::new(login, &admin, settings));
     let logins = LoginServer::from_arc(Arc::clone(&login_api))
         .accept_compressed(Gzip)
         .max_decoding_message_size(max);
@@ -211,7 +225,7 @@ pub fn public_server(
             services: Services {
                 logins,
                 login_api,
-                admin,
+                users: UsersApi::new(&admin),
                 max_message_bytes: max,
                 others,
             },
@@ -247,26 +261,26 @@ pub fn public_server(
 }
 
 /// `max` is the size limit of a request, in bytes.
-fn admin_routes(admin: &Admin, max: usize) -> Routes {
+fn admin_routes(admin: &AdminServices, max: usize) -> Routes {
     // The generated servers have no trait for these settings.
     macro_rules! service {
-        ($server:ident) => {
-            $server::new(admin.clone())
+        ($server:ident, $api:ident) => {
+            $server::new($api::new(admin))
                 .accept_compressed(Gzip)
                 .max_decoding_message_size(max)
         };
     }
     Routes::default()
-        .add_service(service!(UsersServer))
-        .add_service(service!(AuthenticatorsServer))
-        .add_service(service!(OperatorsServer))
-        .add_service(service!(AuditServer))
-        .add_service(service!(DenialsServer))
-        .add_service(service!(RuleSetsServer))
-        .add_service(service!(BansServer))
-        .add_service(service!(SitesServer))
-        .add_service(service!(ConfigurationServer))
-        .add_service(service!(NodesServer))
+        .add_service(service!(UsersServer, UsersApi))
+        .add_service(service!(AuthenticatorsServer, AuthenticatorsApi))
+        .add_service(service!(OperatorsServer, OperatorsApi))
+        .add_service(service!(AuditServer, AuditApi))
+        .add_service(service!(DenialsServer, DenialsApi))
+        .add_service(service!(RuleSetsServer, RuleSetsApi))
+        .add_service(service!(BansServer, BansApi))
+        .add_service(service!(SitesServer, SitesApi))
+        .add_service(service!(ConfigurationServer, ConfigurationApi))
+        .add_service(service!(NodesServer, NodesApi))
 }
 
 /// Describes the public services, but not those between nodes.

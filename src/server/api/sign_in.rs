@@ -3,9 +3,9 @@
 use portcullis_client::pb::v1 as pb;
 
 use super::convert::{json_to_struct, key_name, known_timestamp, struct_to_json};
-use crate::admin::{Admin, SignInPatch, SignInView};
+use crate::admin::{HistoryService, SignInPatch, SignInView};
 
-pub(super) fn message(admin: &Admin, view: SignInView) -> pb::SignInSettings {
+pub(super) fn message(history: &HistoryService, view: SignInView) -> pb::SignInSettings {
     pb::SignInSettings {
         provider: Some(json_to_struct(view.provider)),
         allow_passwords: Some(view.allows_passwords),
@@ -13,7 +13,7 @@ pub(super) fn message(admin: &Admin, view: SignInView) -> pb::SignInSettings {
         redirect_uri: view.redirect_uri,
         revision: view.revision,
         updated_at: known_timestamp(view.updated_at),
-        updated_by_name: key_name(admin, &view.updated_by),
+        updated_by_name: key_name(history, &view.updated_by),
         updated_by: view.updated_by,
         warnings: view.warnings,
         unchecked: view.unchecked,

@@ -1,5 +1,7 @@
 //! The `Sites` service.
 
+use std::sync::Arc;
+
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::sites_server::Sites;
 use portcullis_model::text::non_empty;
@@ -8,13 +10,33 @@ use tonic::{Request, Status};
 use super::convert::{RpcResult, duration_from, optional_duration, required, revision_from, with_caller};
 use super::error::unauthenticated;
 use super::mask::UpdateMask;
-use crate::admin::{Admin, AdminError, SiteFilter, SitePatch, WholeCluster, op};
-use crate::replication::SiteCaller;
+use crate::admin::{
+    AdminContext, AdminError, AdminServices, OwnCopyService, SiteFilter, SitePatch, SiteService, WholeCluster, op,
+};
+use crate::replication::{FeedService, SiteCaller};
 
 const UPDATABLE: [&str; 5] = ["chain", "namespace", "groups", "secrets_of", "max_offline"];
 
+pub(super) struct SitesApi {
+    context: Arc<AdminContext>,
+    feed: Arc<FeedService>,
+    own_copy: Arc<OwnCopyService>,
+    sites: Arc<SiteService>,
+}
+
+impl SitesApi {
+    pub(super) fn new(admin: &AdminServices) -> Self {
+        Self {
+            context: Arc::clone(&admin.context),
+            feed: Arc::new(FeedService::new(admin)),
+            own_copy: Arc::clone(&admin.own_copy),
+            sites: Arc::clone(&admin.sites),
+        }
+    }
+}
+
 #[tonic::async_trait]
-impl Sites for Admin {
+impl Sites for SitesApi {
     async fn list(&self, request: Request<pb::ListSitesRequest>) -> RpcResult<pb::ListSitesResponse> {
         let (caller, request) = with_caller(request)?;
         let call = self.context.call(op::ListSites, caller, WholeCluster)?;
@@ -117,22 +139,22 @@ impl Sites for Admin {
 
     async fn poll(&self, request: Request<pb::PollSiteRequest>) -> RpcResult<pb::PollSiteResponse> {
         let (site, request) = with_site(request)?;
-        Ok(self.answer_poll(&site, request).await?.into())
+        Ok(self.feed.answer_poll(&site, request).await?.into())
     }
 
     async fn fetch(&self, request: Request<pb::FetchRecordsRequest>) -> RpcResult<pb::FetchRecordsResponse> {
         let (site, request) = with_site(request)?;
-        Ok(self.answer_fetch(&site, request).await?.into())
+        Ok(self.feed.answer_fetch(&site, request).await?.into())
     }
 
     async fn fetch_changes(&self, request: Request<pb::FetchChangesRequest>) -> RpcResult<pb::FetchChangesResponse> {
         let (site, request) = with_site(request)?;
-        Ok(self.answer_fetch_changes(&site, request).await?.into())
+        Ok(self.feed.answer_fetch_changes(&site, request).await?.into())
     }
 
     async fn report_logins(&self, request: Request<pb::ReportLoginsRequest>) -> RpcResult<pb::ReportLoginsResponse> {
         let (site, request) = with_site(request)?;
-        self.take_logins(&site, request).await?;
+        self.feed.take_logins(&site, request).await?;
         Ok(pb::ReportLoginsResponse {}.into())
     }
 }

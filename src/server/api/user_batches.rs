@@ -9,26 +9,27 @@ use portcullis_store::command::KeptPassword;
 use tonic::Request;
 
 use super::convert::{RpcResult, duration_from, named_database, required, with_caller};
-use crate::admin::{Admin, AdminError, BatchRotation, PasswordLength, Twins, op};
+use super::users::UsersApi;
+use crate::admin::{AdminError, BatchRotation, PasswordLength, Twins, op};
 
 pub(super) async fn update(
-    admin: &Admin,
+    api: &UsersApi,
     request: Request<pb::BatchUpdateUsersRequest>,
     twins: Twins,
 ) -> RpcResult<pb::BatchUsersResponse> {
     let (caller, request) = with_caller(request)?;
     let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
-    let call = admin
+    let call = api
         .context
         .call(op::UpdateUser, caller, owner)?
         .twins(twins)?
         .request_id(request.request_id);
     let edit = required(request.edit, "edit").map_err(AdminError::from)?;
-    Ok(admin.bulk.edit_users(&call, request.user_ids, &edit).await?.into())
+    Ok(api.bulk.edit_users(&call, request.user_ids, &edit).await?.into())
 }
 
 pub(super) async fn rotate(
-    admin: &Admin,
+    api: &UsersApi,
     request: Request<pb::BatchRotateUsersRequest>,
     twins: Twins,
 ) -> RpcResult<pb::BatchUsersResponse> {
@@ -40,7 +41,7 @@ pub(super) async fn rotate(
         Keep::Old => Some(KeptPassword::Old),
         Keep::Used => Some(KeptPassword::Used),
     };
-    let call = admin
+    let call = api
         .context
         .call(op::RotateUser, caller, owner)?
         .twins(twins)?
@@ -55,20 +56,20 @@ pub(super) async fn rotate(
     let length = PasswordLength::or_default(request.password_length)
         .map_err(|why| AdminError::invalid("password_length", why))?;
     let rotation = BatchRotation { overlap, kept, length };
-    Ok(admin.bulk.rotate_users(&call, passwords, rotation).await?.into())
+    Ok(api.bulk.rotate_users(&call, passwords, rotation).await?.into())
 }
 
 pub(super) async fn delete(
-    admin: &Admin,
+    api: &UsersApi,
     request: Request<pb::BatchDeleteUsersRequest>,
     twins: Twins,
 ) -> RpcResult<pb::BatchDeleteUsersResponse> {
     let (caller, request) = with_caller(request)?;
     let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
-    let call = admin
+    let call = api
         .context
         .call(op::DeleteUsers, caller, owner)?
         .twins(twins)?
         .request_id(request.request_id);
-    Ok(admin.users.delete_users(&call, request.user_ids).await?.into())
+    Ok(api.users.delete_users(&call, request.user_ids).await?.into())
 }

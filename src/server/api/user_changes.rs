@@ -6,16 +6,16 @@ use tonic::Request;
 
 use super::convert::{RpcResult, duration_from, named_database, required, revision_from, with_caller};
 use super::new_password::new_password;
-use super::users::{database_of, message, patch};
-use crate::admin::{Admin, AdminError, Twins, UserRotation, op};
+use super::users::{UsersApi, database_of, message, patch};
+use crate::admin::{AdminError, Twins, UserRotation, op};
 
 pub(super) async fn update(
-    admin: &Admin,
+    api: &UsersApi,
     request: Request<pb::UpdateUserRequest>,
     twins: Twins,
 ) -> RpcResult<pb::User> {
     let (caller, request) = with_caller(request)?;
-    let call = admin
+    let call = api
         .context
         .call(op::UpdateUser, caller, database_of(request.user.as_ref()))?;
     let call = call
@@ -25,18 +25,18 @@ pub(super) async fn update(
     let user = required(request.user, "user").map_err(AdminError::from)?;
     let user_id = user.user_id.clone();
     let patch = patch(user, request.password, &request.update_mask.unwrap_or_default().paths)?;
-    Ok(message(admin.users.update_user(&call, &user_id, patch).await?).into())
+    Ok(message(api.users.update_user(&call, &user_id, patch).await?).into())
 }
 
 pub(super) async fn rotate(
-    admin: &Admin,
+    api: &UsersApi,
     request: Request<pb::RotateUserRequest>,
     twins: Twins,
 ) -> RpcResult<pb::User> {
     let (caller, request) = with_caller(request)?;
     let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
     let keep = request.keep();
-    let call = admin
+    let call = api
         .context
         .call(op::RotateUser, caller, owner)?
         .twins(twins)?
@@ -52,21 +52,21 @@ pub(super) async fn rotate(
             Keep::Old => Some(true),
         },
     };
-    Ok(message(admin.users.rotate_user(&call, &request.user_id, rotation).await?).into())
+    Ok(message(api.users.rotate_user(&call, &request.user_id, rotation).await?).into())
 }
 
 pub(super) async fn delete(
-    admin: &Admin,
+    api: &UsersApi,
     request: Request<pb::DeleteUserRequest>,
     twins: Twins,
 ) -> RpcResult<pb::DeleteUserResponse> {
     let (caller, request) = with_caller(request)?;
     let owner = named_database(&request.chain, &request.authenticator, &request.namespace);
-    let call = admin
+    let call = api
         .context
         .call(op::DeleteUsers, caller, owner)?
         .twins(twins)?
         .request_id(request.request_id)
         .if_revision(revision_from(request.if_revision));
-    Ok(admin.users.delete_user(&call, &request.user_id).await?.into())
+    Ok(api.users.delete_user(&call, &request.user_id).await?.into())
 }

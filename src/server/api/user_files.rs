@@ -14,8 +14,9 @@ use tonic::{Status, Streaming};
 use super::convert::{MessageStream, named_database};
 use super::guard::while_key_works;
 use super::new_password::generated_length;
+use super::users::UsersApi;
 use crate::admin::{
-    Admin, AdminError, Caller, ImportFormat, ImportOptions, IncomingFile, PasswordType, Twins, op, user_database,
+    AdminError, Caller, ImportFormat, ImportOptions, IncomingFile, PasswordType, Twins, op, user_database,
 };
 
 /// A caller who sends nothing for so long is disconnected, because few imports can run at once.
@@ -23,7 +24,7 @@ const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Starts an import of the file that follows the header.
 pub(super) async fn import(
-    admin: &Admin,
+    api: &UsersApi,
     caller: &Caller,
     mut upload: Streaming<pb::ImportUsersRequest>,
     twins: Twins,
@@ -32,10 +33,7 @@ pub(super) async fn import(
         return Err(AdminError::invalid("header", "must be the first message").into());
     };
     let owner = named_database(&header.chain, &header.authenticator, &header.namespace);
-    let call = admin
-        .context
-        .call(op::ImportUsers, caller.clone(), owner)?
-        .twins(twins)?;
+    let call = api.context.call(op::ImportUsers, caller.clone(), owner)?.twins(twins)?;
     generated_length(header.generate_passwords, header.generate_length).map_err(AdminError::from)?;
     let has_seed = !header.password_seed.is_empty();
     let options = ImportOptions::from(header);
@@ -43,11 +41,11 @@ pub(super) async fn import(
         return Err(AdminError::invalid("password_seed", "must have 32 bytes").into());
     }
 
-    let permit = admin.imports.reserve_import(&call)?;
-    let (incoming, file) = admin.imports.receive_file(&call);
-    let progress = admin.imports.import_users(&call, permit, options, file).await?;
+    let permit = api.imports.reserve_import(&call)?;
+    let (incoming, file) = api.imports.receive_file(&call);
+    let progress = api.imports.import_users(&call, permit, options, file).await?;
     let mut name = incoming.upload.clone();
-    let upload = while_key_works(admin, caller, upload);
+    let upload = while_key_works(&api.operators, caller, upload);
     tokio::spawn(async move {
         if let Err(why) = receive(upload, &incoming).await {
             incoming.fail(why).await;
@@ -90,26 +88,26 @@ async fn receive(
 
 /// Starts an export.
 pub(super) async fn export(
-    admin: &Admin,
+    api: &UsersApi,
     caller: &Caller,
     request: pb::ExportUsersRequest,
 ) -> Result<MessageStream<pb::ExportUsersResponse>, AdminError> {
     let owner = user_database(&request.chain, &request.authenticator).in_namespace(&request.namespace);
     let format = file_format(request.format());
-    let call = admin.context.call(op::ExportUsers, caller.clone(), owner)?;
-    let chunks = admin.imports.export_users(&call, request.prefix, format).await?;
+    let call = api.context.call(op::ExportUsers, caller.clone(), owner)?;
+    let chunks = api.imports.export_users(&call, request.prefix, format).await?;
     let chunks = ReceiverStream::new(chunks).map(|chunk| Ok(chunk?));
-    Ok(Box::pin(while_key_works(admin, caller, chunks)))
+    Ok(Box::pin(while_key_works(&api.operators, caller, chunks)))
 }
 
 /// Creates an example file for an import.
 pub(super) fn template(
-    admin: &Admin,
+    api: &UsersApi,
     caller: Caller,
     request: &pb::GetImportTemplateRequest,
 ) -> Result<pb::ImportTemplate, AdminError> {
-    admin.imports.get_import_template(
-        &admin.context.call(op::GetImportTemplate, caller, ())?,
+    api.imports.get_import_template(
+        &api.context.call(op::GetImportTemplate, caller, ())?,
         file_format(request.format()),
         password_type(request.password_type()),
     )

@@ -1,5 +1,7 @@
 //! The `Users` service: users of the built-in databases.
 
+use std::sync::Arc;
+
 use portcullis_backends::NameLock;
 use portcullis_client::pb::v1 as pb;
 use portcullis_client::pb::v1::users_server::Users;
@@ -15,8 +17,9 @@ use super::mask::UpdateMask;
 use super::new_password::new_password;
 use super::{applied_rules, user_batches, user_changes, user_files};
 use crate::admin::{
-    Admin, AdminError, BATCH_USERS, CheckedClient, ListPage, ReadFor, Twins, User, UserDraft, UserListRequest,
-    UserPatch, WholeCluster, op,
+    AdminContext, AdminError, AdminServices, AppliedRuleService, BATCH_USERS, BulkService, CheckedClient,
+    DirectoryService, ImportService, ListPage, NamespaceService, OperatorService, ReadFor, ReceiptService, SiteService,
+    Twins, User, UserDraft, UserListRequest, UserPatch, UserService, WholeCluster, op,
 };
 
 const UPDATABLE: [&str; 9] = [
@@ -31,8 +34,38 @@ const UPDATABLE: [&str; 9] = [
     "old_password_until",
 ];
 
+pub(super) struct UsersApi {
+    pub(super) context: Arc<AdminContext>,
+    pub(super) applied_rules: Arc<AppliedRuleService>,
+    pub(super) bulk: Arc<BulkService>,
+    pub(super) directory: Arc<DirectoryService>,
+    pub(super) imports: Arc<ImportService>,
+    pub(super) namespaces: Arc<NamespaceService>,
+    pub(super) operators: Arc<OperatorService>,
+    pub(super) receipts: Arc<ReceiptService>,
+    pub(super) sites: Arc<SiteService>,
+    pub(super) users: Arc<UserService>,
+}
+
+impl UsersApi {
+    pub(super) fn new(admin: &AdminServices) -> Self {
+        Self {
+            context: Arc::clone(&admin.context),
+            applied_rules: Arc::clone(&admin.applied_rules),
+            bulk: Arc::clone(&admin.bulk),
+            directory: Arc::clone(&admin.directory),
+            imports: Arc::clone(&admin.imports),
+            namespaces: Arc::clone(&admin.namespaces),
+            operators: Arc::clone(&admin.operators),
+            receipts: Arc::clone(&admin.receipts),
+            sites: Arc::clone(&admin.sites),
+            users: Arc::clone(&admin.users),
+        }
+    }
+}
+
 #[tonic::async_trait]
-impl Users for Admin {
+impl Users for UsersApi {
     async fn list(&self, request: Request<pb::ListUsersRequest>) -> RpcResult<pb::ListUsersResponse> {
         let (caller, request) = with_caller(request)?;
         let owner = named_database(&request.chain, &request.authenticator, &request.namespace);

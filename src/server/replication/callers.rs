@@ -7,9 +7,9 @@ use portcullis_store::SecretHash;
 use portcullis_store::sites::SiteRecord;
 use sha2::{Digest as _, Sha256};
 
+use super::services::FeedService;
 use crate::admin::centre::tokens::split_token;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 /// A site that has shown its token. It can read its own scope, and report its logins.
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ pub struct SiteCaller {
     pub(super) address: IpAddr,
 }
 
-impl Admin {
+impl FeedService {
     /// The site that a token belongs to, also a deleted one. Reads memory only.
     pub fn authenticate_site(&self, token: &str, address: IpAddr) -> Option<SiteCaller> {
         let (name, secret) = split_token(token)?;

@@ -11,11 +11,11 @@ use portcullis_store::sites::{MAX_EARLIER_RUNS, ScopeSummary, SiteContact, SiteR
 use tokio::time::{Instant, timeout_at};
 
 use super::callers::SiteCaller;
+use super::services::FeedService;
 use crate::admin::centre::machines::{CallingMachine, MAX_WAIT};
 use crate::admin::centre::tokens::token_checksum;
 use crate::admin::context::handle::ReadFor;
 use crate::admin::error::{AdminError, UnavailableReason};
-use crate::admin::services::Admin;
 use crate::admin::sites::health::{clock_ahead_ms, kept_findings};
 
 pub(super) const MAX_REPORTED_LOGINS: usize = 1000;
@@ -36,7 +36,7 @@ pub(super) struct Admitted {
 
 /// Records the end of a poll, also if its connection closes.
 struct RunningPoll<'a> {
-    admin: &'a Admin,
+    service: &'a FeedService,
     contact: SiteContact,
 }
 
@@ -45,9 +45,9 @@ impl Drop for RunningPoll<'_> {
         let mut contact = std::mem::take(&mut self.contact);
         contact.has_ended = true;
         if !contact.has_unfollowed {
-            contact.expected_until = self.admin.context.clock.now().plus(NEXT_CALL);
+            contact.expected_until = self.service.context.clock.now().plus(NEXT_CALL);
         }
-        self.admin.centre.site_contacts().merge([contact]);
+        self.service.centre.site_contacts().merge([contact]);
     }
 }
 
@@ -62,7 +62,7 @@ pub(super) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-impl Admin {
+impl FeedService {
     /// Returns when the scope of a site differs from its copy, or when its wait is over.
     pub async fn answer_poll(
         &self,
@@ -177,7 +177,7 @@ impl Admin {
             contact.findings = kept_findings(&request.findings);
             contact.has_unfollowed = request.has_unfollowed;
         });
-        RunningPoll { admin: self, contact }
+        RunningPoll { service: self, contact }
     }
 
     /// Treats the logins of a site like those of this node. Users outside its scope are ignored.

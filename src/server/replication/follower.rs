@@ -18,10 +18,10 @@ use super::logins::LoginReports;
 use super::own_report::OwnReport;
 use super::pages::FIRST_PAGE_BYTES;
 use super::recent::ChangeCursor;
+use super::services::FollowerService;
 use crate::admin::centre::machines::MAX_WAIT;
 use crate::admin::error::AdminError;
 use crate::admin::own_copy::follow::connection;
-use crate::admin::services::Admin;
 use crate::admin::sites::health::clock_ahead_ms;
 use crate::admin::tokens::random_bytes;
 
@@ -77,7 +77,7 @@ struct RefusedUpdate {
 }
 
 pub(super) struct Follower<'a> {
-    pub(super) admin: &'a Admin,
+    pub(super) service: &'a FollowerService,
     /// The record as this task has last written it.
     pub(super) following: Following,
     /// A blocking thread has the draft while it compares a page.
@@ -105,17 +105,17 @@ pub(super) struct Follower<'a> {
 
 impl<'a> Follower<'a> {
     /// Returns only if a write at the site fails.
-    pub(super) async fn run(admin: &'a Admin, following: Following, report_interval: Duration) {
+    pub(super) async fn run(service: &'a FollowerService, following: Following, report_interval: Duration) {
         let mut centre = connection(
             &following.endpoints,
-            &admin.context.store.centre_credentials(&following),
+            &service.context.store.centre_credentials(&following),
         );
         // The sites spread over the nodes of the centre.
         let spread = random_below(centre.endpoints.len() as u64) as usize;
         centre.endpoints.rotate_left(spread);
-        let store = admin.context.store.clone();
+        let store = service.context.store.clone();
         let mut follower = Self {
-            admin,
+            service,
             draft: Some(run_blocking(move || CopyDraft::load(&store)).await),
             page_bytes: FIRST_PAGE_BYTES,
             cursor: ChangeCursor::default(),
@@ -125,7 +125,7 @@ impl<'a> Follower<'a> {
             is_new_line: true,
             is_outage: false,
             backoff: MIN_BACKOFF,
-            written_at: admin.context.clock.instant(),
+            written_at: service.context.clock.instant(),
             logins: LoginReports::new(report_interval),
             report: OwnReport::new(),
             has_own_run: false,
@@ -199,13 +199,13 @@ impl<'a> Follower<'a> {
         let version = scope
             .state
             .cluster_version
-            .min(self.admin.context.store.cluster_version());
+            .min(self.service.context.store.cluster_version());
         if self.has_own_run || !Feature::UnattendedSites.is_in(version) {
             return Ok(false);
         }
         let id = u32::from_le_bytes(*random_bytes().map_err(RoundError::Write)?);
         let written = self
-            .admin
+            .service
             .context
             .write(&WriteOptions::system(), BeginSiteRun(id))
             .await;
@@ -221,23 +221,23 @@ impl<'a> Follower<'a> {
             epoch: state.epoch,
             revision: state.centre_revision,
             is_held: state.is_held,
-            cluster_version: self.admin.context.store.cluster_version(),
+            cluster_version: self.service.context.store.cluster_version(),
             last_change: state.last_change.map(|change| pb::LastChange {
                 number: change.number,
                 time_ms: change.at.0,
             }),
-            run: self.admin.own_copy.own_run(self.following.revision),
+            run: self.service.own_copy.own_run(self.following.revision),
         }
     }
 
     async fn poll(&mut self, line: &CentreLine) -> Result<SeenScope, RoundError> {
         if let Some(revision) = self.pending
-            && self.admin.is_in_force_here(revision).await
+            && self.service.is_in_force_here(revision).await
         {
             self.pending = None;
         }
-        let findings = self.report.findings(self.admin).await;
-        let copy = self.admin.context.store.copied_chain();
+        let findings = self.report.findings(self.service).await;
+        let copy = self.service.context.store.copied_chain();
         let max_offline_ms = copy.map_or(0, |copy| copy.max_offline_ms);
         let state = &self.following.state;
         let refusal = self.refused.as_ref().map(|refused| refused.why.clone());
@@ -246,15 +246,15 @@ impl<'a> Follower<'a> {
             digest: state.digest,
             refused_digest: self.refused.as_ref().map(|refused| refused.digest),
             wait_ms: millis(self.next_wait(Duration::from_millis(max_offline_ms))),
-            age_ms: millis(self.admin.own_copy.age_of_copy().unwrap_or_default()),
+            age_ms: millis(self.service.own_copy.age_of_copy().unwrap_or_default()),
             max_offline_ms,
             is_pending: self.pending.is_some(),
             has_erased_copy: state.is_deleted && self.pending.is_none(),
             problem: refusal.or_else(|| self.stuck.take()).unwrap_or_default(),
             findings,
-            ..self.admin.own_copy.poll_of_this_machine()
+            ..self.service.own_copy.poll_of_this_machine()
         };
-        let sent_at = self.admin.context.clock.instant();
+        let sent_at = self.service.context.clock.instant();
         let response = line.poll(request).await?;
         self.is_new_line = false;
         Ok(SeenScope {
@@ -295,7 +295,7 @@ impl<'a> Follower<'a> {
         }
         self.write(Vec::new(), CopyStep::Keep, self.confirmed(&scope)).await?;
         let position = self.position();
-        Ok(self.logins.report(self.admin, line, position).await?)
+        Ok(self.logins.report(self.service, line, position).await?)
     }
 
     /// Acts on an answer that has no state for this site.
@@ -338,7 +338,7 @@ impl<'a> Follower<'a> {
 
     /// The state of a copy that is equal to this scope.
     pub(super) fn confirmed(&self, scope: &SeenScope) -> CopyState {
-        let clock = &self.admin.context.clock;
+        let clock = &self.service.context.clock;
         let since_answer = clock.instant().since(scope.sent_at).saturating_sub(scope.waited);
         let age_ms = millis(since_answer).saturating_add(scope.state.staleness_ms);
         let answered_at = clock.now().0.saturating_sub(millis(since_answer));
@@ -351,7 +351,7 @@ impl<'a> Follower<'a> {
             centre_revision: scope.state.revision,
             ..CopyState::default()
         };
-        if self.admin.context.store.has(Feature::UnattendedSites) {
+        if self.service.context.store.has(Feature::UnattendedSites) {
             state.clock_ahead_ms = ahead_ms;
             state.last_change = scope.state.last_change.map(|change| CentreChange {
                 number: change.number,
@@ -364,7 +364,7 @@ impl<'a> Follower<'a> {
     /// The present state with the present age.
     pub(super) fn aged(&self) -> CopyState {
         CopyState {
-            age_ms: millis(self.admin.own_copy.age_of_copy().unwrap_or_default()),
+            age_ms: millis(self.service.own_copy.age_of_copy().unwrap_or_default()),
             ..self.following.state.clone()
         }
     }
@@ -384,9 +384,9 @@ impl<'a> Follower<'a> {
     /// Writes a problem when it begins, and then only as often as the age.
     async fn write_problem(&mut self, why: String, goes_on: bool) -> Result<(), RoundError> {
         let known = self.following.state.problem.as_ref();
-        let since_write = self.admin.context.clock.instant().since(self.written_at);
+        let since_write = self.service.context.clock.instant().since(self.written_at);
         let limit = self
-            .admin
+            .service
             .context
             .store
             .copied_chain()
@@ -428,14 +428,14 @@ impl<'a> Follower<'a> {
         };
         let step = command.step;
         let state = command.state.clone();
-        let written = self.admin.context.write(&options, command).await;
+        let written = self.service.context.write(&options, command).await;
         let revision = written.map_err(RoundError::Write)?.revision;
         if self.following.state.problem.is_some() && state.problem.is_none() {
             tracing::info!("centre answers again");
         }
         self.following.revision = revision;
         self.following.state = state;
-        self.written_at = self.admin.context.clock.instant();
+        self.written_at = self.service.context.clock.instant();
         if step != CopyStep::Keep {
             self.pending = Some(revision);
             self.report.expect_change();
@@ -444,7 +444,7 @@ impl<'a> Follower<'a> {
     }
 }
 
-impl Admin {
+impl FollowerService {
     /// Whether no node of this cluster, and no broker that polls one, still decides without a revision.
     async fn is_in_force_here(&self, revision: u64) -> bool {
         let answers = self

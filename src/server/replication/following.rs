@@ -1,5 +1,6 @@
 //! Starts and stops the follower of a site, as its leader and its centre change.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_model::auth::Feature;
@@ -9,17 +10,17 @@ use portcullis_store::sites::Following;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::follower::Follower;
+use super::services::FollowerService;
 use crate::admin::error::AdminError;
 use crate::admin::own_copy::follow::follow_command;
 use crate::admin::own_copy::settings::SiteSettings;
-use crate::admin::services::Admin;
 
 /// How often a node looks whether it must begin or end following.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-impl Admin {
+impl FollowerService {
     /// On the leader of a site, keeps the copy equal to its scope. `report_interval` is that of last logins.
-    pub async fn keep_following(self, settings: SiteSettings, report_interval: Duration) {
+    pub async fn keep_following(self: Arc<Self>, settings: SiteSettings, report_interval: Duration) {
         let mut ticks = interval(CHECK_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

@@ -13,7 +13,7 @@ use portcullis_store::sites::UserLogin;
 use tokio::time::Instant;
 
 use super::feed::MAX_REPORTED_LOGINS;
-use crate::admin::services::Admin;
+use super::services::FollowerService;
 
 /// With long names, a request still fits the limit of the centre.
 const MAX_NAME_BYTES: usize = 64 << 10;
@@ -49,12 +49,12 @@ impl LoginReports {
     /// Sends at most one request, so that a ban does not wait behind many.
     pub(super) async fn report(
         &mut self,
-        admin: &Admin,
+        service: &FollowerService,
         line: &CentreLine,
         position: CopyPosition,
     ) -> Result<(), LineError> {
         if self.waiting.is_empty() && Instant::now() >= self.next_search {
-            self.search(admin).await;
+            self.search(service).await;
         }
         let mut bytes = 0;
         let last_ones = self.waiting.iter().rev().take(MAX_REPORTED_LOGINS);
@@ -79,12 +79,12 @@ impl LoginReports {
         Ok(())
     }
 
-    async fn search(&mut self, admin: &Admin) {
+    async fn search(&mut self, service: &FollowerService) {
         self.next_search = Instant::now() + self.interval;
-        let Some(copy) = admin.context.store.copied_chain() else {
+        let Some(copy) = service.context.store.copied_chain() else {
             return;
         };
-        let store = admin.context.store.clone();
+        let store = service.context.store.clone();
         let hasher = self.hasher.clone();
         let before = std::mem::take(&mut self.reported);
         (self.reported, self.waiting) = run_blocking(move || {

@@ -38,5 +38,7 @@ mod own_report;
 mod pages;
 mod recent;
 mod records;
+mod services;
 
 pub use self::callers::SiteCaller;
+pub use self::services::{FeedService, FollowerService};

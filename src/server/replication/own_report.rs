@@ -7,8 +7,8 @@ use portcullis_client::pb::v1::finding::Severity;
 use portcullis_model::tasks::run_blocking;
 use tokio::time::Instant;
 
+use super::services::FollowerService;
 use crate::admin::own_copy::state::CHECK as COPY_CHECK;
-use crate::admin::services::Admin;
 use crate::admin::sites::health::{as_finding, kept_findings};
 
 /// After a start or a switch, the authenticators have shown within this time whether they work.
@@ -42,10 +42,10 @@ impl OwnReport {
         (self.checked_at < self.settled_at).then_some(left.max(MIN_INTERVAL))
     }
 
-    pub(super) async fn findings(&mut self, admin: &Admin) -> Vec<Finding> {
+    pub(super) async fn findings(&mut self, service: &FollowerService) -> Vec<Finding> {
         if self.checked_at.elapsed() >= MIN_INTERVAL {
-            let admin = admin.clone();
-            self.findings = run_blocking(move || admin.findings_for_centre()).await;
+            let service = service.clone();
+            self.findings = run_blocking(move || service.findings_for_centre()).await;
             self.checked_at = Instant::now();
         }
         self.findings.clone()
@@ -57,7 +57,7 @@ fn is_by_choice(finding: &Finding) -> bool {
     finding.severity() == Severity::Warning && ["quorum", "settings"].contains(&finding.check.as_str())
 }
 
-impl Admin {
+impl FollowerService {
     /// The findings that a site sends. The centre checks the copy and the clock by itself. Blocking.
     pub(super) fn findings_for_centre(&self) -> Vec<Finding> {
         let mut all = self.diagnosis.diagnose();

@@ -64,12 +64,12 @@ impl Follower<'_> {
     pub(super) async fn copy_pages(&mut self, line: &CentreLine, mut scope: SeenScope) -> Result<(), RoundError> {
         let chain = &scope.state.chain;
         let replaces_chain = self
-            .admin
+            .service
             .context
             .store
             .following()
             .is_some_and(|stored| stored.replaces_chain);
-        if !replaces_chain && self.admin.own_copy.has_own_chain(chain) {
+        if !replaces_chain && self.service.own_copy.has_own_chain(chain) {
             // The operator of the site can mend this, so it must not wait for another state of the centre.
             return Err(RoundError::Stuck(own_chain_error(chain)));
         }
@@ -153,13 +153,13 @@ impl Follower<'_> {
         self.page_bytes = MIN_PAGE_BYTES.max(bytes / 2);
         PageCall {
             bytes,
-            sent_at: self.admin.context.clock.instant(),
+            sent_at: self.service.context.clock.instant(),
         }
     }
 
     /// Chooses the size of the next page, and returns the scope of this one.
     pub(super) fn end_page(&mut self, call: &PageCall, response: &pb::FetchRecordsResponse) -> SeenScope {
-        let took = self.admin.context.clock.instant().since(call.sent_at);
+        let took = self.service.context.clock.instant().since(call.sent_at);
         let is_full = response.next.is_some() && response.encoded_len() > call.bytes * 3 / 4;
         if took < PAGE_TIME / 2 && is_full {
             self.page_bytes = MAX_PAGE_BYTES.min(call.bytes * 2);
@@ -175,7 +175,7 @@ impl Follower<'_> {
 
     /// The draft must be loaded again when the store has other changes than it has taken.
     pub(super) async fn load_draft(&mut self) {
-        let store = self.admin.context.store.clone();
+        let store = self.service.context.store.clone();
         self.draft = Some(run_blocking(move || CopyDraft::load(&store)).await);
     }
 
@@ -197,7 +197,7 @@ impl Follower<'_> {
                 ..ScopeSummary::default()
             },
         };
-        let store = self.admin.context.store.clone();
+        let store = self.service.context.store.clone();
         let draft = self.draft.take();
         let (draft, taken) = run_blocking(move || {
             let mut draft = draft.unwrap_or_else(|| CopyDraft::load(&store));
@@ -249,7 +249,7 @@ impl Follower<'_> {
             self.stage(std::mem::take(&mut changes), &progress).await?;
         }
         // A fault at the centre must not close this site.
-        let step = if scope.state.lacks_files && self.admin.context.store.file_lost_by_switch().is_some() {
+        let step = if scope.state.lacks_files && self.service.context.store.file_lost_by_switch().is_some() {
             CopyStep::SwitchButKeepFiles
         } else {
             CopyStep::Switch

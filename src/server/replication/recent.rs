@@ -79,7 +79,7 @@ impl Follower<'_> {
         until: Option<u64>,
     ) -> Result<PageOutcome, RoundError> {
         let can_revoke =
-            self.following.state.digest.is_some() && self.admin.context.store.has(Feature::UnattendedSites);
+            self.following.state.digest.is_some() && self.service.context.store.has(Feature::UnattendedSites);
         let call = self.begin_page();
         let request = pb::FetchChangesRequest {
             position: Some(self.position()),
@@ -112,7 +112,7 @@ impl Follower<'_> {
 
     async fn revoke_early(&mut self, sent: SentRevocations) -> Result<(), RoundError> {
         self.cursor.revocations = sent.until;
-        let store = self.admin.context.store.clone();
+        let store = self.service.context.store.clone();
         let all = run_blocking(move || store.early_revocations(&sent)).await;
         for revocations in all.chunks(REVOCATIONS_IN_WRITE) {
             let command = UpdateCopy {

@@ -9,9 +9,9 @@ use portcullis_store::sites::{ChangesRequest, MAX_CHUNK_BITS, PageRequest, Recor
 
 use super::callers::SiteCaller;
 use super::feed::{Admitted, stored_run};
+use super::services::FeedService;
 use crate::admin::centre::machines::CallingMachine;
 use crate::admin::error::AdminError;
-use crate::admin::services::Admin;
 
 pub(super) const MAX_PAGE_BYTES: usize = 1 << 20;
 /// This takes half a second on 128 kbit/s.
@@ -21,7 +21,7 @@ const NEXT_CALL_AFTER_PAGE: Duration = Duration::from_secs(60);
 /// This leaves room for the longest key of a record, which has several names of up to 1 KiB.
 const MAX_POSITION_BYTES: usize = 4 << 10;
 
-impl Admin {
+impl FeedService {
     /// Returns the chunks of a site's scope whose digests differ from those that it sends.
     pub async fn answer_fetch(
         &self,

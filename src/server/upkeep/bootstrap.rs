@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
@@ -19,7 +20,7 @@ use tokio::time::timeout;
 use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
 use crate::admin::imports::options::{ImportOptions, PasswordType};
-use crate::admin::services::Admin;
+use crate::admin::{AdminContext, AdminServices, ImportService};
 
 /// How long a follower waits until another node imports some users. Then it imports the file itself.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -29,7 +30,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Imports the bootstrap files of all authenticators in the background.
 pub struct Bootstrapper {
-    admin: Admin,
+    context: Arc<AdminContext>,
+    imports: Arc<ImportService>,
     folder: PathBuf,
     /// Authenticators with their revision whose file this node cannot open. The error is logged once. The node tries again, because
     /// operators often create the file after they have read the error.
@@ -40,9 +42,10 @@ pub struct Bootstrapper {
 
 impl Bootstrapper {
     /// Only files in `folder` are read.
-    pub fn new(admin: Admin, folder: PathBuf) -> Self {
+    pub fn new(admin: &AdminServices, folder: PathBuf) -> Self {
         Self {
-            admin,
+            context: Arc::clone(&admin.context),
+            imports: Arc::clone(&admin.imports),
             folder,
             unopened: BTreeMap::new(),
             invalid: BTreeMap::new(),
@@ -67,13 +70,13 @@ impl Bootstrapper {
     /// Imports all files that are not marked as imported. Returns `false` if one has to be tried again.
     pub(crate) async fn import_all(&mut self) -> bool {
         let mut is_done = true;
-        for record in self.admin.context.store.authenticators() {
+        for record in self.context.store.authenticators() {
             let Some(bootstrap) = bootstrap_of(&record) else {
                 continue;
             };
             let owner = &record.key;
             let revision = record.revision;
-            if self.admin.context.store.is_chain_of_site(&owner.chain) {
+            if self.context.store.is_chain_of_site(&owner.chain) {
                 continue;
             }
             if self.invalid.get(owner) == Some(&revision) || self.is_imported(owner, &bootstrap) {
@@ -103,7 +106,7 @@ impl Bootstrapper {
     }
 
     fn is_imported(&self, owner: &AuthenticatorKey, bootstrap: &Bootstrap) -> bool {
-        self.admin.context.store.is_bootstrapped(owner, &bootstrap.file)
+        self.context.store.is_bootstrapped(owner, &bootstrap.file)
     }
 
     async fn open(&self, bootstrap: &Bootstrap) -> io::Result<File> {
@@ -119,9 +122,9 @@ impl Bootstrapper {
         revision: u64,
         bootstrap: &Bootstrap,
     ) -> Result<bool, AdminError> {
-        self.admin.context.ensure_linearizable(ReadFor::Change).await?;
+        self.context.ensure_linearizable(ReadFor::Change).await?;
         if self.is_imported(owner, bootstrap)
-            || (!self.admin.context.cluster.is_leader() && self.another_node_imports(owner, bootstrap).await)
+            || (!self.context.cluster.is_leader() && self.another_node_imports(owner, bootstrap).await)
         {
             return Ok(true);
         }
@@ -149,14 +152,14 @@ impl Bootstrapper {
             }),
             ..ImportOptions::default()
         };
-        let result = self.admin.imports.import_bootstrap_file(options, file, opened).await?;
+        let result = self.imports.import_bootstrap_file(options, file, opened).await?;
         log_result(owner, file, &result);
         Ok(true)
     }
 
     /// Waits as long as users are added, and returns whether another node has imported the file.
     async fn another_node_imports(&self, owner: &AuthenticatorKey, bootstrap: &Bootstrap) -> bool {
-        let store = &self.admin.context.store;
+        let store = &self.context.store;
         let mut applied = store.watch_applied();
         loop {
             let users = store.user_count();

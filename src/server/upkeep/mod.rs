@@ -5,4 +5,5 @@ mod expired_bans;
 mod rehash;
 
 pub use self::bootstrap::Bootstrapper;
+pub use self::expired_bans::keep_removing_expired_bans;
 pub use self::rehash::{RehashQueue, RehashWorker, rehash_queue};

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-use crate::admin::services::Admin;
+use crate::admin::AdminContext;
 
 /// Few requests may wait, because each holds a plain password.
 const MAX_WAITING: usize = 256;
@@ -128,7 +128,7 @@ impl RehashState {
 
 impl RehashWorker {
     /// Runs until the queue is dropped.
-    pub async fn run(&mut self, admin: Admin, passwords: &CredentialCache) {
+    pub async fn run(&mut self, context: &AdminContext, passwords: &CredentialCache) {
         // After a panic, the user of the interrupted request would never be queued again.
         self.state.pending.lock().clear();
         let Some(pace) = Duration::from_secs(1).checked_div(self.per_second) else {
@@ -137,7 +137,7 @@ impl RehashWorker {
         let mut ticks = interval(pace);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while let Some(request) = self.requests.recv().await {
-            let result = rehash(&admin, passwords, &request, &mut ticks).await;
+            let result = rehash(context, passwords, &request, &mut ticks).await;
             self.state.finish(&request.user, result);
         }
     }
@@ -145,7 +145,7 @@ impl RehashWorker {
 
 /// Replaces the hash if it is weaker than the authenticator's algorithm, which may have changed since the login.
 async fn rehash(
-    admin: &Admin,
+    context: &AdminContext,
     passwords: &CredentialCache,
     request: &RehashRequest,
     ticks: &mut Interval,
@@ -155,13 +155,13 @@ async fn rehash(
         authenticator,
         user_id,
     } = &request.user;
-    let record = admin.context.store.authenticator(&request.user.owner().authenticator());
+    let record = context.store.authenticator(&request.user.owner().authenticator());
     let algorithm = record.and_then(|record| {
         portcullis_backends::ParsedSettings::stored(&record)
             .password_algorithm()
             .cloned()
     });
-    let (Some(user), Some(algorithm)) = (admin.context.store.user(chain, authenticator, user_id), algorithm) else {
+    let (Some(user), Some(algorithm)) = (context.store.user(chain, authenticator, user_id), algorithm) else {
         return RehashResult::Kept;
     };
     let is_weaker = StoredHash::parse(user.password.expose()).is_ok_and(|stored| stored.is_weaker_than(&algorithm));
@@ -170,8 +170,7 @@ async fn rehash(
     }
 
     ticks.tick().await;
-    let hashed = admin
-        .context
+    let hashed = context
         .hasher
         .hash_in(Lane::Background, &algorithm, request.password.expose());
     let password = match hashed.await {
@@ -193,7 +192,7 @@ async fn rehash(
             password,
         }],
     };
-    let written = admin.context.cluster.write(&WriteOptions::system(), command).await;
+    let written = context.cluster.write(&WriteOptions::system(), command).await;
     match written {
         Ok(_) => RehashResult::Replaced,
         Err(error) => RehashResult::Dropped {

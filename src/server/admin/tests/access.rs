@@ -58,7 +58,7 @@ fn narrow() -> KeyScope {
 }
 
 /// A key can be limited only to an authenticator that exists.
-async fn create_own(admin: &Admin) {
+async fn create_own(admin: &AdminServices) {
     let call = Call::system(key("shop", "own"));
     admin
         .authenticators
@@ -67,7 +67,7 @@ async fn create_own(admin: &Admin) {
         .unwrap();
 }
 
-async fn new_key(admin: &Admin, role: Role, scope: KeyScope) -> Caller {
+async fn new_key(admin: &AdminServices, role: Role, scope: KeyScope) -> Caller {
     let created = admin
         .operators
         .create_operator(&call(), "key", role, scope, None)

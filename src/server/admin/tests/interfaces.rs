@@ -21,7 +21,7 @@ const WITHOUT_CALL: &[&str] = &[
     "check_authenticator draft_warnings",
     // The node itself calls them.
     "new recover_admin found_cluster audit_other_nodes keep_recording_key_use",
-    "keep_collecting_denials keep_removing_expired_bans",
+    "keep_collecting_denials",
     "keep_following keep_site_contacts keep_waking_sites site_samples readiness",
     // The token of a site allows them.
     "authenticate_site answer_poll answer_fetch answer_fetch_changes take_logins",
@@ -56,7 +56,7 @@ fn methods(visibility: &str) -> Vec<Method> {
         let service = path.parent().unwrap().file_name().unwrap().to_str().unwrap();
         for block in text.split("\nimpl ").skip(1) {
             let (kind, body) = block.split_once(" {").unwrap();
-            if !kind.ends_with("Service") && kind != "AdminContext" && kind != "Admin" {
+            if !kind.ends_with("Service") && kind != "AdminContext" {
                 continue;
             }
             let body = body.split("\n}").next().unwrap();

@@ -3,7 +3,7 @@
 use super::*;
 use crate::admin::{Caller, invitation_link, op};
 
-async fn invite(admin: &Admin, by: &str, name: &str, role: Option<Role>) -> String {
+async fn invite(admin: &AdminServices, by: &str, name: &str, role: Option<Role>) -> String {
     let caller = Caller::account(by.into(), Role::Admin);
     let call = admin.context.call(op::InviteAccount, caller, WholeCluster).unwrap();
     let invitation = admin.sign_in.invite_account(&call, name, role, "").await.unwrap();

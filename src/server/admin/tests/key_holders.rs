@@ -11,7 +11,7 @@ fn account(name: &str) -> Caller {
     Caller::account(name.into(), Role::Admin)
 }
 
-async fn create_key(admin: &Admin, by: Caller, name: &str, role: Role) -> Caller {
+async fn create_key(admin: &AdminServices, by: Caller, name: &str, role: Role) -> Caller {
     let call = admin.context.call(op::CreateKey, by, WholeCluster).unwrap();
     let created = admin
         .operators
@@ -23,20 +23,20 @@ async fn create_key(admin: &Admin, by: Caller, name: &str, role: Role) -> Caller
         .unwrap()
 }
 
-async fn rotate(admin: &Admin, by: Caller, key: &Caller) {
+async fn rotate(admin: &AdminServices, by: Caller, key: &Caller) {
     let call = admin.context.call(op::RotateKey, by, WholeCluster).unwrap();
     let rotated = admin.operators.rotate_operator(&call, &key.id, Duration::ZERO, None);
     rotated.await.unwrap();
 }
 
-fn keys_of(admin: &Admin, name: &str) -> Vec<String> {
+fn keys_of(admin: &AdminServices, name: &str) -> Vec<String> {
     let keys = admin.operators.keys_of_account(&call::<op::ListAccounts>(), name);
     let mut names: Vec<_> = keys.iter().map(|key| key.name.clone()).collect();
     names.sort();
     names
 }
 
-fn warnings(admin: &Admin) -> Vec<String> {
+fn warnings(admin: &AdminServices) -> Vec<String> {
     let findings = admin.operators.check_exposed_secrets().into_iter();
     let warnings = findings.filter(|finding| finding.severity() == Severity::Warning);
     warnings.map(|finding| format!("{finding:?}")).collect()

@@ -11,6 +11,7 @@ use proptest::sample::Index;
 
 use super::*;
 use crate::admin::{Caller, op};
+use crate::replication::FeedService;
 
 const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 /// A name is used again after its account is deleted. The admin ann stays, and is none of these.
@@ -295,7 +296,7 @@ impl Company {
         let admin = &self.node.admin;
         match made.kind {
             SecretKind::Key => admin.operators.authenticate(&made.text, ADDRESS).is_some(),
-            SecretKind::SiteToken => admin.authenticate_site(&made.text, ADDRESS).is_some(),
+            SecretKind::SiteToken => FeedService::new(admin).authenticate_site(&made.text, ADDRESS).is_some(),
             SecretKind::Password => self.node.sign_in(&made.owner, &made.text).await.is_ok(),
             SecretKind::Invitation => {
                 let password = secret(PASSWORD);

@@ -14,7 +14,7 @@ fn passwords(are_allowed: bool) -> SignInPatch {
     }
 }
 
-fn call_of<O: Operation<Target = WholeCluster>>(admin: &Admin, operation: O, cookie: &SecretToken) -> Call<O> {
+fn call_of<O: Operation<Target = WholeCluster>>(admin: &AdminServices, operation: O, cookie: &SecretToken) -> Call<O> {
     let caller = admin.sign_in.session(cookie.reveal()).unwrap().caller();
     admin.context.call(operation, caller, WholeCluster).unwrap()
 }
