@@ -2,87 +2,13 @@
 //!
 //! Only product code is checked. Tests may use every module.
 
+mod layers;
 mod limits;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The layers inside the crates that have several. Cargo enforces the layers between crates.
-///
-/// Each row has a module, as its path below `src`, and the other modules of its crate that it may use.
-const LAYERS: &[(&str, &str)] = &[
-    ("model/text", ""),
-    ("model/tasks", "text"),
-    ("model/fields", "text"),
-    ("model/auth", "text"),
-    ("model/rule_limits", "auth fields text"),
-    ("store/disk", ""),
-    ("store/journal", "disk"),
-    ("cluster/net", ""),
-    ("cluster/wire", "net"),
-    ("cluster/raft", "net wire"),
-    ("server/audit", ""),
-    ("server/telemetry", ""),
-    ("server/permissions", ""),
-    ("server/login", "permissions telemetry"),
-    ("server/admin", "audit cluster_settings login permissions telemetry"),
-    (
-        "server/api",
-        "admin audit cluster_settings login permissions replication telemetry words",
-    ),
-    ("server/adapters", "admin login permissions telemetry"),
-    ("server/cluster_settings", ""),
-    ("server/words", "admin audit cluster_settings login"),
-    ("config", ""),
-    ("node", "config"),
-    ("cli", "config node"),
-];
-
-/// A crate has these dependencies, but one of its modules must not use them.
-const FORBIDDEN_CRATES: &[(&str, &str)] = &[
-    // The domain does no I/O.
-    ("model/auth", "tokio"),
-    // A decision about topics needs only the store.
-    ("server/permissions", "portcullis_backends portcullis_cluster"),
-    ("cli", "portcullis_dashboard"),
-];
-
-/// Only these modules may use a library, although their whole crate depends on it. So the library stays replaceable.
-const LIBRARIES: &[(&str, &str)] = &[
-    ("encoding_rs", "model/text"),
-    ("json_comments", "model/text"),
-    ("ciborium_ll", "model/auth"),
-    ("serde_cbor_2", "model/auth"),
-    ("sled", "store"),
-    ("zstd", "store"),
-    ("redb", "store/journal"),
-    ("openraft", "cluster/raft"),
-    ("rcgen", "cluster/net"),
-    ("hyper", "cluster/net"),
-    ("hyper_util", "cluster/net"),
-    ("calamine", "foreign"),
-    ("zip", "foreign"),
-    ("totp_rs", "server/admin"),
-    ("async_nats", "server/adapters"),
-    ("nkeys", "server/adapters"),
-    ("tonic_health", "client server/api"),
-    ("tonic_reflection", "server/api"),
-    ("opentelemetry", "server/telemetry"),
-    ("opentelemetry_otlp", "server/telemetry"),
-    ("opentelemetry_sdk", "server/telemetry"),
-    ("tracing_subscriber", "server/telemetry"),
-    (
-        "tonic",
-        "cli client cluster cluster/net cluster/wire gateway server/adapters server/api server/telemetry",
-    ),
-    (
-        "axum",
-        "cluster cluster/net dashboard gateway server/adapters server/api server/telemetry",
-    ),
-    ("anyhow", "backends cli foreign"),
-    ("clap", "cli"),
-    ("sd_notify", "node"),
-];
+use self::layers::{ADMIN_LAYERS, FORBIDDEN_CRATES, LAYERS, LIBRARIES};
 
 /// Parts of file names that do not say what is in the file.
 const VAGUE_NAMES: [&str; 8] = [
@@ -140,6 +66,9 @@ fn check(path: &str, text: &str) -> Vec<String> {
             if !may_use(module, used) {
                 report(number, format!("`{module}` may not use `{used}`"));
             }
+            if !may_use_within_admin(path, used) {
+                report(number, format!("no row of `ADMIN_LAYERS` allows `{used}` here"));
+            }
         }
     }
     violations
@@ -174,6 +103,30 @@ fn may_use(module: &str, path: &str) -> bool {
     row(LIBRARIES, first).is_none_or(|users| users.contains(&module))
 }
 
+/// Whether a file may contain a path such as `super::chains::list`. It may, unless both are inside modules of `server/admin`.
+fn may_use_within_admin(file: &str, path: &str) -> bool {
+    if !path.starts_with("crate::") && !path.starts_with("super::") {
+        return true;
+    }
+    let own: Vec<_> = file
+        .trim_end_matches(".rs")
+        .trim_end_matches("/mod")
+        .split('/')
+        .collect();
+    let mut named = own.clone();
+    for segment in path.split("::") {
+        match segment {
+            "crate" => named.truncate(1),
+            "super" => named.truncate(named.len() - 1),
+            name => named.push(name),
+        }
+    }
+    let (["server", "admin", module, ..], ["server", "admin", used, ..]) = (&own[..], &named[..]) else {
+        return true;
+    };
+    row(ADMIN_LAYERS, module).is_some_and(|lower| used == module || lower.contains(used))
+}
+
 /// The words in the second column of a table, for a name in the first one.
 fn row(table: &[(&str, &'static str)], name: &str) -> Option<Vec<&'static str>> {
     let (_, words) = table.iter().find(|(first, _)| *first == name)?;
@@ -187,6 +140,24 @@ fn forbidden_modules_and_crates_are_found() {
         ("model/auth/a.rs", "use crate::{auth::Reason, tasks::supervise};", 1),
         ("model/auth/a.rs", "fn f(_: crate::auth::Reason, _: ::sled::Db) {}", 1),
         ("server/permissions/a.rs", "use portcullis_cluster::Cluster;", 1),
+        (
+            "server/admin/users/a.rs",
+            "use crate::admin::safeguards::Consequence;",
+            0,
+        ),
+        (
+            "server/admin/safeguards/a.rs",
+            "use crate::admin::users::update::UserPatch;",
+            1,
+        ),
+        (
+            "server/admin/safeguards/a.rs",
+            "use super::super::users::update::UserPatch;",
+            1,
+        ),
+        ("server/admin/safeguards/a.rs", "use crate::admin::UserService;", 1),
+        ("server/admin/paging.rs", "use super::users::update::UserPatch;", 1),
+        ("server/admin/new/a.rs", "use super::b::B;", 1),
         ("store/journal/a.rs", "use crate::key::META;", 1),
         ("store/a.rs", "use crate::key::META;", 0),
         ("store/a.rs", "use sled::Db; // redb::Database", 0),

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use portcullis_store::command;
 use portcullis_store::command::BanKey;
+use portcullis_store::{WriteOptions, command};
 use tokio::task::spawn_blocking;
 
 use crate::admin::AdminContext;
-use crate::admin::context::handle::WriteOptions;
 use crate::admin::safeguards::ban_subjects::MAX_CHANGED;
 
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(600);

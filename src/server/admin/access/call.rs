@@ -1,12 +1,11 @@
 //! The call that an operation takes as proof that its caller was checked.
 
 use portcullis_model::auth::{KeyScope, UserOwner, namespace_error};
-use portcullis_store::{Role, SecretHash};
+use portcullis_store::{Role, SecretHash, WriteOptions};
 
 use super::policy::Operation;
 use super::target::{ChainName, Target};
 use super::twins::Twins;
-use crate::admin::context::handle::WriteOptions;
 use crate::admin::error::AdminError;
 
 /// A call of the operation `O` that the table allows. Only `AdminContext::call` creates one for an operator.

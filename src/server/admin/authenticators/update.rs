@@ -6,7 +6,7 @@ use portcullis_backends::ParsedSettings;
 use portcullis_client::pb::v1::DeleteAuthenticatorResponse;
 use portcullis_model::auth::{AuthenticatorFeed as _, AuthenticatorRecord, OnFailure};
 use portcullis_model::fields::Violation;
-use portcullis_store::{AuthenticatorChange, Position, Role, TypedCommand, command};
+use portcullis_store::{AuthenticatorChange, Position, Role, TypedCommand, WriteOptions, command};
 use serde_json::{Map, Value};
 
 use super::create::{check_timeout, merge_setting};
@@ -15,7 +15,7 @@ use crate::admin::access::{Call, op};
 use crate::admin::chains::effective::chain_or_global;
 use crate::admin::chains::list::{AuthenticatorView, authenticator_key};
 use crate::admin::context::auditing::audit_authenticator;
-use crate::admin::context::handle::{ReadFor, WriteOptions, already_applied};
+use crate::admin::context::handle::{ReadFor, already_applied};
 use crate::admin::error::{AdminError, nothing_to_change};
 use crate::admin::hidden_secrets::check_settings;
 use crate::admin::safeguards::Consequence;

@@ -12,12 +12,12 @@ use portcullis_model::auth::{
 };
 use portcullis_model::fields::Violation;
 use portcullis_store::command::{EditCounts, EditUsers, UserEdit};
-use portcullis_store::{TypedOutcome, UserChange};
+use portcullis_store::{TypedOutcome, UserChange, WriteOptions};
 
 use super::service::BulkService;
 use crate::admin::access::twins::Twins;
 use crate::admin::access::{Call, op};
-use crate::admin::context::handle::{ReadFor, WriteOptions, already_applied};
+use crate::admin::context::handle::{ReadFor, already_applied};
 use crate::admin::directory::limits::{BATCH_USERS, check_groups};
 use crate::admin::directory::twins::{Twin, TwinFinder};
 use crate::admin::error::AdminError;

@@ -3,9 +3,9 @@
 use portcullis_model::auth::{
     AuthenticatorFeed as _, AuthenticatorKey, AuthenticatorRecord, GLOBAL_CHAIN, NoAuthenticator,
 };
+use portcullis_store::WriteOptions;
 
 use super::service::ChainService;
-use crate::admin::context::handle::WriteOptions;
 
 /// Which authenticators decide about the clients of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

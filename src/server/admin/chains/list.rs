@@ -8,13 +8,13 @@ use portcullis_model::auth::{
     AuthenticatorFeed as _, AuthenticatorKey, AuthenticatorRecord, ChainRules, GLOBAL_CHAIN, TrustedAuthority,
 };
 use portcullis_store::sites::SiteRecord;
-use portcullis_store::{Role, TypedOutcome};
+use portcullis_store::{Role, TypedOutcome, WriteOptions};
 
 use super::effective::chain_or_global;
 use super::service::ChainService;
 use super::status::AuthenticatorStatus;
 use crate::admin::access::{Call, op};
-use crate::admin::context::handle::{ReadFor, WriteOptions, already_applied};
+use crate::admin::context::handle::{ReadFor, already_applied};
 use crate::admin::error::AdminError;
 use crate::admin::grammar::some_sites;
 use crate::admin::hidden_secrets::{has_secrets, hide, schema_of};

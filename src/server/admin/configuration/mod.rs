@@ -11,4 +11,3 @@ mod sites;
 
 pub use self::apply::{DeclaredChain, DeclaredState};
 pub use self::dump::DumpedChain;
-pub(super) use super::history::differences::object_name;

@@ -1,8 +1,7 @@
 //! Checks the role and the scope of a caller, and gives it a [`Call`].
 
-use portcullis_store::{Actor, SeenBy};
+use portcullis_store::{Actor, SeenBy, WriteOptions};
 
-use super::handle::WriteOptions;
 use super::shared::AdminContext;
 use crate::admin::access::call::{Call, check_target};
 use crate::admin::access::caller::Caller;

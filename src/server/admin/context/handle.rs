@@ -6,15 +6,13 @@ use std::time::Duration;
 
 use portcullis_cluster::{ReadRequirement, TypedRequest};
 use portcullis_model::auth::{BoxFuture, Feature, KeyRing as _, Secret, SharedKeys};
-use portcullis_store::{Command, Outcome, Role, TypedCommand, TypedOutcome};
+use portcullis_store::{Command, Outcome, Role, TypedCommand, TypedOutcome, WriteOptions};
 
 use super::auditing::audit_object;
 use super::shared::AdminContext;
 use crate::admin::error::AdminError;
 use crate::audit;
 use crate::audit::AuditOutcome;
-
-pub(crate) use portcullis_store::WriteOptions;
 
 /// How long a read waits for a quorum, and a write until this node has applied it.
 const READ_TIMEOUT: Duration = Duration::from_secs(6);

@@ -9,14 +9,14 @@ use portcullis_client::pb::v1::Claim;
 use portcullis_model::auth::{
     AclRule, AuthenticatorKey, Ban, Reason, Secret, Timestamp, UserDirectory as _, UserKey, UserOwner, UserRecord,
 };
-use portcullis_store::{Role, TypedOutcome, UserPage, UserQuery, WrittenUser};
+use portcullis_store::{Role, TypedOutcome, UserPage, UserQuery, WriteOptions, WrittenUser};
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 use super::service::DirectoryService;
 use super::status::{StatusReader, UserStatus};
 use crate::admin::access::{Call, op};
-use crate::admin::context::handle::{ReadFor, WriteOptions, already_applied};
+use crate::admin::context::handle::{ReadFor, already_applied};
 use crate::admin::error::AdminError;
 use crate::admin::paging::{name_before, page_size, token_after};
 

@@ -12,10 +12,10 @@ use portcullis_store::{
 };
 use serde_json::{Value, json};
 
+use super::differences::object_name;
 use super::differences::{RULE_SEPARATOR, field_differences};
 use super::service::HistoryService;
 use crate::admin::access::{Call, op};
-use crate::admin::configuration::object_name;
 use crate::admin::error::AdminError;
 use crate::admin::grammar::time;
 use crate::admin::hidden_secrets::{hide, schema_of};

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicU64;
 use portcullis_client::pb::v1::ImportUsersProgress;
 use portcullis_hash::PasswordSeed;
 use portcullis_model::auth::{Feature, KeyScope};
-use portcullis_store::{Command, command};
+use portcullis_store::{Command, WriteOptions, command};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::options::{Algorithms, ImportFile, ImportOptions};
@@ -17,7 +17,7 @@ use super::writing::ImportTask;
 use crate::admin::access::twins::Twins;
 use crate::admin::access::{Call, op};
 use crate::admin::context::auditing::audit_object;
-use crate::admin::context::handle::{ReadFor, WriteOptions};
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::{AdminError, UnavailableReason};
 
 /// Messages that wait for a caller who does not read them.

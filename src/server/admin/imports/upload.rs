@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::Cursor;
 
 use portcullis_cluster::ImportReport;
+use portcullis_store::WriteOptions;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
@@ -15,7 +16,6 @@ use super::options::{ImportFile, ImportOptions};
 use super::run::{ImportMessages, ImportPermit};
 use super::service::ImportService;
 use crate::admin::access::twins::Twins;
-use crate::admin::context::handle::WriteOptions;
 use crate::admin::error::AdminError;
 
 /// The file of an import in the dashboard.

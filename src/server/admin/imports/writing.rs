@@ -8,7 +8,9 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use portcullis_client::pb::v1::{UserPassword, UserWarning};
 use portcullis_hash::{Algorithm, HashError, Lane};
 use portcullis_model::auth::{PasswordRecord, Secret, StatedFields, UserDirectory as _, UserField, UserRecord};
-use portcullis_store::{Command, ImportCounts, NewUser, OnConflict, Outcome, TypedOutcome, WriteResponse, command};
+use portcullis_store::{
+    Command, ImportCounts, NewUser, OnConflict, Outcome, TypedOutcome, WriteOptions, WriteResponse, command,
+};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -21,7 +23,7 @@ use super::report::ProgressReporter;
 use super::rows::{ImportedUser, PasswordSource};
 use super::service::ImportService;
 use super::twins::{TwinRow, twin_commands};
-use crate::admin::context::handle::{ReadFor, WriteOptions, accepted};
+use crate::admin::context::handle::{ReadFor, accepted};
 use crate::admin::error::{AdminError, UnavailableReason};
 use crate::admin::safeguards::{UserCheck, UserWrite};
 

@@ -7,12 +7,13 @@ use portcullis_model::auth::{Feature, LookupName, LookupSource, PasswordRecord, 
 use portcullis_model::fields::Violation;
 use portcullis_model::text::non_empty;
 use portcullis_store::{
-    AccountChange, AccountRecord, Command, NewAccount, OperatorRecord, Role, TypedOutcome, account_name_error, command,
+    AccountChange, AccountRecord, Command, NewAccount, OperatorRecord, Role, TypedOutcome, WriteOptions,
+    account_name_error, command,
 };
 
 use super::service::OperatorService;
 use crate::admin::access::{Call, op};
-use crate::admin::context::handle::{ReadFor, WriteOptions, already_applied};
+use crate::admin::context::handle::{ReadFor, already_applied};
 use crate::admin::error::{AdminError, nothing_to_change};
 
 /// Hashes the passwords of accounts. Sign-in with an unknown name costs the same, so a change must also apply to stored hashes.

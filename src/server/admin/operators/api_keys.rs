@@ -10,13 +10,13 @@ use portcullis_client::pb::v1::DeleteOperatorResponse;
 use portcullis_cluster::net::{client_address, secret_digest};
 use portcullis_model::auth::{KeyScope, Timestamp, namespace_error};
 use portcullis_model::fields::Violation;
-use portcullis_store::{OperatorRecord, Role, SecretHash, command};
+use portcullis_store::{OperatorRecord, Role, SecretHash, WriteOptions, command};
 use sha2::{Digest as _, Sha256};
 
 use super::service::OperatorService;
 use crate::admin::access::caller::{Caller, CallerKind};
 use crate::admin::access::{Call, Operation, op};
-use crate::admin::context::handle::{ReadFor, WriteOptions, already_applied};
+use crate::admin::context::handle::{ReadFor, already_applied};
 use crate::admin::error::{AdminError, LostSecret};
 use crate::admin::key_holders::colleagues::{ID_BYTES, is_generated_key_id};
 use crate::admin::tokens::{SecretToken, random_bytes};

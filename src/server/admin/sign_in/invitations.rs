@@ -6,11 +6,11 @@ use std::time::Duration;
 use portcullis_model::auth::{Feature, Secret};
 use portcullis_model::fields::Violation;
 use portcullis_model::text::non_empty;
-use portcullis_store::{AccountRecord, InvitationRecord, Role, command};
+use portcullis_store::{AccountRecord, InvitationRecord, Role, WriteOptions, command};
 
 use super::service::SignInService;
 use crate::admin::access::{Call, op};
-use crate::admin::context::handle::{ReadFor, WriteOptions};
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::{AdminError, LostSecret};
 use crate::admin::operators::accounts::{check_name, check_password, check_role};
 use crate::admin::tokens::{SecretToken, new_token, token_hash};

@@ -8,11 +8,11 @@ use std::time::Duration;
 use portcullis_backends::{Attempt, AttemptResult, GuessReservation, LinkName};
 use portcullis_hash::StoredHash;
 use portcullis_model::auth::Secret;
-use portcullis_store::{AccountChange, AccountRecord, SessionRecord, command};
+use portcullis_store::{AccountChange, AccountRecord, SessionRecord, WriteOptions, command};
 
 use super::service::SignInService;
 use super::sessions::{BrowserInfo, session_ended};
-use crate::admin::context::handle::{ReadFor, WriteOptions};
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
 use crate::admin::operators::accounts::{ALGORITHM, account_name, check_password};
 use crate::admin::tokens::{SecretToken, new_token};

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_model::auth::Feature;
-use portcullis_store::{AccountRecord, RightCode, SecondFactorRecord, SecretText, SessionRecord, command};
+use portcullis_store::{
+    AccountRecord, RightCode, SecondFactorRecord, SecretText, SessionRecord, WriteOptions, command,
+};
 use serde::{Deserialize, Serialize};
 
 use super::codes;
@@ -12,7 +14,7 @@ use super::passwords::SignInError;
 use super::service::SignInService;
 use super::sessions::{BrowserInfo, session_ended};
 use crate::admin::access::{Call, op};
-use crate::admin::context::handle::{ReadFor, WriteOptions, already_applied};
+use crate::admin::context::handle::{ReadFor, already_applied};
 use crate::admin::context::sealing::Seal;
 use crate::admin::error::AdminError;
 use crate::admin::tokens::{SecretToken, new_token};

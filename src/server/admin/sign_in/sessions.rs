@@ -4,12 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_model::auth::Timestamp;
-use portcullis_store::{AccountRecord, NewSession, SecretHash, SessionRecord, command};
+use portcullis_store::{AccountRecord, NewSession, SecretHash, SessionRecord, WriteOptions, command};
 
 use super::service::SignInService;
 use crate::admin::access::caller::Caller;
 use crate::admin::access::{Call, Operation, op};
-use crate::admin::context::handle::WriteOptions;
 use crate::admin::error::AdminError;
 use crate::admin::tokens::token_hash;
 

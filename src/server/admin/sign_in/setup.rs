@@ -5,13 +5,13 @@ use std::time::Duration;
 use portcullis_backends::AttemptResult;
 use portcullis_model::auth::Secret;
 use portcullis_model::fields::Violation;
-use portcullis_store::{NewAccount, Role, SecretHash, SetupTokenRecord, command};
+use portcullis_store::{NewAccount, Role, SecretHash, SetupTokenRecord, WriteOptions, command};
 use subtle::ConstantTimeEq as _;
 
 use super::service::SignInService;
 use super::sessions::BrowserInfo;
 use crate::admin::access::{Call, op};
-use crate::admin::context::handle::{ReadFor, WriteOptions};
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
 use crate::admin::operators::accounts::{check_name, check_password};
 use crate::admin::tokens::{SecretToken, new_token, token_hash};

@@ -9,7 +9,9 @@ use portcullis_backends::{
     limited_network,
 };
 use portcullis_store::command::{AccountRights, SessionStep, SetProviderAccount, UseProviderSignIn};
-use portcullis_store::{AccountRecord, PROVIDER_ACCOUNT_PREFIX, ProviderIdentity, Role, SecretHash, SignInRecord};
+use portcullis_store::{
+    AccountRecord, PROVIDER_ACCOUNT_PREFIX, ProviderIdentity, Role, SecretHash, SignInRecord, WriteOptions,
+};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -19,7 +21,7 @@ use super::service::SignInService;
 use super::sessions::BrowserInfo;
 use super::sign_in_settings::{ADMIN_TRIAL, provider_in};
 use crate::admin::access::{WholeCluster, op};
-use crate::admin::context::handle::{ReadFor, WriteOptions};
+use crate::admin::context::handle::ReadFor;
 use crate::admin::context::sealing::Seal;
 use crate::admin::error::AdminError;
 use crate::admin::tokens::{SecretToken, new_token};

@@ -6,11 +6,11 @@ use portcullis_hash::{
 };
 use portcullis_model::auth::{PasswordRecord, Secret};
 use portcullis_model::fields::Violation;
-use portcullis_store::{TypedCommand, WrittenUser};
+use portcullis_store::{TypedCommand, WriteOptions, WrittenUser};
 use serde_json::Value;
 
 use super::service::UserService;
-use crate::admin::context::handle::{ReadFor, WriteOptions};
+use crate::admin::context::handle::ReadFor;
 use crate::admin::directory::list::User;
 use crate::admin::error::{AdminError, LostSecret};
 

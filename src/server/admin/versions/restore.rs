@@ -3,12 +3,12 @@
 use portcullis_backends::ParsedSettings;
 use portcullis_client::pb::v1::{ChainPart, RestoreResponse};
 use portcullis_model::auth::{AuthenticatorRecord, ChainRules};
-use portcullis_store::{AuthenticatorChange, Command, Role, VersionContent, VersionedObject, command};
+use portcullis_store::{AuthenticatorChange, Command, Role, VersionContent, VersionedObject, WriteOptions, command};
 
 use super::list::chain_part;
 use super::service::VersionService;
 use crate::admin::access::{Call, op};
-use crate::admin::context::handle::{ReadFor, WriteOptions};
+use crate::admin::context::handle::ReadFor;
 use crate::admin::error::AdminError;
 use crate::admin::safeguards::Consequence;
 use crate::admin::sign_in::sign_in_settings::provider_change;
