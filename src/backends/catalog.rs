@@ -105,7 +105,7 @@ pub fn is_understood(record: &AuthenticatorRecord) -> bool {
 /// How the authenticator finds the user of a client, if it has users of its own.
 pub fn user_source(record: &AuthenticatorRecord) -> Option<UserSource> {
     // A login can call this, and the settings of other backends take longer to read.
-    let can_have_users = record.backend == "built_in_database" || record.mechanism == "certificate";
+    let can_have_users = record.is_built_in() || record.checks_certificates();
     if !can_have_users {
         return None;
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
+use portcullis_cluster::FIRST_ADMIN_KEY_FILE;
 
 use super::input::read_key;
 use super::output::{exit_code, print};
@@ -61,7 +62,7 @@ pub(super) async fn recover(config: ConfigFile) -> anyhow::Result<()> {
 pub(super) fn first_key(config: &ConfigFile) -> anyhow::Result<()> {
     let Settings { admin, node, .. } = config.load()?;
     let file = if admin.first_key_file.as_os_str().is_empty() {
-        node.data_dir.join("first-admin.key")
+        node.data_dir.join(FIRST_ADMIN_KEY_FILE)
     } else {
         admin.first_key_file
     };

@@ -106,7 +106,7 @@ impl Bootstrap {
 
 /// The bootstrap file of an authenticator, if it has users and names one.
 pub fn bootstrap_of(record: &AuthenticatorRecord) -> Option<Bootstrap> {
-    if record.mechanism != "password_based" || record.backend != "built_in_database" {
+    if record.mechanism != "password_based" || !record.is_built_in() {
         return None;
     }
     let settings: BuiltinSettings = fields::read(&serde_json::from_str(&record.settings).ok()?).ok()?;

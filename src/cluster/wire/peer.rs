@@ -61,6 +61,8 @@ impl PeerError {
     }
 
     /// Whether the node at the address has none of the expected keys.
+    ///
+    /// This reads our own text, because the type is released, and a new variant or field would break its callers.
     pub fn is_unknown_key(&self) -> bool {
         matches!(self, Self::Unreachable { why, .. } if why.contains(UNKNOWN_KEY))
     }

@@ -144,7 +144,7 @@ impl AuthenticatorDetails {
     }
 
     pub(crate) fn has_certificates(&self) -> bool {
-        self.view.record.mechanism == "certificate"
+        self.view.record.checks_certificates()
     }
 
     /// Creates a page of the authenticator. Its controls depend only on the revision.

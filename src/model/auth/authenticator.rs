@@ -80,6 +80,20 @@ impl AuthenticatorRecord {
     pub fn is_rule_source(&self) -> bool {
         self.mechanism == RULES_MECHANISM
     }
+
+    /// Whether it checks passwords or SCRAM proofs against users that the cluster stores.
+    pub fn is_built_in(&self) -> bool {
+        self.backend == "built_in_database"
+    }
+
+    /// Whether it gets the password itself, unlike SCRAM or a token.
+    pub fn checks_passwords(&self) -> bool {
+        self.mechanism == "password_based"
+    }
+
+    pub fn checks_certificates(&self) -> bool {
+        self.mechanism == "certificate"
+    }
 }
 
 /// Hides the settings, which may hold secrets.

@@ -78,8 +78,8 @@ pub use self::merge::{StatedFields, UserField};
 pub use self::metrics::{LoginMetrics, LoginResult, MetricsSnapshot};
 pub use self::name_kind::NameKind;
 pub use self::namespace::{
-    NAMESPACE_ATTRIBUTE, RABBITMQ_TAGS_ATTRIBUTE, RequestedNamespace, UserKind, UserName, UserSource, is_separator,
-    namespace_error,
+    NAMESPACE_ATTRIBUTE, RABBITMQ_TAGS_ATTRIBUTE, RequestedNamespace, UserKind, UserName, UserSource,
+    is_reserved_namespace, is_separator, namespace_error,
 };
 pub use self::owner::UserOwner;
 pub use self::password_record::{PasswordRecord, SEALED_PREFIX};

@@ -21,11 +21,16 @@ pub fn namespace_error(name: &str) -> Option<&'static str> {
     let begins_well = name.starts_with(|first: char| first.is_ascii_alphanumeric());
     if name.len() > MAX_NAMESPACE_BYTES || !begins_well || !name.bytes().all(is_plain) {
         Some("must have 1 to 64 letters, digits, dots, underscores or hyphens, and begin with a letter or a digit")
-    } else if RESERVED.iter().any(|reserved| reserved.eq_ignore_ascii_case(name)) {
+    } else if is_reserved_namespace(name) {
         Some("is reserved: leave the namespace empty for users without one")
     } else {
         None
     }
+}
+
+/// Whether programs write this name for "no namespace".
+pub fn is_reserved_namespace(name: &str) -> bool {
+    RESERVED.iter().any(|reserved| reserved.eq_ignore_ascii_case(name))
 }
 
 /// Whether this character can stand between a namespace and a name. No namespace has it, so such a name has only one reading.

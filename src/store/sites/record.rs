@@ -75,7 +75,7 @@ impl SiteScope {
 
     /// Whether a login at the site can name a user of this authenticator that is outside the scope.
     pub fn can_lack_users_of(&self, record: &AuthenticatorRecord) -> bool {
-        !self.groups.is_empty() || self.namespace.is_some() && record.mechanism == "certificate"
+        !self.groups.is_empty() || self.namespace.is_some() && record.checks_certificates()
     }
 
     pub fn has_user(&self, owner: &UserOwner, groups: &[String]) -> bool {

@@ -80,7 +80,7 @@ impl ScopeIndex {
                 chain.lacking_users.push(record.key.id.clone());
             }
             if outsiders == Outsiders::Unpinned
-                && record.mechanism == "certificate"
+                && record.checks_certificates()
                 && Feature::UnattendedSites.is_in(version)
             {
                 chain.with_all_pins.push(record.key.id.clone());
@@ -128,7 +128,7 @@ impl ScopeIndex {
         }
         let can_be_named = |owner: &UserOwner| {
             // Also for a tenant, a certificate is compared with the users without a namespace.
-            let is_compared = record.mechanism == "certificate" && owner.namespace().is_empty();
+            let is_compared = record.checks_certificates() && owner.namespace().is_empty();
             let is_own = owner.chain() == scope.chain && owner.authenticator_id() == record.key.id;
             is_own && (is_compared || scope.has_namespace(owner.namespace()))
         };

@@ -104,7 +104,7 @@ impl DiagnosisService {
         let free_users: Vec<Arc<UserRecord>> = users
             .filter(|user| user.client_id.is_empty() && !user.is_superuser)
             .collect();
-        if record.backend == "built_in_database" && free_users.is_empty() {
+        if record.is_built_in() && free_users.is_empty() {
             return None;
         }
         let chain = self.context.store.chain_rules(&key.chain);

@@ -16,9 +16,9 @@ const SAVING_KEY: &str = "hash.cache_saved";
 impl DiagnosisService {
     pub(super) fn check_cold_start(&self, reports: &[&NodeReport]) -> Option<Finding> {
         let records = self.context.store.authenticators();
-        let databases = records.iter().filter(|record| {
-            record.enabled && record.mechanism == "password_based" && record.backend == "built_in_database"
-        });
+        let databases = records
+            .iter()
+            .filter(|record| record.enabled && record.checks_passwords() && record.is_built_in());
         let users: u64 = databases.map(|record| self.users_with_slow_hashes(record)).sum();
         // A broker sends its logins to one node.
         let per_minute = reports.iter().map(|report| report.hashes_per_minute).max()?;

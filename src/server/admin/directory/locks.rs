@@ -48,7 +48,7 @@ fn name_of(namespace: &str, user_id: &str) -> LookupName<'static> {
 }
 
 fn is_password_backend(record: &AuthenticatorRecord) -> bool {
-    record.enabled && record.mechanism == "password_based" && record.backend != "built_in_database"
+    record.enabled && record.checks_passwords() && !record.is_built_in()
 }
 
 /// Whether a backend finds the same user for the clients of all namespaces.

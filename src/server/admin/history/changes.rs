@@ -77,7 +77,7 @@ impl HistoryService {
         // The store keeps the pin of a certificate as the user's password.
         if field == "password"
             && let Some(record) = self.store.authenticator(&owner.authenticator())
-            && record.mechanism == "certificate"
+            && record.checks_certificates()
         {
             field = record.mechanism;
         }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use portcullis_client::pb::v1 as pb;
 use portcullis_model::auth::{
-    AuthenticatorFeed as _, AuthenticatorRecord, Feature, GLOBAL_CHAIN, UserKey, group_error, namespace_error,
+    AuthenticatorFeed as _, AuthenticatorRecord, Feature, GLOBAL_CHAIN, UserKey, group_error, is_reserved_namespace,
+    namespace_error,
 };
 use portcullis_model::fields::{Violation, exact_duration, unknown};
 use portcullis_store::command;
@@ -92,7 +93,7 @@ pub(crate) fn check_terms(
     let scope = &terms.scope;
     let mut violations = Vec::new();
     if let Some(why) = namespace_error(name) {
-        let why = if why.starts_with("is reserved") {
+        let why = if is_reserved_namespace(name) {
             "is reserved"
         } else {
             why
