@@ -166,7 +166,7 @@ fn forbidden_modules_and_crates_are_found() {
             "#[cfg(test)]\nmod tests {\n    use crate::cli::x;\n}",
             0,
         ),
-        ("model/auth/chain/tests.rs", "use crate::cli::x;", 0),
+        ("model/auth/logins/chain/tests.rs", "use crate::cli::x;", 0),
         ("model/auth/mod.rs", "mod a;\npub use self::a::{X, Y};", 0),
         ("model/auth/mod.rs", "mod a;\nimpl X {}", 1),
     ] {

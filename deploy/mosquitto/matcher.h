@@ -1,4 +1,4 @@
-/* Decides from the lists that a node has resolved. src/model/auth/topic_list.rs describes their format. */
+/* Decides from the lists that a node has resolved. src/model/auth/rules/topic_list.rs describes their format. */
 
 #ifndef PORTCULLIS_MATCHER_H
 #define PORTCULLIS_MATCHER_H

@@ -1,5 +1,5 @@
 /* Matches a subscription against a list, for the time in which no node can decide. A test compares it with the rules of
- * a node in src/model/auth/rule.rs. */
+ * a node in src/model/auth/rules/rule.rs. */
 
 #include "matcher.h"
 

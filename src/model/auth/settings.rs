@@ -5,11 +5,11 @@ use std::time::Duration;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::address::parse_address;
-use super::ban::network_name;
+use super::blocking::ban::network_name;
+use super::blocking::guess::GuessLimit;
 use super::clock::Timestamp;
 use super::encoding::{Since, is_unset};
-use super::guess::GuessLimit;
+use super::logins::address::parse_address;
 
 /// The decision of a chain without an enabled authenticator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
