@@ -4,16 +4,16 @@
 pub(super) mod history;
 
 use super::command::{check_options, drop_expired};
-use super::entry::{CommittedEntry, Envelope, Payload};
 use super::error::StoreError;
-use super::fork::Fork;
-use super::key;
-use super::operators::{AccountRecord, Role};
-use super::reply::{Outcome, Refusal, Reply};
-use super::requests::{RequestIndex, is_other_change};
 use super::sites::check_own_write;
-use super::transaction::{ApplyError, Changes, Transaction};
-use super::view::View;
+use crate::operators::records::{AccountRecord, Role};
+use crate::state::fork::Fork;
+use crate::state::key;
+use crate::state::transaction::{ApplyError, Changes, Transaction};
+use crate::state::view::View;
+use crate::writes::entry::{CommittedEntry, Envelope, Payload};
+use crate::writes::reply::{Outcome, Refusal, Reply};
+use crate::writes::requests::{RequestIndex, is_other_change};
 
 /// Applies an entry to `changes`, which lie over the state of `view`.
 pub(super) fn entry(

@@ -54,15 +54,17 @@ pub use self::sign_in::ProviderChange;
 pub use self::twins::WithTwins;
 pub(super) use self::users::to_key as user_place;
 pub use self::users::{PasswordUpgrade, digest as password_digest};
-use super::actor::Actor;
-use super::entry::WriteOptions;
 use super::error::StoreError;
-use super::history::{ChangeSummary, VersionedObject};
-use super::operators::{AccountRecord, OperatorRecord, Role};
-use super::reply::{Refusal, Reply};
-use super::secrets::SecretField;
-use super::transaction::{ApplyError, Transaction};
-use super::typed_reply::{AuthenticatorDeletion, DeletionCounts, RemovedBans, TypedCommand, TypedReply, WrittenUser};
+use crate::encryption::secrets::SecretField;
+use crate::history::changes::{ChangeSummary, VersionedObject};
+use crate::operators::records::{AccountRecord, OperatorRecord, Role};
+use crate::state::transaction::{ApplyError, Transaction};
+use crate::writes::actor::Actor;
+use crate::writes::entry::WriteOptions;
+use crate::writes::reply::{Refusal, Reply};
+use crate::writes::typed_reply::{
+    AuthenticatorDeletion, DeletionCounts, RemovedBans, TypedCommand, TypedReply, WrittenUser,
+};
 
 /// The longest name, in bytes.
 const MAX_NAME: usize = 1024;

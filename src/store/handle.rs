@@ -13,18 +13,18 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use super::data_dir::DataDir;
-use super::entry::CommittedEntry;
 use super::error::StoreError;
-use super::pending_snapshot::PendingSnapshot;
-use super::reply::Outcome;
 use super::sites::CopiedChain;
-use super::snapshot_file::{SnapshotHeader, SnapshotReader};
-use super::user_list::{UserPage, UserQuery, list_users};
-use super::view::{AppliedState, View};
-use super::writer::{AppliedRun, Writer};
-use super::{data_dir, key};
 use crate::disk::Disk;
+use crate::reads::user_list::{UserPage, UserQuery, list_users};
+use crate::snapshots::pending_snapshot::PendingSnapshot;
+use crate::snapshots::snapshot_file::{SnapshotHeader, SnapshotReader};
+use crate::state::data_dir::DataDir;
+use crate::state::view::{AppliedState, View};
+use crate::state::writer::{AppliedRun, Writer};
+use crate::state::{data_dir, key};
+use crate::writes::entry::CommittedEntry;
+use crate::writes::reply::Outcome;
 
 /// Limits of the store.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -7,10 +7,10 @@ use std::ops::RangeInclusive;
 
 use portcullis_model::auth::{AuthenticatorKey, Moment, UserKey};
 
-use super::action::ChangeAction;
 use super::handle::Store;
-use super::history::{ChangeRecord, ChangeSummary};
-use super::{key, value};
+use crate::history::action::ChangeAction;
+use crate::history::changes::{ChangeRecord, ChangeSummary};
+use crate::state::{key, value};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Version1Change {

@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use portcullis_model::auth::{BoundedTable, Feature};
 
-use crate::actor::Actor;
 use crate::command::Command;
 use crate::error::StoreError;
-use crate::history::{ChangeRecord, ChangeSummary, Version, VersionContent, VersionedObject};
-use crate::reply::Reply;
-use crate::requests::import_of;
-use crate::transaction::Transaction;
-use crate::{changed_values, key, value};
+use crate::history::changed_values;
+use crate::history::changes::{ChangeRecord, ChangeSummary, Version, VersionContent, VersionedObject};
+use crate::state::transaction::Transaction;
+use crate::state::{key, value};
+use crate::writes::actor::Actor;
+use crate::writes::reply::Reply;
+use crate::writes::requests::import_of;
 
 const MAX_CHANGES: usize = 10_000;
 /// A batch is added to the record of its import, which is searched among this many of the newest changes.

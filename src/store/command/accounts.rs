@@ -4,18 +4,19 @@ use portcullis_model::auth::{Feature, PasswordRecord, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, operators, sessions};
-use crate::action::ChangeAction;
+use crate::encryption::secrets::SecretField;
 use crate::error::StoreError;
-use crate::history::{ChangeSummary, named, role_detail};
-use crate::operators::{
+use crate::history::action::ChangeAction;
+use crate::history::changes::{ChangeSummary, named, role_detail};
+use crate::operators::records::{
     AccountChange, AccountRecord, NewAccount, NewSession, OperatorRecord, Role, SecretHash, SetupTokenRecord,
     name_error_at,
 };
-use crate::reply::{Refusal, Reply};
-use crate::secrets::SecretField;
-use crate::seen_by::SeenBy;
-use crate::transaction::{ApplyError, Transaction};
-use crate::{key, validity};
+use crate::operators::seen_by::SeenBy;
+use crate::revocations::validity;
+use crate::state::key;
+use crate::state::transaction::{ApplyError, Transaction};
+use crate::writes::reply::{Refusal, Reply};
 
 /// Commands about sessions and admins read all accounts.
 const MAX_ACCOUNTS: usize = 1000;

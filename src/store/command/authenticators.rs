@@ -10,15 +10,18 @@ use portcullis_model::auth::{
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_name};
-use crate::action::ChangeAction;
+use crate::encryption::secrets;
+use crate::encryption::secrets::SecretField;
 use crate::error::StoreError;
-use crate::history::{ChangeSummary, VersionedObject};
-use crate::operators::Role;
-use crate::reply::{Refusal, Reply, shortened};
-use crate::revocations::{RevocationCause, Revoked};
-use crate::secrets::SecretField;
-use crate::transaction::{ApplyError, Transaction};
-use crate::{key, revocations, secrets, validity};
+use crate::history::action::ChangeAction;
+use crate::history::changes::{ChangeSummary, VersionedObject};
+use crate::operators::records::Role;
+use crate::revocations;
+use crate::revocations::log::{RevocationCause, Revoked};
+use crate::revocations::validity;
+use crate::state::key;
+use crate::state::transaction::{ApplyError, Transaction};
+use crate::writes::reply::{Refusal, Reply, shortened};
 
 /// A refusal lists this many ids, and only counts the rest.
 const MAX_LISTED: usize = 10;

@@ -5,14 +5,15 @@ use portcullis_model::auth::{Ban, ClientSelector, Timestamp, UserOwner, is_unset
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::{ApplyResult, Definition, Secrets, check_name, check_namespace, check_note};
-use crate::action::ChangeAction;
-use crate::history::ChangeSummary;
-use crate::operators::Role;
-use crate::reply::{Refusal, Reply};
-use crate::revocations::{RevocationCause, Revoked};
+use crate::history::action::ChangeAction;
+use crate::history::changes::ChangeSummary;
+use crate::operators::records::Role;
+use crate::revocations;
+use crate::revocations::log::{RevocationCause, Revoked};
 use crate::sites::{own_ban, require_no_ban_of_centre, set_own_ban};
-use crate::transaction::Transaction;
-use crate::{key, revocations};
+use crate::state::key;
+use crate::state::transaction::Transaction;
+use crate::writes::reply::{Refusal, Reply};
 
 /// A ban to be added. The log stores it as a tuple.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]

@@ -7,13 +7,14 @@ use portcullis_model::auth::{ClusterSettings, Feature, GuessLimitChange, NoAuthe
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
-use crate::action::ChangeAction;
 use crate::error::StoreError;
-use crate::history::{ChangeSummary, VersionedObject};
-use crate::operators::Role;
-use crate::reply::{Refusal, Reply};
-use crate::transaction::Transaction;
-use crate::{key, validity, value};
+use crate::history::action::ChangeAction;
+use crate::history::changes::{ChangeSummary, VersionedObject};
+use crate::operators::records::Role;
+use crate::revocations::validity;
+use crate::state::transaction::Transaction;
+use crate::state::{key, value};
+use crate::writes::reply::{Refusal, Reply};
 
 /// New values for some of the cluster's settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

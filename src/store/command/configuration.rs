@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::{ApplyResult, Command, CreateSite, Definition, Secrets, UpdateSite};
-use crate::action::ChangeAction;
-use crate::history::{ChangeSummary, VersionedObject};
-use crate::transaction::Transaction;
-use crate::{Refusal, Reply, Role, key};
+use crate::history::action::ChangeAction;
+use crate::history::changes::{ChangeSummary, VersionedObject};
+use crate::state::key;
+use crate::state::transaction::Transaction;
+use crate::{Refusal, Reply, Role};
 
 /// The record of one change has at most this many bytes of names.
 const MAX_NAME_BYTES: usize = 8 << 10;

@@ -6,15 +6,15 @@ use portcullis_model::auth::{BoundedTable, Moment, Timestamp, UserKey, UserRecor
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, users};
-use crate::action::ChangeAction;
 use crate::apply::history;
 use crate::error::StoreError;
-use crate::history::ChangeSummary;
-use crate::key::DELETED_USERS;
-use crate::operators::Role;
-use crate::reply::{Refusal, Reply};
-use crate::transaction::{ApplyError, Transaction};
-use crate::{key, value};
+use crate::history::action::ChangeAction;
+use crate::history::changes::ChangeSummary;
+use crate::operators::records::Role;
+use crate::state::key::DELETED_USERS;
+use crate::state::transaction::{ApplyError, Transaction};
+use crate::state::{key, value};
+use crate::writes::reply::{Refusal, Reply};
 
 const KEPT_FOR: Duration = Duration::from_secs(30 * 60);
 /// Beyond these limits the oldest deleted user is dropped: first among those of one operator, then among all.

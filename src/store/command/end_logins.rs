@@ -4,12 +4,14 @@ use portcullis_model::auth::{AuthenticatorKey, AuthenticatorRecord, Feature, Use
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
-use crate::history::ChangeSummary;
-use crate::operators::Role;
-use crate::reply::Reply;
-use crate::revocations::{RevocationCause, Revoked};
-use crate::transaction::Transaction;
-use crate::{key, revocations, validity};
+use crate::history::changes::ChangeSummary;
+use crate::operators::records::Role;
+use crate::revocations;
+use crate::revocations::log::{RevocationCause, Revoked};
+use crate::revocations::validity;
+use crate::state::key;
+use crate::state::transaction::Transaction;
+use crate::writes::reply::Reply;
 
 /// Cuts off the clients that an authenticator has admitted by a token, a backend or a certificate without a user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

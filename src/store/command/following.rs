@@ -4,17 +4,17 @@ use portcullis_model::auth::{Feature, NoAuthenticator, Since, is_unset};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Command, Definition, Secrets, SettingsChange, UpdateSettings, switch};
-use crate::action::ChangeAction;
-use crate::history::ChangeSummary;
-use crate::operators::Role;
-use crate::reply::{Refusal, Reply};
-use crate::secrets::{SecretField, SecretText};
+use crate::encryption::secrets::{SecretField, SecretText};
+use crate::history::action::ChangeAction;
+use crate::history::changes::ChangeSummary;
+use crate::operators::records::Role;
 use crate::sites::{
     CopiedChain, CopyMark, CopyState, EarlyRevocation, Following, MAX_EARLIER_RUNS, Position, SiteRun, SiteRuns,
     StagedChange,
 };
-use crate::transaction::{ApplyError, Transaction};
-use crate::{key, value};
+use crate::state::transaction::{ApplyError, Transaction};
+use crate::state::{key, value};
+use crate::writes::reply::{Refusal, Reply};
 
 /// Sets the centre. A copy that the site has stays in force until the next one is complete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,17 +8,19 @@ use serde::{Deserialize, Serialize};
 
 use super::users::{check_authenticator, digest, record};
 use super::{ApplyResult, Definition, Secrets, check_name, check_namespace};
-use crate::action::ChangeAction;
+use crate::encryption::secrets::SecretField;
 use crate::error::StoreError;
-use crate::history::ChangeSummary;
-use crate::operators::Role;
-use crate::reply::{Refusal, Reply};
-use crate::requests::{RememberedRequest, import_of};
-use crate::restrictions::LiftedRestrictions;
-use crate::revocations::{RevocationCause, Revoked};
-use crate::secrets::SecretField;
-use crate::transaction::{ApplyError, Transaction};
-use crate::{key, revocations, validity};
+use crate::history::action::ChangeAction;
+use crate::history::changes::ChangeSummary;
+use crate::operators::records::Role;
+use crate::revocations;
+use crate::revocations::log::{RevocationCause, Revoked};
+use crate::revocations::validity;
+use crate::state::key;
+use crate::state::transaction::{ApplyError, Transaction};
+use crate::writes::reply::{Refusal, Reply};
+use crate::writes::requests::{RememberedRequest, import_of};
+use crate::writes::restrictions::LiftedRestrictions;
 
 /// Bootstrap files that are remembered for an authenticator.
 const MAX_SOURCES: usize = 16;

@@ -4,16 +4,16 @@ use portcullis_model::auth::{PasswordRecord, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, accounts};
-use crate::action::ChangeAction;
-use crate::actor::Actor;
+use crate::encryption::secrets::SecretField;
 use crate::error::StoreError;
-use crate::history::{ChangeSummary, role_detail};
-use crate::key;
-use crate::operators::{AccountRecord, InvitationRecord, OperatorRecord, Role, SecretHash};
-use crate::reply::{Refusal, Reply};
-use crate::secrets::SecretField;
-use crate::seen_by::Colleague;
-use crate::transaction::{ApplyError, Transaction};
+use crate::history::action::ChangeAction;
+use crate::history::changes::{ChangeSummary, role_detail};
+use crate::operators::records::{AccountRecord, InvitationRecord, OperatorRecord, Role, SecretHash};
+use crate::operators::seen_by::Colleague;
+use crate::state::key;
+use crate::state::transaction::{ApplyError, Transaction};
+use crate::writes::actor::Actor;
+use crate::writes::reply::{Refusal, Reply};
 
 /// Creates an account without a password, or replaces the invitation of an existing account. That keeps its password for now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

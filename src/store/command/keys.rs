@@ -4,13 +4,13 @@ use portcullis_model::auth::{ClusterKey, SealingKey, SharedKeys};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
-use crate::action::ChangeAction;
-use crate::cipher::WrappedKeys;
-use crate::history::ChangeSummary;
-use crate::operators::Role;
-use crate::reply::{Refusal, Reply};
-use crate::transaction::Transaction;
-use crate::{key, value};
+use crate::encryption::cipher::WrappedKeys;
+use crate::history::action::ChangeAction;
+use crate::history::changes::ChangeSummary;
+use crate::operators::records::Role;
+use crate::state::transaction::Transaction;
+use crate::state::{key, value};
+use crate::writes::reply::{Refusal, Reply};
 
 /// The newest key encrypts. The older ones decrypt exchanges that began before a rotation.
 const SEALING_KEYS: usize = 3;

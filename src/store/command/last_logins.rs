@@ -4,11 +4,11 @@ use portcullis_model::auth::{Feature, LastLogin, OldPassword, UserOwner, UserRec
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::{ApplyResult, Definition, Secrets};
-use crate::history::ChangeSummary;
-use crate::operators::Role;
-use crate::reply::Reply;
-use crate::transaction::Transaction;
-use crate::{key, value};
+use crate::history::changes::ChangeSummary;
+use crate::operators::records::Role;
+use crate::state::transaction::Transaction;
+use crate::state::{key, value};
+use crate::writes::reply::Reply;
 
 /// The last login of one user. The log stores it as a tuple.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]

@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 use super::rotation::{Overlap, rotate};
 use super::users::{check_authenticator, to_key, update};
 use super::{ApplyResult, Definition, Secrets};
-use crate::action::ChangeAction;
-use crate::history::ChangeSummary;
-use crate::operators::Role;
-use crate::reply::Reply;
-use crate::secrets::SecretField;
-use crate::transaction::Transaction;
+use crate::encryption::secrets::SecretField;
+use crate::history::action::ChangeAction;
+use crate::history::changes::ChangeSummary;
+use crate::operators::records::Role;
+use crate::state::transaction::Transaction;
+use crate::writes::reply::Reply;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UserEdit {
@@ -72,7 +72,7 @@ impl UserEdit {
             Self::SetExpiry(None) => "expiry removed".to_owned(),
             Self::SetDisabled(true) => "disabled".to_owned(),
             Self::SetDisabled(false) => "enabled".to_owned(),
-            Self::EndOverlap => crate::history::OVERLAP_ENDED.to_owned(),
+            Self::EndOverlap => crate::history::changes::OVERLAP_ENDED.to_owned(),
         }
     }
 }

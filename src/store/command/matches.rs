@@ -4,9 +4,10 @@ use portcullis_model::auth::RuleSetKey;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
-use crate::history::{ChangeSummary, VersionedObject};
-use crate::transaction::Transaction;
-use crate::{Reply, Role, key};
+use crate::history::changes::{ChangeSummary, VersionedObject};
+use crate::state::key;
+use crate::state::transaction::Transaction;
+use crate::{Reply, Role};
 
 /// One object remembers this many operators, and forgets the earliest.
 const MAX_OPERATORS: usize = 32;

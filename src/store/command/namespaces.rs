@@ -7,15 +7,17 @@ use super::{
     ApplyResult, Definition, DeleteSite, Secrets, check_name, check_namespace, deleted_users, rule_sets, sessions,
     users,
 };
-use crate::action::ChangeAction;
 use crate::error::StoreError;
-use crate::history::ChangeSummary;
-use crate::operators::{AccountRecord, OperatorRecord, Role};
-use crate::reply::{Refusal, Reply};
-use crate::revocations::{RevocationCause, Revoked};
+use crate::history::action::ChangeAction;
+use crate::history::changes::ChangeSummary;
+use crate::operators::records::{AccountRecord, OperatorRecord, Role};
+use crate::revocations;
+use crate::revocations::log::{RevocationCause, Revoked};
+use crate::revocations::validity;
 use crate::sites::SiteRecord;
-use crate::transaction::{ApplyError, Transaction};
-use crate::{key, revocations, validity};
+use crate::state::key;
+use crate::state::transaction::{ApplyError, Transaction};
+use crate::writes::reply::{Refusal, Reply};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteNamespace(pub String);

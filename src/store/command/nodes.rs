@@ -4,12 +4,12 @@ use portcullis_model::auth::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
-use crate::action::ChangeAction;
-use crate::history::ChangeSummary;
-use crate::key;
-use crate::operators::Role;
-use crate::reply::Reply;
-use crate::transaction::Transaction;
+use crate::history::action::ChangeAction;
+use crate::history::changes::ChangeSummary;
+use crate::operators::records::Role;
+use crate::state::key;
+use crate::state::transaction::Transaction;
+use crate::writes::reply::Reply;
 
 /// Records that a node may join, and whether it may get a vote. A later admission of the node replaces an earlier one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,14 +5,15 @@ use serde::{Deserialize, Serialize};
 
 use super::rules::check_chain;
 use super::{ApplyResult, Definition, Secrets, check_name, invitations};
-use crate::action::ChangeAction;
 use crate::error::StoreError;
-use crate::history::{ChangeSummary, role_detail};
-use crate::operators::{AccountRecord, KeyHandover, OperatorRecord, Role, SecretHash};
-use crate::reply::{Refusal, Reply};
-use crate::seen_by::SeenBy;
-use crate::transaction::Transaction;
-use crate::{key, validity};
+use crate::history::action::ChangeAction;
+use crate::history::changes::{ChangeSummary, role_detail};
+use crate::operators::records::{AccountRecord, KeyHandover, OperatorRecord, Role, SecretHash};
+use crate::operators::seen_by::SeenBy;
+use crate::revocations::validity;
+use crate::state::key;
+use crate::state::transaction::Transaction;
+use crate::writes::reply::{Refusal, Reply};
 
 /// Creates an API key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,14 +3,14 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, accounts, check_name, check_namespace, sessions, sign_in};
-use crate::action::ChangeAction;
-use crate::history::{ChangeSummary, role_detail};
-use crate::key;
-use crate::operators::{AccountRecord, NewSession, Role, SecretHash};
-use crate::reply::{Refusal, Reply};
-use crate::sign_in::{PROVIDER_ACCOUNT_PREFIX, ProviderIdentity, ProviderLink};
-use crate::transaction::{ApplyError, Transaction};
-use crate::validity::NamespaceDeletion;
+use crate::history::action::ChangeAction;
+use crate::history::changes::{ChangeSummary, role_detail};
+use crate::operators::records::{AccountRecord, NewSession, Role, SecretHash};
+use crate::operators::sign_in::{PROVIDER_ACCOUNT_PREFIX, ProviderIdentity, ProviderLink};
+use crate::revocations::validity::NamespaceDeletion;
+use crate::state::key;
+use crate::state::transaction::{ApplyError, Transaction};
+use crate::writes::reply::{Refusal, Reply};
 
 /// The rest of all accounts is kept for those with passwords, so that an admin can always create one.
 const MAX_PROVIDER_ACCOUNTS: usize = 900;

@@ -5,15 +5,16 @@ use serde::{Deserialize, Serialize};
 
 use super::users::{stored, to_key};
 use super::{ApplyResult, Definition, Secrets};
-use crate::action::ChangeAction;
+use crate::encryption::secrets::SecretField;
 use crate::error::StoreError;
-use crate::history::ChangeSummary;
-use crate::operators::Role;
-use crate::reply::{Refusal, Reply};
-use crate::revocations::{RevocationCause, Revoked};
-use crate::secrets::SecretField;
-use crate::transaction::{ApplyError, Transaction};
-use crate::{revocations, validity};
+use crate::history::action::ChangeAction;
+use crate::history::changes::ChangeSummary;
+use crate::operators::records::Role;
+use crate::revocations;
+use crate::revocations::log::{RevocationCause, Revoked};
+use crate::revocations::validity;
+use crate::state::transaction::{ApplyError, Transaction};
+use crate::writes::reply::{Refusal, Reply};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rotation {

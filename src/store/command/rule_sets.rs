@@ -5,12 +5,13 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::rules::check_chain;
 use super::{ApplyResult, Definition, Secrets, check_namespace, check_note};
-use crate::action::ChangeAction;
-use crate::history::ChangeSummary;
-use crate::operators::Role;
-use crate::reply::{Refusal, Reply};
-use crate::transaction::{ApplyError, Transaction};
-use crate::{key, validity};
+use crate::history::action::ChangeAction;
+use crate::history::changes::ChangeSummary;
+use crate::operators::records::Role;
+use crate::revocations::validity;
+use crate::state::key;
+use crate::state::transaction::{ApplyError, Transaction};
+use crate::writes::reply::{Refusal, Reply};
 
 /// The new content of one set. The log stores it as a tuple.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]

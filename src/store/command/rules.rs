@@ -6,13 +6,13 @@ use portcullis_model::auth::{AclRule, AuthenticatorRecord, ChainRules, Feature, 
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets};
-use crate::action::ChangeAction;
 use crate::error::StoreError;
-use crate::history::{ChangeSummary, VersionedObject};
-use crate::operators::Role;
-use crate::reply::{Refusal, Reply};
-use crate::transaction::Transaction;
-use crate::{key, value};
+use crate::history::action::ChangeAction;
+use crate::history::changes::{ChangeSummary, VersionedObject};
+use crate::operators::records::Role;
+use crate::state::transaction::Transaction;
+use crate::state::{key, value};
+use crate::writes::reply::{Refusal, Reply};
 
 /// Changes the permission rules of a chain. `None` keeps a value.
 ///

@@ -4,15 +4,15 @@ use portcullis_model::auth::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, accounts, sessions};
-use crate::action::ChangeAction;
+use crate::encryption::secrets::{SecretField, SecretText};
 use crate::error::StoreError;
-use crate::history::ChangeSummary;
-use crate::key;
-use crate::operators::{AccountRecord, NewSession, Role, SecretHash};
-use crate::reply::{Refusal, Reply};
-use crate::second_factor::{RightCode, SecondFactorRecord};
-use crate::secrets::{SecretField, SecretText};
-use crate::transaction::Transaction;
+use crate::history::action::ChangeAction;
+use crate::history::changes::ChangeSummary;
+use crate::operators::records::{AccountRecord, NewSession, Role, SecretHash};
+use crate::operators::second_factor::{RightCode, SecondFactorRecord};
+use crate::state::key;
+use crate::state::transaction::Transaction;
+use crate::writes::reply::{Refusal, Reply};
 
 /// Gives the account of an open session a new second factor, and ends its other sessions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_note, sign_in};
 use crate::error::StoreError;
-use crate::history::ChangeSummary;
-use crate::key;
-use crate::operators::{AccountRecord, NewSession, Role, SecretHash, SessionRecord, session_id};
-use crate::reply::{Refusal, Reply};
-use crate::sign_in::PROVIDER_ACCOUNT_PREFIX;
-use crate::transaction::{ApplyError, Transaction};
+use crate::history::changes::ChangeSummary;
+use crate::operators::records::{AccountRecord, NewSession, Role, SecretHash, SessionRecord, session_id};
+use crate::operators::sign_in::PROVIDER_ACCOUNT_PREFIX;
+use crate::state::key;
+use crate::state::transaction::{ApplyError, Transaction};
+use crate::writes::reply::{Refusal, Reply};
 
 /// Beyond this number the oldest session of the account ends.
 const MAX_OF_ONE_ACCOUNT: usize = 20;

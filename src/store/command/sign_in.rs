@@ -3,15 +3,16 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, sessions};
-use crate::action::ChangeAction;
+use crate::encryption::secrets;
+use crate::encryption::secrets::SecretText;
 use crate::error::StoreError;
-use crate::history::{ChangeSummary, VersionedObject};
-use crate::key;
-use crate::operators::{Role, SessionRecord};
-use crate::reply::{Refusal, Reply};
-use crate::secrets::{self, SecretText};
-use crate::sign_in::{PROVIDER_ACCOUNT_PREFIX, SignInRecord};
-use crate::transaction::Transaction;
+use crate::history::action::ChangeAction;
+use crate::history::changes::{ChangeSummary, VersionedObject};
+use crate::operators::records::{Role, SessionRecord};
+use crate::operators::sign_in::{PROVIDER_ACCOUNT_PREFIX, SignInRecord};
+use crate::state::key;
+use crate::state::transaction::Transaction;
+use crate::writes::reply::{Refusal, Reply};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProviderChange {

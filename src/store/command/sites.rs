@@ -4,13 +4,13 @@ use portcullis_model::auth::{Feature, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_name};
-use crate::action::ChangeAction;
-use crate::history::ChangeSummary;
-use crate::key;
-use crate::operators::{Role, SecretHash};
-use crate::reply::{Refusal, Reply};
+use crate::history::action::ChangeAction;
+use crate::history::changes::ChangeSummary;
+use crate::operators::records::{Role, SecretHash};
 use crate::sites::{CopiedChain, GoneMachine, MAX_SITES, SiteRecord, SiteTerms};
-use crate::transaction::Transaction;
+use crate::state::key;
+use crate::state::transaction::Transaction;
+use crate::writes::reply::{Refusal, Reply};
 
 /// A site whose deletion is forgotten gets no answer any more, and stops after its `max_offline`.
 const MAX_DELETED_SITES: usize = 10_000;

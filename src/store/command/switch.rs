@@ -9,15 +9,17 @@ use portcullis_model::auth::{
 use serde::Serialize;
 
 use super::{CopyStep, Definition as _, DeleteAuthenticator, EndLogins, users};
-use crate::reply::Refusal;
-use crate::revocations::{RevocationCause, Revoked};
+use crate::revocations;
+use crate::revocations::log::{RevocationCause, Revoked};
+use crate::revocations::validity;
+use crate::revocations::validity::NamespaceDeletion;
 use crate::sites::{
     CENTRE_AUTHOR, CopiedChain, CopiedRecord, CopyMark, Position, StagedChange, StagedRecord, decision_settings,
     own_ban, staged_file_losses, with_own_settings, write_both_bans,
 };
-use crate::transaction::{ApplyError, Transaction};
-use crate::validity::NamespaceDeletion;
-use crate::{key, revocations, validity, value};
+use crate::state::transaction::{ApplyError, Transaction};
+use crate::state::{key, value};
+use crate::writes::reply::Refusal;
 
 type Written = Result<(), ApplyError>;
 

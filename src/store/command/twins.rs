@@ -5,11 +5,11 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyResult, Command, Definition, Secrets};
 use crate::apply::history;
 use crate::error::StoreError;
-use crate::history::{ChangeSummary, named};
-use crate::operators::Role;
-use crate::reply::Refusal;
-use crate::transaction::{ApplyError, Transaction};
-use crate::typed_reply::TypedCommand;
+use crate::history::changes::{ChangeSummary, named};
+use crate::operators::records::Role;
+use crate::state::transaction::{ApplyError, Transaction};
+use crate::writes::reply::Refusal;
+use crate::writes::typed_reply::TypedCommand;
 
 /// Applies all commands or none. The reply, the expected revision and the request id belong to `own`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

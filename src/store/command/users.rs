@@ -8,16 +8,18 @@ use portcullis_model::auth::{
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyResult, Definition, Secrets, check_name, check_namespace, deleted_users};
-use crate::action::ChangeAction;
+use crate::encryption::secrets::SecretField;
 use crate::error::StoreError;
-use crate::history::{ChangeSummary, named};
-use crate::operators::Role;
-use crate::reply::{Refusal, Reply, shortened};
-use crate::revocations::{MAX_NAMED_USERS, RevocationCause, Revoked};
-use crate::secrets::SecretField;
-use crate::transaction::{ApplyError, Transaction};
-use crate::typed_reply::WrittenUser;
-use crate::{key, revocations, validity, value};
+use crate::history::action::ChangeAction;
+use crate::history::changes::{ChangeSummary, named};
+use crate::operators::records::Role;
+use crate::revocations;
+use crate::revocations::log::{MAX_NAMED_USERS, RevocationCause, Revoked};
+use crate::revocations::validity;
+use crate::state::transaction::{ApplyError, Transaction};
+use crate::state::{key, value};
+use crate::writes::reply::{Refusal, Reply, shortened};
+use crate::writes::typed_reply::WrittenUser;
 
 /// A stronger hash of the same password.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

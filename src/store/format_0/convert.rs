@@ -6,14 +6,14 @@ use bytes::Bytes;
 use portcullis_model::auth::{ClusterKey, Timestamp};
 
 use super::{log, snapshot};
-use crate::cipher::{ClusterKeys, OpenKeys, WrappedKeys};
+use crate::encryption::cipher::{ClusterKeys, OpenKeys, WrappedKeys};
+use crate::encryption::secrets::replace_secret;
 use crate::error::StoreError;
 use crate::handle::{Settings, Store};
-use crate::secrets::replace_secret;
-use crate::snapshot_file::{SnapshotHeader, SnapshotReader, SnapshotWriter};
-use crate::transaction::Changes;
-use crate::view::AppliedState;
-use crate::{key, value};
+use crate::snapshots::snapshot_file::{SnapshotHeader, SnapshotReader, SnapshotWriter};
+use crate::state::transaction::Changes;
+use crate::state::view::AppliedState;
+use crate::state::{key, value};
 
 /// Tables that only the replay of the log has needed or filled.
 const DROPPED_TABLES: [u8; 4] = [key::REQUESTS, key::SESSIONS, key::CHANGES, key::HISTORY];

@@ -9,13 +9,16 @@ use portcullis_model::auth::{
 use serde::{Deserialize, Serialize};
 
 use super::records::OldUser;
+use crate::command;
 use crate::command::{
     AuthenticatorChange, Command, NewUser, OnConflict, PasswordUpgrade, Position, SettingsChange, UserChange,
 };
-use crate::entry::{CommittedEntry, Envelope, Payload, WriteOptions};
 use crate::error::StoreError;
-use crate::operators::{AccountChange, NewAccount, NewSession, OperatorRecord, Role, SecretHash, SetupTokenRecord};
-use crate::{command, value};
+use crate::operators::records::{
+    AccountChange, NewAccount, NewSession, OperatorRecord, Role, SecretHash, SetupTokenRecord,
+};
+use crate::state::value;
+use crate::writes::entry::{CommittedEntry, Envelope, Payload, WriteOptions};
 
 /// The layout of openraft 0.10.0-alpha.37.
 #[derive(Serialize, Deserialize)]

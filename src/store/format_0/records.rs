@@ -7,9 +7,9 @@ use serde::Deserialize;
 
 use crate::command::NewUser;
 use crate::error::StoreError;
-use crate::operators::{OperatorRecord, Role, SecretHash};
-use crate::reply::{Outcome, Reply};
-use crate::{key, value};
+use crate::operators::records::{OperatorRecord, Role, SecretHash};
+use crate::state::{key, value};
+use crate::writes::reply::{Outcome, Reply};
 
 /// The layout of the settings since they have the times of sessions.
 const SECOND_SETTINGS: u8 = 2;

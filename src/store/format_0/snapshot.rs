@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use super::records;
 use crate::error::StoreError;
-use crate::transaction::Changes;
+use crate::state::transaction::Changes;
 
 /// The last byte of the magic number.
 pub const SNAPSHOT_VERSION: u8 = 1;

@@ -4,7 +4,7 @@ use portcullis_model::auth::{CERTIFICATE_RECORD, RuleSetKey, RuleSetKind, UserOw
 
 use super::copied::CopiedRecord;
 use super::record::SiteScope;
-use crate::view::DecodedRecords;
+use crate::state::view::DecodedRecords;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Audience {

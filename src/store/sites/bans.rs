@@ -4,8 +4,8 @@ use portcullis_model::auth::Ban;
 
 use super::copied::{CENTRE_AUTHOR, Position};
 use super::following::{CopyMark, copy_refusal};
-use crate::transaction::{ApplyError, Transaction};
-use crate::{key, value};
+use crate::state::transaction::{ApplyError, Transaction};
+use crate::state::{key, value};
 
 fn mark_key(key: &[u8]) -> Vec<u8> {
     key::copy_mark(&Position::of(key))

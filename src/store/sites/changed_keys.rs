@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 use super::copied::is_copied_table;
-use crate::transaction::Changes;
+use crate::state::transaction::Changes;
 
 /// After more changes, the index is built again.
 const MAX_KEYS: usize = 500_000;

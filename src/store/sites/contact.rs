@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::runs::SiteRun;
 use crate::error::StoreError;
-use crate::value;
+use crate::state::value;
 use crate::version::NEWEST_VERSION;
 
 /// The last call of one machine of a site. All times are by the clocks of the centre.

@@ -11,13 +11,13 @@ use serde::{Deserialize, Serialize};
 use super::files::FilePiece;
 use super::record::SiteScope;
 use crate::command::user_place;
+use crate::encryption::secrets::{SecretField, settings};
 use crate::error::StoreError;
-use crate::rights_changes::name_bucket;
-use crate::secrets::{SecretField, settings};
-use crate::validity::NamespaceDeletion;
+use crate::revocations::rights_changes::name_bucket;
+use crate::revocations::validity::NamespaceDeletion;
+use crate::state::view::DecodedRecords;
+use crate::state::{key, value};
 use crate::version::NEWEST_VERSION;
-use crate::view::DecodedRecords;
-use crate::{key, value};
 
 /// The author of copied records. No account has a space in its name.
 pub const CENTRE_AUTHOR: &str = "the centre";

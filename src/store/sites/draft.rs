@@ -6,7 +6,7 @@ use super::copied::{CopiedRecord, CopyError, MAX_COPIED_RECORDS, Position, finge
 use super::following::{CopyMark, StagedChange, StagedRecord};
 use super::page::{Chunks, MAX_CHUNK_BITS, PageRequest, RecordPage, RecordRange};
 use crate::handle::Store;
-use crate::{key, value};
+use crate::state::{key, value};
 
 /// A digest has 8 bytes, and a user about 16 times as many. One change costs the least if the digests take as much as a chunk.
 const RECORD_TO_DIGEST: u64 = 16;

@@ -12,9 +12,10 @@ use super::record::SiteScope;
 use crate::command::user_place;
 use crate::error::StoreError;
 use crate::handle::Store;
-use crate::revocations::{self, RevocationCause, Revoked};
-use crate::transaction::{ApplyError, Transaction};
-use crate::{key, value};
+use crate::revocations;
+use crate::revocations::log::{RevocationCause, Revoked};
+use crate::state::transaction::{ApplyError, Transaction};
+use crate::state::{key, value};
 
 /// A record that was changed early has this fingerprint, and its copy has this digest. So both differ from each state of the centre.
 pub const CHANGED_EARLY: u64 = 1;

@@ -10,8 +10,8 @@ use super::copied::{CopiedChain, CopiedRecord, Position, fingerprint};
 use super::following::StagedChange;
 use crate::error::StoreError;
 use crate::handle::Store;
-use crate::key;
-use crate::transaction::{ApplyError, Transaction};
+use crate::state::key;
+use crate::state::transaction::{ApplyError, Transaction};
 
 /// A CRL can be larger than a record, and a revocation must not wait long behind one piece.
 const PIECE_BYTES: usize = 16 << 10;

@@ -9,11 +9,11 @@ use serde::{Deserialize, Serialize};
 
 use super::copied::{CopiedChain, CopiedRecord, Position, decision_settings};
 use crate::command::Command;
+use crate::encryption::secrets::SecretText;
 use crate::handle::Store;
-use crate::reply::Refusal;
-use crate::secrets::SecretText;
-use crate::transaction::{ApplyError, Transaction};
-use crate::{key, value};
+use crate::state::transaction::{ApplyError, Transaction};
+use crate::state::{key, value};
+use crate::writes::reply::Refusal;
 
 /// Within this difference, the clocks of a site and its centre count as equal. A call can take a good part of it on a bad line.
 pub const CLOCK_TOLERANCE_MS: u64 = 60_000;

@@ -16,8 +16,8 @@ use super::record::SiteRecord;
 use super::selection::Selection;
 use crate::error::StoreError;
 use crate::handle::Store;
-use crate::key;
-use crate::view::{DecodedRecords, View};
+use crate::state::key;
+use crate::state::view::{DecodedRecords, View};
 
 /// The index is built again if it has this many more shelves than records.
 const MAX_EMPTY_SHELVES: usize = 50_000;

@@ -6,9 +6,9 @@ use portcullis_model::auth::{AuthenticatorRecord, Since, Timestamp, UserOwner, i
 use serde::{Deserialize, Serialize};
 
 use crate::handle::Store;
-use crate::key;
-use crate::operators::SecretHash;
-use crate::seen_by::SeenBy;
+use crate::operators::records::SecretHash;
+use crate::operators::seen_by::SeenBy;
+use crate::state::key;
 
 pub const MAX_SITES: usize = 20_000;
 

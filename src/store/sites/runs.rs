@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::handle::Store;
-use crate::key;
+use crate::state::key;
 
 pub const MAX_EARLIER_RUNS: usize = 8;
 

@@ -329,8 +329,8 @@ fn at_most_a_thousand_accounts_are_created() {
 #[test]
 fn a_pause_that_a_wrong_clock_has_begun_ends_with_its_correction() {
     let day = |number: u64| portcullis_model::auth::Timestamp(number * 86_400_000);
-    let factor = crate::second_factor::SecondFactorRecord {
-        secret: crate::secrets::SecretText::new(""),
+    let factor = crate::operators::second_factor::SecondFactorRecord {
+        secret: crate::encryption::secrets::SecretText::new(""),
         last_step: 0,
         recovery_codes: Vec::new(),
         wrong_codes: 5,

@@ -1,6 +1,7 @@
 //! Commands: how they are applied, repeated and kept over restarts.
 
 use super::*;
+use crate::writes::requests;
 
 #[test]
 fn the_state_does_not_depend_on_how_entries_are_grouped_into_runs() {

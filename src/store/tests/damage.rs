@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use super::*;
+use crate::state::{database, key};
 
 /// The folders of a closed store and of its snapshot, and the state's hash.
 fn closed() -> (TempDir, PathBuf, PathBuf, u64) {

@@ -1,7 +1,7 @@
 //! The numbers and lists of the members of groups.
 
 use super::*;
-use crate::group_index::MAX_NAMED_MEMBERS;
+use crate::state::group_index::MAX_NAMED_MEMBERS;
 
 fn member_of(groups: &[&str]) -> NewUser {
     NewUser {

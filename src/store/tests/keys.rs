@@ -3,6 +3,7 @@
 use portcullis_model::auth::{ClusterKey, SharedKeys};
 
 use super::*;
+use crate::state::key;
 
 fn cluster_key(byte: u8) -> ClusterKey {
     ClusterKey::new([byte; 32])

@@ -3,6 +3,7 @@
 use portcullis_model::auth::{ClientSelector, UserOwner};
 
 use super::*;
+use crate::state::value;
 
 #[test]
 fn ending_logins_moves_the_moment_from_which_they_are_valid() {

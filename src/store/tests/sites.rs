@@ -70,7 +70,7 @@ impl CentreAndSite {
     }
 
     fn has_ban(&self, name: &str) -> bool {
-        let key = crate::key::ban("", &username(name));
+        let key = crate::state::key::ban("", &username(name));
         self.site
             .get::<Ban>(&key)
             .is_some_and(|ban| ban.is_active(Timestamp(1000)))
@@ -278,7 +278,10 @@ fn a_reader_keeps_its_whole_copy_during_a_switch_and_the_new_one_reaches_the_dis
     pair.add_users(300);
     pair.copy();
     assert_eq!(
-        (of_reader.blocks.count(&[crate::key::USERS]), pair.site.user_count()),
+        (
+            of_reader.blocks.count(&[crate::state::key::USERS]),
+            pair.site.user_count()
+        ),
         (10, 300)
     );
 
@@ -294,7 +297,10 @@ fn a_crash_during_a_large_write_rebuilds_the_store_and_keeps_no_damaged_one() {
     let snapshot = write_snapshot(&store, snapshots.path());
     let applied = store.applied();
     store.checkpoint().unwrap();
-    let marker = (vec![crate::key::META], Some(crate::write_behind::UNFINISHED.into()));
+    let marker = (
+        vec![crate::state::key::META],
+        Some(crate::state::write_behind::UNFINISHED.into()),
+    );
     store.view().database.write([marker]).unwrap();
     drop(store);
 

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::*;
+use crate::state::{key, view};
 
 #[test]
 fn an_installed_snapshot_replaces_the_whole_state() {

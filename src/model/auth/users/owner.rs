@@ -1,7 +1,7 @@
 //! The owner of built-in users: an authenticator, and in it a namespace or none.
 //!
 //! An owner is stored like the key of an authenticator, with the id `ID/NAMESPACE`. The id of an authenticator has no slash. So all that is
-//! keyed by the owner of a user is keyed by its namespace too. Only this file and `store/key.rs` know the slash.
+//! keyed by the owner of a user is keyed by its namespace too. Only this file and `store/state/key.rs` know the slash.
 
 use std::borrow::Cow;
 
