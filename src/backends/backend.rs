@@ -13,9 +13,9 @@ use portcullis_model::fields;
 use portcullis_model::fields::{Fields, Violation};
 use serde_json::Value;
 
-use super::credential_cache::CredentialCache;
-use super::egress::SecretHosts;
 use crate::SecretFolder;
+use crate::connections::egress::SecretHosts;
+use crate::passwords::credential_cache::CredentialCache;
 use crate::sources::{with_cache_by_default, without_login_settings};
 
 /// An open authenticator, or why it cannot be opened.

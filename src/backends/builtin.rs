@@ -14,9 +14,9 @@ use portcullis_model::auth::{
 pub(super) use self::settings::BuiltinSettings;
 pub use self::settings::{Bootstrap, bootstrap_of};
 use super::backend::{BackendSettings, Context, Opened, VersionedSetting};
-use super::client_id::wrong_client_id;
-use super::namespaces;
-use super::passwords::{HashSettings, PasswordAttempt, PasswordChecker};
+use crate::passwords::check::{HashSettings, PasswordAttempt, PasswordChecker};
+use crate::settings::client_id::wrong_client_id;
+use crate::settings::namespaces;
 
 impl BackendSettings for BuiltinSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {
@@ -139,7 +139,7 @@ impl Builtin {
         )
     }
 
-    /// The time of a denial does not show whether the user exists (see [`super::timing`]), and a client learns why a user may not log in only if the
+    /// The time of a denial does not show whether the user exists (see [`crate::passwords::timing`]), and a client learns why a user may not log in only if the
     /// password is right.
     async fn decide(&self, credentials: &Credentials) -> Result<Verdict, ProviderError> {
         let name = self.locate(credentials);

@@ -8,10 +8,10 @@ use serde_json::Value;
 
 use super::backend::{BackendSettings, BackendType};
 use super::expression::Precondition;
-use super::parsed::ParsedSettings;
 use super::{
     anonymous, builtin, certificate, cinfo, http, jwt, ldap, mongodb, mysql, postgresql, redis, scram, sources,
 };
+use crate::settings::parsed::ParsedSettings;
 
 static BACKENDS: [BackendType; 21] = [
     BackendType::new::<builtin::BuiltinSettings>("password_based", "built_in_database").with_password(),

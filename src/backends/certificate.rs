@@ -32,8 +32,8 @@ pub(super) use self::settings::CertificateSettings;
 use self::trust::Trust;
 use self::x509::SentCertificates;
 use super::backend::{BackendSettings, Context, Opened, VersionedSetting, unavailable};
-use super::client_id::wrong_client_id;
 use crate::SecretFolder;
+use crate::settings::client_id::wrong_client_id;
 
 impl BackendSettings for CertificateSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {

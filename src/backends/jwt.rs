@@ -35,8 +35,8 @@ use self::settings::{Fallback, TokenField};
 pub(super) use self::settings::{JwtSettings, follow_issuer};
 use self::token::{SignedToken, TokenError};
 use super::backend::{BackendSettings, Context, Opened, VersionedSetting, unavailable};
-use super::discovery::is_document_url;
-use super::timeouts::WaitBudget;
+use crate::connections::discovery::is_document_url;
+use crate::settings::timeouts::WaitBudget;
 
 impl BackendSettings for JwtSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {

@@ -31,8 +31,8 @@ use self::settings::ScramSettings;
 pub(super) use self::settings::{ScramDatabaseSettings, ScramHttpSettings};
 use super::backend::{BackendSettings, Context, Opened, VersionedSetting, unavailable};
 use super::http::HttpRequests;
-use super::namespaces;
 use super::resilience::BackendClient;
+use crate::settings::namespaces;
 
 impl ScramDatabaseSettings {
     fn source(&self) -> auth::UserSource {

@@ -83,7 +83,11 @@ fn the_fuzzer_of_scram_reads_both_messages() -> Result<()> {
 
 #[test]
 fn the_fuzzer_of_templates_reads_templates() -> Result<()> {
-    check("template", strings_in(&["src/backends/template.rs"])?, &["template"])
+    check(
+        "template",
+        strings_in(&["src/backends/lookups/template.rs"])?,
+        &["template"],
+    )
 }
 
 #[test]

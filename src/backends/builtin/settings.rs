@@ -7,7 +7,7 @@ use portcullis_model::fields::{Fields, Violation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::namespaces::check_separator;
+use crate::settings::namespaces::check_separator;
 
 /// # Built-in database
 /// Users on every node of this cluster.

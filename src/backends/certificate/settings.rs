@@ -14,9 +14,9 @@ use super::names::NameSource;
 use super::revocation::RevocationLists;
 use super::trust::Trust;
 use crate::SecretFolder;
-use crate::login_age::LoginAge;
-use crate::namespaces::{check_separator, separator};
-use crate::secrets::SecretSource;
+use crate::secrets::values::SecretSource;
+use crate::settings::login_age::LoginAge;
+use crate::settings::namespaces::{check_separator, separator};
 
 const YEAR_MILLIS: u64 = 365 * 86_400_000;
 const DEFAULT_GRACE_PERIOD: Duration = Duration::from_millis(YEAR_MILLIS);

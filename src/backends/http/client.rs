@@ -12,8 +12,8 @@ use reqwest::{Client, ClientBuilder, Method, RequestBuilder, Response, Url};
 use super::proxy::ProxySettings;
 use super::route::{Route, host};
 use crate::SecretFolder;
-use crate::egress;
-use crate::ssl::Ssl;
+use crate::connections::egress;
+use crate::connections::ssl::Ssl;
 
 pub(crate) const JSON: &str = "application/json";
 /// A cancelled request does not close an HTTP/2 connection. So a ping tests a connection that has requests and is silent for this long.

@@ -6,8 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::response::read_response;
-use crate::account::bad_response;
-use crate::json;
+use crate::lookups::account::bad_response;
+use crate::lookups::json;
 
 /// How a service says yes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -6,7 +6,7 @@ use schemars::{Schema, SchemaGenerator, json_schema};
 use serde_json::{Map, Value, json};
 
 use crate::SecretFolder;
-use crate::secrets::SecretSource;
+use crate::secrets::values::SecretSource;
 
 /// Headers that follow from the URL and the body.
 const DERIVED: [&str; 2] = ["host", "content-length"];

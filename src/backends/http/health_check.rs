@@ -18,7 +18,7 @@ use super::client::{HttpClient, describe};
 use super::proxy::ProxySettings;
 use super::route::{Route, host};
 use crate::SecretFolder;
-use crate::ssl::Ssl;
+use crate::connections::ssl::Ssl;
 
 /// Checks that a server or its proxy can be reached, without sending a login.
 pub(super) struct HealthCheck {

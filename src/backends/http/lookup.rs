@@ -8,11 +8,11 @@ use super::requests::{HttpRequests, RequestOutcome};
 use super::response::read_fields;
 use super::settings::HttpBackendSettings;
 use super::template::UnsendableValue;
-use crate::account::{bad_response, identity};
 use crate::backend::{BackendSettings, Context, Opened, VersionedSetting};
-use crate::remote::{LookupResult, RemoteProvider, note_unread_groups};
+use crate::lookups::account::{bad_response, identity};
+use crate::lookups::remote::{LookupResult, RemoteProvider, note_unread_groups};
+use crate::lookups::template::Placeholder;
 use crate::resilience::{Lookup, TEST_CLIENT, look_up_test_client};
-use crate::template::Placeholder;
 
 impl BackendSettings for HttpBackendSettings {
     fn open(self: Box<Self>, key: &AuthenticatorKey, context: &Context) -> Opened {

@@ -15,8 +15,8 @@ use super::client::{HttpClient, parse_url};
 use super::proxy::ProxySettings;
 use super::token_request::{TokenRequest, TokenResponse};
 use crate::SecretFolder;
-use crate::secrets::SecretSource;
-use crate::ssl::Ssl;
+use crate::connections::ssl::Ssl;
+use crate::secrets::values::SecretSource;
 
 /// Maximum length of a response, in bytes.
 const MAX_RESPONSE: usize = 64 << 10;

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use super::route::address_of;
 use crate::SecretFolder;
-use crate::address::Address;
-use crate::secrets::SecretSource;
-use crate::ssl::Ssl;
+use crate::connections::address::Address;
+use crate::connections::ssl::Ssl;
+use crate::secrets::values::SecretSource;
 
 /// The fields that name a proxy.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]

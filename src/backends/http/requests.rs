@@ -15,10 +15,10 @@ use super::settings::{BodyFormat, HttpBackendSettings, HttpMethod};
 use super::template::{UnsendableValue, UrlTemplate, render_form, render_header, render_json};
 use super::tokens::TokenSource;
 use crate::SecretFolder;
-use crate::account::bad_response;
 use crate::backend::{Context, unavailable};
+use crate::lookups::account::bad_response;
+use crate::lookups::template::Placeholder;
 use crate::resilience::{Lookup, TEST_CLIENT, made_up_client};
-use crate::template::Placeholder;
 
 /// How often a request is repeated if its connection breaks. A server can close an idle connection just as a request arrives.
 const RETRIES: usize = 2;

@@ -6,9 +6,9 @@ use serde_json::{Map, Value};
 
 use super::client::{BodyError, describe, is_json, media_type, read_body};
 use super::settings::FORM;
-use crate::account::bad_response;
-use crate::json;
-use crate::json::JsonError;
+use crate::lookups::account::bad_response;
+use crate::lookups::json;
+use crate::lookups::json::JsonError;
 
 /// Maximum length of a response, in bytes.
 pub(super) const MAX_RESPONSE: usize = 64 << 10;

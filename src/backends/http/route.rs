@@ -7,9 +7,9 @@ use reqwest::Url;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 
 use super::proxy::ProxySettings;
-use crate::address::Address;
-use crate::egress;
-use crate::ssl::Ssl;
+use crate::connections::address::Address;
+use crate::connections::egress;
+use crate::connections::ssl::Ssl;
 
 /// The name or address in a URL, without brackets.
 pub(super) fn host(url: &Url) -> String {

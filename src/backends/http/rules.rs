@@ -13,14 +13,14 @@ use super::go_auth::ResponseMode;
 use super::settings::FORM;
 use super::template::UnsendableValue;
 use super::{HttpBackendSettings, HttpRequests, RequestOutcome, read_fields};
-use crate::account::bad_response;
 use crate::backend::{BackendSettings, Context, Opened, VersionedSetting};
-use crate::expected;
+use crate::lookups::account::bad_response;
+use crate::lookups::template::{Placeholder, TemplateUse};
 use crate::resilience::{Lookup, TEST_CLIENT, look_up_test_client};
+use crate::settings::expected;
 use crate::sources::{
     RuleProvider, SOURCES_SINCE, SourceSettings, StaleSettings, check_inputs, for_rules, unusable_value,
 };
-use crate::template::{Placeholder, TemplateUse};
 
 const HELP: &[(&str, &str)] = &[(
     "body",

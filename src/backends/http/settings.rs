@@ -19,12 +19,12 @@ use super::oauth2::OAuth2Settings;
 use super::proxy::ProxySettings;
 use super::template::{ENCODED, UrlTemplate};
 use crate::SecretFolder;
-use crate::expected;
-use crate::placeholders::{constant_warning, foreign_warning};
+use crate::connections::ssl::Ssl;
+use crate::lookups::template::{Placeholder, Template, TemplateUse, distinct};
 use crate::resilience::{LookupTimeout, RemoteSettings};
-use crate::secrets::SecretSource;
-use crate::ssl::Ssl;
-use crate::template::{Placeholder, Template, TemplateUse, distinct};
+use crate::secrets::values::SecretSource;
+use crate::settings::expected;
+use crate::settings::placeholders::{constant_warning, foreign_warning};
 
 const NOT_TEXT: &str = "must be text in quotes: numbers, lists and nested objects cannot be sent";
 

@@ -8,8 +8,8 @@ use reqwest::header::{HeaderName, HeaderValue};
 use serde_json::{Map, Value};
 
 use super::client::parse_url;
-use crate::access_value::AccessValue;
-use crate::template::{Placeholder, Template, TemplatePart, TemplateUse};
+use crate::lookups::access_value::AccessValue;
+use crate::lookups::template::{Placeholder, Template, TemplatePart, TemplateUse};
 
 /// The characters that are percent-encoded: all except the unreserved ones (RFC 3986).
 pub(super) const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -144,13 +144,13 @@ fn render_text(template: &Template, credentials: &Credentials) -> Result<String,
 
 #[cfg(test)]
 mod tests {
-    use crate::template::TemplateUse;
+    use crate::lookups::template::TemplateUse;
     use portcullis_model::auth::{Credentials, Secret};
     use reqwest::header::HeaderName;
     use serde_json::json;
 
     use super::{UrlTemplate, render_form, render_header, render_json};
-    use crate::template::Template;
+    use crate::lookups::template::Template;
 
     fn template(text: &str) -> Template {
         Template::parse(text, |_| true).unwrap()

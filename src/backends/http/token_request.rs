@@ -10,7 +10,7 @@ use super::client::{HttpClient, JSON, describe, read_body};
 use super::proxy::basic_authorization;
 use super::settings::FORM;
 use super::template::ENCODED;
-use crate::json;
+use crate::lookups::json;
 
 /// Maximum length of an error code that is shown, in bytes.
 const MAX_ERROR_CODE: usize = 40;

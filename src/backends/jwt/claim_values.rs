@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use serde_json::{Map, Value};
 
-use crate::json::as_list;
+use crate::lookups::json::as_list;
 
 /// The payload of a token.
 pub(crate) type Claims = Map<String, Value>;

@@ -9,11 +9,11 @@ use serde_json::{Number, Value};
 
 use super::claim_values::{Claims, find, find_values};
 use super::identity_claims::IdentityClaims;
-use crate::account::{client_attrs, denying_groups, is_true};
-use crate::json::as_text;
-use crate::placeholders::foreign_warning;
-use crate::template::{Placeholder, Template};
-use crate::{acl, json};
+use crate::lookups::account::{client_attrs, denying_groups, is_true};
+use crate::lookups::json::as_text;
+use crate::lookups::template::{Placeholder, Template};
+use crate::lookups::{acl, json};
+use crate::settings::placeholders::foreign_warning;
 
 /// End of the year 9999. Later times are usually milliseconds by mistake, and would make a token valid forever.
 const MAX_SECONDS: f64 = 253_402_300_799.0;

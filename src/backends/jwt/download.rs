@@ -11,7 +11,7 @@ use super::cache::CachedKeySet;
 use super::keys::JwkSet;
 use super::settings::KeySetSettings;
 use crate::SecretFolder;
-use crate::discovery::{DiscoveryDocument, document_url, is_document_url, is_same_issuer, issuer_in};
+use crate::connections::discovery::{DiscoveryDocument, document_url, is_document_url, is_same_issuer, issuer_in};
 use crate::http::client::{BodyError, HttpClient};
 use crate::http::{client, resolve_headers};
 

@@ -16,7 +16,7 @@ use super::fetch_state::{CurrentKeys, FetchState};
 use super::keys::{JwkSet, KeySet};
 use super::settings::KeySetSettings;
 use crate::Context;
-use crate::discovery::is_same_issuer;
+use crate::connections::discovery::is_same_issuer;
 
 /// The delay after a failure doubles up to the maximum, or to the refresh interval.
 const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use super::claim_values::Claims;
 use super::claims::ClaimSettings;
 use super::keys::{JwkSet, SignatureCheck};
 use super::token::{SignedToken, TokenError};
-use crate::json;
+use crate::lookups::json;
 
 /// A token of Keycloak lists all groups of a person, however many they are.
 const MAX_ID_TOKEN_BYTES: usize = 128 << 10;

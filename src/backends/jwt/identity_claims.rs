@@ -10,10 +10,10 @@ use serde_json::Value;
 
 use super::claim_values::{Claims, find, find_values};
 use super::claims::mismatch;
-use crate::account::is_attribute_name;
 use crate::backend::VersionedSetting;
-use crate::groups::NamedGroups;
-use crate::json::as_text;
+use crate::lookups::account::is_attribute_name;
+use crate::lookups::groups::NamedGroups;
+use crate::lookups::json::as_text;
 
 const ALL: &[&str] = &["username_claim", "groups_claim", "attribute_claims"];
 const MAX_CLAIMED_NAME_BYTES: usize = 1024;

@@ -16,7 +16,7 @@ use rustls::pki_types::{CertificateDer, TrustAnchor};
 use serde_json::Value;
 
 use super::token::SignedToken;
-use crate::json;
+use crate::lookups::json;
 
 /// Maximum number of keys to try for one token.
 pub(super) const MAX_TRIED_KEYS: usize = 16;

@@ -18,7 +18,7 @@ use super::settings::KeySetSettings;
 use super::token::SignedToken;
 use crate::Context;
 use crate::backend::unavailable;
-use crate::timeouts::WaitBudget;
+use crate::settings::timeouts::WaitBudget;
 
 /// Longest time that a login waits for a fetch.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(2);

@@ -18,12 +18,12 @@ use serde_json::{Map, Value};
 use super::claims::ClaimSettings;
 use super::keys::{KeySet, MAX_TRIED_KEYS, VerificationKey};
 use crate::SecretFolder;
-use crate::discovery::{document_url, issuer_in};
-use crate::expected;
+use crate::connections::discovery::{document_url, issuer_in};
+use crate::connections::ssl::Ssl;
 use crate::http::client::parse_url;
 use crate::http::{HeaderSources, ProxySettings, check_headers, headers_schema};
-use crate::secrets::SecretSource;
-use crate::ssl::Ssl;
+use crate::secrets::values::SecretSource;
+use crate::settings::expected;
 
 /// Length of an HS256 signature. Shorter secrets can be guessed from any token.
 const MIN_STRONG_SECRET: usize = 32;

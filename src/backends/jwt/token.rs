@@ -7,8 +7,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::Value;
 
 use super::claim_values::Claims;
-use crate::json;
-use crate::json::JsonError;
+use crate::lookups::json;
+use crate::lookups::json::JsonError;
 
 /// Maximum length of a token in bytes.
 const MAX_LENGTH: usize = 16 * 1024;

@@ -13,9 +13,9 @@ use super::ber::{
 };
 use super::entry::{LdapAttribute, LdapEntry};
 use super::query::LdapQuery;
-use crate::address::Address;
-use crate::pool::QueryError;
-use crate::ssl::{TlsClient, explain_tls_error};
+use crate::connections::address::Address;
+use crate::connections::pool::QueryError;
+use crate::connections::ssl::{TlsClient, explain_tls_error};
 
 const PROTOCOL_VERSION: u8 = 3;
 /// Larger IDs would need a second byte.

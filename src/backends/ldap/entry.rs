@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 
 use super::groups::groups_below;
 use super::settings::LdapSettings;
-use crate::account::{Account, StoredPassword, bad_response, is_true};
-use crate::groups::NamedGroups;
-use crate::{acl, json};
+use crate::lookups::account::{Account, StoredPassword, bad_response, is_true};
+use crate::lookups::groups::NamedGroups;
+use crate::lookups::{acl, json};
 
 /// Attribute that disables a user, as in EMQX.
 pub(super) const IS_ENABLED: &str = "isEnabled";

@@ -17,16 +17,16 @@ use super::locks;
 use super::locks::{LOCKOUT_DURATION, POLICY};
 use super::query::{LdapQuery, name_parts};
 use super::settings::{LdapMethodType, LdapSettings};
-use crate::account::bad_response;
-use crate::address::Address;
 use crate::backend::{BackendSettings, Context, Opened, VersionedSetting, unavailable};
-use crate::passwords::HashSettings;
-use crate::placeholders::{constant_warning, foreign_warning};
-use crate::pool::{ConnectionPool, Connector, QueryError};
-use crate::remote::{LookupResult, RemoteProvider, note_found};
+use crate::connections::address::Address;
+use crate::connections::pool::{ConnectionPool, Connector, QueryError};
+use crate::lookups::account::bad_response;
+use crate::lookups::remote::{LookupResult, RemoteProvider, note_found};
+use crate::lookups::spelling::{NAMES, other_spellings};
+use crate::lookups::template::{Placeholder, Template, distinct};
+use crate::passwords::check::HashSettings;
 use crate::resilience::Lookup;
-use crate::spelling::{NAMES, other_spellings};
-use crate::template::{Placeholder, Template, distinct};
+use crate::settings::placeholders::{constant_warning, foreign_warning};
 
 /// Results of a bind that concern the account, besides `invalidCredentials`: 389 DS, FreeIPA and eDirectory answer `constraintViolation`
 /// and `unwillingToPerform` for locked accounts; others `inappropriateAuthentication` or `insufficientAccessRights`.

@@ -1,4 +1,4 @@
-//! Finds the stored name of a client in its entry, so that its spelling can be checked (see [`crate::spelling`]).
+//! Finds the stored name of a client in its entry, so that its spelling can be checked (see [`crate::lookups::spelling`]).
 
 use std::sync::LazyLock;
 
@@ -7,8 +7,8 @@ use regex::Regex;
 
 use super::entry::LdapEntry;
 use super::query::{attribute_and_value, name_parts, unescape};
-use crate::spelling::{NAMES, StoredName};
-use crate::template::{Placeholder, Template, TemplatePart};
+use crate::lookups::spelling::{NAMES, StoredName};
+use crate::lookups::template::{Placeholder, Template, TemplatePart};
 
 /// Conditions of a filter that compare a whole value: `(uid=…)` or `(uid:rule:=…)`.
 static EQUALITY: LazyLock<Option<Regex>> =

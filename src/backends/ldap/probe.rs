@@ -8,7 +8,7 @@ use super::connection::{NO_SUCH_OBJECT, SUCCESS};
 use super::entry::LdapEntry;
 use super::lookup::LdapLookup;
 use super::query::LdapQuery;
-use crate::account::bad_response;
+use crate::lookups::account::bad_response;
 
 impl LdapLookup {
     /// Runs the search for an unknown user, and checks that the constant part of the base exists.

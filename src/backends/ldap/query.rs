@@ -9,7 +9,7 @@ use ldap3::{dn_escape, ldap_escape};
 use portcullis_model::auth::Credentials;
 use regex::{Captures, Regex};
 
-use crate::template::{Placeholder, Template};
+use crate::lookups::template::{Placeholder, Template};
 
 /// Maximum length of a template, in bytes.
 const MAX_LENGTH: usize = 4096;

@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 
 use super::names::NameAttribute;
 use super::query::{QueryTemplate, normalize_filter, parse_base, parse_filter};
-use crate::address::ServerAddress;
-use crate::expected;
+use crate::connections::address::ServerAddress;
+use crate::connections::ssl::Ssl;
+use crate::lookups::spelling::NameMatching;
+use crate::lookups::template::Template;
 use crate::resilience::{LookupTimeout, RemoteSettings};
-use crate::secrets::SecretSource;
-use crate::spelling::NameMatching;
-use crate::ssl::Ssl;
-use crate::template::Template;
+use crate::secrets::values::SecretSource;
+use crate::settings::expected;
 
 /// Maximum length of an attribute name, in bytes.
 const MAX_ATTRIBUTE_NAME: usize = 256;

@@ -15,9 +15,9 @@ use tokio::net::TcpListener;
 
 use super::lookup::LdapLookup;
 use super::settings::LdapSettings;
-use crate::remote::LookupResult;
+use crate::lookups::remote::LookupResult;
+use crate::lookups::template::Placeholder;
 use crate::resilience::{Lookup as _, LookupOutput as _};
-use crate::template::Placeholder;
 use crate::testing::{context, record};
 
 fn settings(more: &Value) -> Value {

@@ -7,8 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::account::{bad_response, binary, unix_time};
-use crate::json;
+use crate::lookups::account::{bad_response, binary, unix_time};
+use crate::lookups::json;
 
 /// How deep values may be nested.
 pub(super) const MAX_DEPTH: usize = 16;
@@ -67,7 +67,7 @@ impl Default for DocumentFields {
 }
 
 impl DocumentFields {
-    /// Fields of a user (see [`crate::account`]), and their paths in documents.
+    /// Fields of a user (see [`crate::lookups::account`]), and their paths in documents.
     fn paths(&self) -> [(&'static str, &str); 8] {
         [
             ("password_hash", &self.password_hash_field),

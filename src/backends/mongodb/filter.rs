@@ -8,9 +8,9 @@ use portcullis_model::auth::Credentials;
 use portcullis_model::fields::Violation;
 use serde_json::{Map, Number, Value};
 
-use crate::json;
-use crate::spelling::is_name_of_source;
-use crate::template::{Placeholder, Template, TemplatePart, distinct};
+use crate::lookups::json;
+use crate::lookups::spelling::is_name_of_source;
+use crate::lookups::template::{Placeholder, Template, TemplatePart, distinct};
 
 /// Allowed operators. Others run code or read several documents.
 const OPERATORS: [&str; 18] = [

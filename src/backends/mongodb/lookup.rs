@@ -15,16 +15,16 @@ use super::document::texts;
 use super::filter::{self, NameField};
 use super::settings::{MongoSettings, MongoType, ReadMode};
 use super::tls::TlsFiles;
-use crate::account::bad_response;
 use crate::backend::{BackendSettings, Context, Opened, unavailable};
-use crate::egress;
-use crate::placeholders::{constant_warning, foreign_warning};
-use crate::pool::MAX_CONNECTION_AGE;
-use crate::remote::{LookupResult, RemoteProvider};
+use crate::connections::egress;
+use crate::connections::pool::MAX_CONNECTION_AGE;
+use crate::connections::ssl::explain_tls_error;
+use crate::lookups::account::bad_response;
+use crate::lookups::remote::{LookupResult, RemoteProvider};
+use crate::lookups::spelling::{StoredName, is_name_of_login, other_spellings};
+use crate::lookups::template::Placeholder;
 use crate::resilience::Lookup;
-use crate::spelling::{StoredName, is_name_of_login, other_spellings};
-use crate::ssl::explain_tls_error;
-use crate::template::Placeholder;
+use crate::settings::placeholders::{constant_warning, foreign_warning};
 
 /// Errors that affect all logins: the server is not ready or refuses access.
 const UNAVAILABLE: [i32; 21] = [

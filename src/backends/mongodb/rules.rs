@@ -13,16 +13,16 @@ use super::MongoSettings;
 use super::document::{MAX_DEPTH, to_json};
 use super::filter::{self, NameField};
 use super::lookup::{MongoCollection, provider_error, stored_names};
-use crate::acl::UNSUPPORTED_CONDITIONS;
 use crate::backend::{BackendSettings, Context, Opened, VersionedSetting, unavailable};
-use crate::expected;
-use crate::placeholders::foreign_warning;
+use crate::lookups::acl::UNSUPPORTED_CONDITIONS;
+use crate::lookups::template::Placeholder;
 use crate::resilience::Lookup;
+use crate::settings::expected;
+use crate::settings::placeholders::foreign_warning;
 use crate::sources::{
     FoundRow, GoAuthAccess, GoAuthTopics, MAX_ROWS, RuleFormat, RuleProvider, SOURCES_SINCE, SourceSettings,
     StaleSettings, TopicKind, bad_row, check_inputs, for_rules, own_rows, read_rows, too_many_rows, unusable_value,
 };
-use crate::template::Placeholder;
 
 const HELP: &[(&str, &str)] = &[
     ("database", "The database with the rules."),

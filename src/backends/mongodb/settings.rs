@@ -10,13 +10,13 @@ use serde_json::{Map, Value};
 
 use super::document::DocumentFields;
 use super::filter;
-use crate::address::{ServerAddress, ServerAddresses};
-use crate::expected;
-use crate::passwords::HashSettings;
+use crate::connections::address::{ServerAddress, ServerAddresses};
+use crate::connections::ssl::{Ssl, Verify};
+use crate::lookups::spelling::NameMatching;
+use crate::passwords::check::HashSettings;
 use crate::resilience::{LookupTimeout, RemoteSettings};
-use crate::secrets::SecretSource;
-use crate::spelling::NameMatching;
-use crate::ssl::{Ssl, Verify};
+use crate::secrets::values::SecretSource;
+use crate::settings::expected;
 
 /// # MongoDB
 /// Users in one server, a replica set, or a sharded cluster.

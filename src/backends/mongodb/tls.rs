@@ -7,7 +7,7 @@ use mongodb::options::{Tls, TlsOptions};
 use tempfile::NamedTempFile;
 
 use crate::backend::Context;
-use crate::ssl::Ssl;
+use crate::connections::ssl::Ssl;
 
 /// Files with certificates and the key, because the driver accepts only file names. They disappear with this value.
 pub(super) struct TlsFiles {

@@ -14,14 +14,14 @@ use serde_json::{Map, Value};
 use super::settings::MySqlSettings;
 use super::tls;
 use super::value::{is_readable, to_json};
-use crate::address::{Address, TCP_KEEPALIVE, first_reachable};
 use crate::backend::{BackendSettings, Context, Opened, unavailable};
-use crate::pool::QueryError;
+use crate::connections::address::{Address, TCP_KEEPALIVE, first_reachable};
+use crate::connections::pool::QueryError;
+use crate::connections::ssl::TlsClient;
 use crate::sql;
 use crate::sql::{
     PreparedStatement, QueryPurpose, RowKind, SqlColumn, SqlDriver, SqlRows, SqlSettings, server_message, time_literal,
 };
-use crate::ssl::TlsClient;
 
 /// Maximum packet size in bytes.
 const MAX_PACKET: usize = 4 << 20;

@@ -11,8 +11,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, co
 use tokio::net::{TcpStream, UnixListener, UnixStream};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::address::Address;
-use crate::ssl::{TlsClient, explain_tls_error};
+use crate::connections::address::Address;
+use crate::connections::ssl::{TlsClient, explain_tls_error};
 
 /// Longest packet during the login, in bytes.
 const MAX_LOGIN_PACKET: usize = 64 << 10;

@@ -5,8 +5,8 @@ use mysql_async::Value as RawValue;
 use mysql_async::consts::ColumnType;
 use serde_json::Value;
 
-use crate::account::binary;
-use crate::json;
+use crate::lookups::account::binary;
+use crate::lookups::json;
 use crate::sql::{decimal, integer};
 
 /// Converts a value. The error continues the sentence "the column …".

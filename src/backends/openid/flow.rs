@@ -15,7 +15,7 @@ use super::connection::{Connection, SecretAccess, refuses_client};
 use super::roles::{GrantedRole, RoleError, RoleGrant, RoleLine, find_role, needs_user_info};
 use super::settings::OpenIdProvider;
 use super::{scopes, user_info};
-use crate::discovery::DiscoveryDocument;
+use crate::connections::discovery::DiscoveryDocument;
 use crate::http::token_request::TokenResponse;
 use crate::jwt::{ExpectedIdToken, IdToken, find_claim, parse_time};
 

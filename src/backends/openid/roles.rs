@@ -3,9 +3,9 @@
 use portcullis_model::auth::namespace_error;
 use portcullis_model::text::{first_chars, printable};
 
-use crate::account::is_true;
-use crate::json::{as_list, as_text};
 use crate::jwt::{Claims, find_values};
+use crate::lookups::account::is_true;
+use crate::lookups::json::{as_list, as_text};
 
 /// These claims confirm the address in `email`. Entra ID has only the second, which is about the owner of the domain.
 pub(super) const EMAIL_CONFIRMATIONS: [&str; 2] = ["email_verified", "xms_edov"];

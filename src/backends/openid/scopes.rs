@@ -4,7 +4,7 @@
 //! a refusal the browser goes back to the provider with the next smaller choice.
 
 use super::settings::OpenIdSettings;
-use crate::discovery::DiscoveryDocument;
+use crate::connections::discovery::DiscoveryDocument;
 
 /// The choices of the default scopes. Each comes after all that contain it, so the first one that works has all that the client may ask for.
 const CHOICES: [&[&str]; 8] = [

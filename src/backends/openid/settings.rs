@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::roles::RoleLine;
-use crate::discovery::issuer_in;
+use crate::connections::discovery::issuer_in;
+use crate::connections::ssl::Ssl;
 use crate::http::ProxySettings;
 use crate::http::client::parse_url;
-use crate::secrets::SecretSource;
-use crate::ssl::Ssl;
-use crate::unfilled::unfilled_in;
+use crate::secrets::values::SecretSource;
+use crate::settings::unfilled::unfilled_in;
 
 /// The page of the dashboard to which the provider sends the browser back.
 pub const CALLBACK_PATH: &str = "/login/callback";

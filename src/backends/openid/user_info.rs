@@ -4,8 +4,8 @@ use portcullis_model::auth::Timestamp;
 use serde_json::Value;
 
 use super::roles::EMAIL_CONFIRMATIONS;
-use crate::json;
 use crate::jwt::{Claims, ExpectedIdToken, IdToken, ProviderKeys};
+use crate::lookups::json;
 
 /// Reads a JSON object, or a token that the provider has signed for this client (Core 1.0, section 5.3.2).
 pub(super) fn parse(

@@ -22,9 +22,9 @@ use super::blocking::poll_on_blocking_threads;
 use super::settings::PostgreSqlSettings;
 use super::value::is_readable;
 use crate::Context;
-use crate::address::Address;
+use crate::connections::address::Address;
+use crate::connections::ssl::explain_tls_error;
 use crate::sql::{SqlColumn, SqlSettings};
-use crate::ssl::explain_tls_error;
 
 /// How long a dropped connection may take to send its last message.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);

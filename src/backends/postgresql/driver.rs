@@ -18,7 +18,7 @@ use super::connection::{PostgreSqlConnection, PostgreSqlServer, columns_of};
 use super::settings::PostgreSqlSettings;
 use super::value::to_json;
 use crate::backend::{BackendSettings, Context, Opened, unavailable};
-use crate::pool::QueryError;
+use crate::connections::pool::QueryError;
 use crate::sql;
 use crate::sql::{
     PreparedStatement, QueryPurpose, RowKind, SqlDriver, SqlRows, SqlSettings, is_name_column, server_message,

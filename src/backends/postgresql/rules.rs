@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::PostgreSqlSettings;
 use crate::backend::{BackendSettings, Context, Opened, VersionedSetting};
-use crate::expected;
+use crate::settings::expected;
 use crate::sources::{RuleFormat, SOURCES_SINCE, SourceSettings, StaleSettings, for_rules};
 use crate::sql::{RULE_HELP, SqlDialect};
 

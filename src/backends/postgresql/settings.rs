@@ -4,8 +4,8 @@ use portcullis_model::fields::{Fields, Violation, required};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::address::ServerAddress;
-use crate::expected;
+use crate::connections::address::ServerAddress;
+use crate::settings::expected;
 use crate::sql::{SqlDialect, SqlSettings};
 
 /// # PostgreSQL

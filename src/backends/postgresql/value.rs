@@ -7,8 +7,8 @@ use jiff::civil::date;
 use serde_json::Value;
 use tokio_postgres::types::{FromSql, Kind, Type};
 
-use crate::account::{binary, unix_time};
-use crate::json;
+use crate::lookups::account::{binary, unix_time};
+use crate::lookups::json;
 use crate::sql::decimal;
 
 /// Seconds between 1970 and PostgreSQL's epoch (2000).

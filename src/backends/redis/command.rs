@@ -3,8 +3,8 @@
 use portcullis_model::auth::Credentials;
 use redis::Cmd;
 
-use crate::account::FIELDS;
-use crate::template::{Placeholder, Template, distinct};
+use crate::lookups::account::FIELDS;
+use crate::lookups::template::{Placeholder, Template, distinct};
 
 /// Supported commands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -15,9 +15,9 @@ use tokio_util::either::Either;
 use super::reply::message;
 use super::settings::{RedisSettings, RedisType};
 use crate::Context;
-use crate::address::Address;
-use crate::pool::{Connector, QueryError};
-use crate::ssl::{TlsClient, explain_tls_error};
+use crate::connections::address::Address;
+use crate::connections::pool::{Connector, QueryError};
+use crate::connections::ssl::{TlsClient, explain_tls_error};
 
 /// Maximum size of a reply in bytes.
 const MAX_REPLY: usize = 512 << 10;

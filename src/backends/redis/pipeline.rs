@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::connection::{RedisConnector, last};
 use crate::backend::unavailable;
-use crate::pool::ConnectionPool;
+use crate::connections::pool::ConnectionPool;
 
 /// Lookups in progress for each connection.
 pub(super) const DEPTH: usize = 16;

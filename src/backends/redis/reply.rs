@@ -6,8 +6,8 @@ use redis::{ServerError, Value as Reply};
 use serde_json::{Map, Value};
 
 use super::command::{RedisCommand, RedisVerb, user_field};
-use crate::account::{bad_response, binary};
-use crate::json;
+use crate::lookups::account::{bad_response, binary};
+use crate::lookups::json;
 
 impl RedisCommand {
     /// Reads the fields of a user from a reply; `None` if there is no such user.

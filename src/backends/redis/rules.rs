@@ -11,16 +11,17 @@ use super::RedisSettings;
 use super::command::{RedisCommand, RedisVerb};
 use super::reply::provider_error;
 use super::servers::RedisServers;
-use crate::account::bad_response;
 use crate::backend::{BackendSettings, Context, Opened, VersionedSetting, unavailable};
-use crate::placeholders::foreign_warning;
+use crate::lookups::account::bad_response;
+use crate::lookups::json;
+use crate::lookups::template::Placeholder;
 use crate::resilience::Lookup;
+use crate::settings::expected;
+use crate::settings::placeholders::foreign_warning;
 use crate::sources::{
     FoundRow, GoAuthAccess, GoAuthTopics, RuleFormat, RuleProvider, SOURCES_SINCE, SourceSettings, StaleSettings,
     TopicKind, bad_row, check_inputs, for_rules, read_rows,
 };
-use crate::template::Placeholder;
-use crate::{expected, json};
 
 const HELP: &[(&str, &str)] = &[(
     "cmd",

@@ -17,13 +17,13 @@ use super::reply::provider_error;
 use super::settings::{RedisSettings, RedisType};
 use super::shard::RedisShard;
 use super::slots::{SlotRange, cluster_slots, redirection, slot_of};
-use crate::address::Address;
 use crate::backend::{BackendSettings, Context, Opened, unavailable};
-use crate::placeholders::{constant_warning, foreign_warning};
-use crate::pool::ConnectionPool;
-use crate::remote::{LookupResult, RemoteProvider};
+use crate::connections::address::Address;
+use crate::connections::pool::ConnectionPool;
+use crate::lookups::remote::{LookupResult, RemoteProvider};
+use crate::lookups::template::Placeholder;
 use crate::resilience::{Lookup, RemoteSettings, TEST_CLIENT, made_up_client};
-use crate::template::Placeholder;
+use crate::settings::placeholders::{constant_warning, foreign_warning};
 
 /// A server with half of the slots has all of these keys in one of 65,536 cases.
 const TESTED_KEYS: usize = 16;

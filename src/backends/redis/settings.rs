@@ -7,12 +7,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::command::RedisCommand;
-use crate::address::{ServerAddress, ServerAddresses};
-use crate::expected;
-use crate::passwords::HashSettings;
+use crate::connections::address::{ServerAddress, ServerAddresses};
+use crate::connections::ssl::Ssl;
+use crate::passwords::check::HashSettings;
 use crate::resilience::{LookupTimeout, RemoteSettings};
-use crate::secrets::SecretSource;
-use crate::ssl::Ssl;
+use crate::secrets::values::SecretSource;
+use crate::settings::expected;
 
 /// # Redis
 /// Users in one server, behind Sentinel, or in a cluster.

@@ -13,9 +13,9 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::connection::{RedisConnector, last};
 use super::pipeline::Pipeline;
 use super::settings::{RedisSettings, RedisType};
-use crate::address::Address;
 use crate::backend::unavailable;
-use crate::pool::ConnectionPool;
+use crate::connections::address::Address;
+use crate::connections::pool::ConnectionPool;
 
 /// A server that owes a reply for this long is frozen, unless the query timeout is shorter.
 const MAX_SILENCE: Duration = Duration::from_secs(1);

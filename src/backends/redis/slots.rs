@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use crc16::{State, XMODEM};
 use redis::{ServerError, Value as Reply, from_redis_value, from_redis_value_ref};
 
-use crate::address::Address;
+use crate::connections::address::Address;
 
 const CLUSTER_SLOTS: u16 = 16384;
 

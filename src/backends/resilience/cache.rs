@@ -15,7 +15,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::backend::unavailable;
-use crate::template::Placeholder;
+use crate::lookups::template::Placeholder;
 
 /// How long results are cached, and how many.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]

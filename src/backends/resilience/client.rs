@@ -24,8 +24,8 @@ use super::limiter::{LookupCounts, LookupLimiter, LookupPermit};
 use super::settings::{LookupTimeout, OnMissingValue, RemoteSettings};
 use crate::Context;
 use crate::backend::unavailable;
-use crate::template::Placeholder;
-use crate::timeouts::WaitBudget;
+use crate::lookups::template::Placeholder;
+use crate::settings::timeouts::WaitBudget;
 
 /// Interval of probes while the backend is unavailable.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::cache::CacheSettings;
-use crate::login_age::{LoginAge, MAX_LOGIN_AGE};
+use crate::settings::login_age::{LoginAge, MAX_LOGIN_AGE};
 
 /// Timeout of one lookup. EMQX calls it `query_timeout` or `request_timeout`, so it is a field of each backend.
 pub(crate) type LookupTimeout = BoundedDuration<10, 60_000, 5_000>;

@@ -3,7 +3,7 @@
 use portcullis_model::auth::{Access, Action, Credentials, ProviderError, RequestedNamespace, Secret};
 
 use super::Lookup;
-use crate::template::Placeholder;
+use crate::lookups::template::Placeholder;
 
 pub(crate) const TEST_CLIENT: &str = "portcullis-test";
 /// The topic lacks the client's name, which a usual rule would allow.

@@ -5,11 +5,11 @@ use portcullis_model::auth::{Credentials, ProviderError};
 use serde_json::{Map, Value};
 
 use super::exchange::ScramUser;
-use crate::account::{bad_response, identity};
 use crate::http::{HttpRequests, RequestOutcome, read_fields};
-use crate::remote::note_found;
+use crate::lookups::account::{bad_response, identity};
+use crate::lookups::remote::note_found;
+use crate::lookups::template::Placeholder;
 use crate::resilience::{Lookup, LookupOutput, look_up_test_client};
-use crate::template::Placeholder;
 
 const KEY_FIELDS: [&str; 3] = ["salt", "stored_key", "server_key"];
 

@@ -6,9 +6,9 @@ use schemars::{JsonSchema, Schema};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::expected;
 use crate::http::HttpBackendSettings;
-use crate::namespaces::check_separator;
+use crate::settings::expected;
+use crate::settings::namespaces::check_separator;
 
 /// # SCRAM, built-in database
 /// Users in this cluster. Their passwords are not sent over the network.

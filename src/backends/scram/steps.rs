@@ -12,7 +12,7 @@ use super::exchange::{ChallengedUser, ExchangeId, ScramExchange, ScramUser};
 use super::messages::{ClientFinal, ClientFirst, ScramError, server_final, server_first};
 use super::{ScramAuthenticator, ScramUsers, with_username};
 use crate::backend::unavailable;
-use crate::client_id::wrong_client_id;
+use crate::settings::client_id::wrong_client_id;
 
 /// Random bytes of the server in a nonce.
 const NONCE_BYTES: usize = 18;

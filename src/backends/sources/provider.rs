@@ -14,8 +14,8 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
 use crate::backend::{Context, Opened, unavailable};
+use crate::lookups::template::Placeholder;
 use crate::resilience::{AnswerKey, BackendClient, Lookup, LookupOutput, LookupTimeout, RemoteSettings, TimedAnswer};
-use crate::template::Placeholder;
 
 /// After the answers for this many clients in a row were late, a broker waits for none.
 const LATE_CLIENTS: usize = 3;

@@ -6,8 +6,8 @@ use portcullis_model::auth::{Access, AclRule, Action, FailureScope, ProviderErro
 use serde_json::Value;
 
 use super::{RuleFormat, strict};
-use crate::account::bad_response;
-use crate::acl;
+use crate::lookups::account::bad_response;
+use crate::lookups::acl;
 
 /// The limit of the rows, and of the rules, that a source returns for one client.
 pub(crate) const MAX_ROWS: usize = 10_000;

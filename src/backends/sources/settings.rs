@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::backend::VersionedSetting;
-use crate::login_age::MAX_LOGIN_AGE;
+use crate::lookups::template::Placeholder;
 use crate::resilience::RemoteSettings;
-use crate::template::Placeholder;
+use crate::settings::login_age::MAX_LOGIN_AGE;
 
 /// An older node would take a source for an authenticator that it cannot open.
 pub(crate) const SOURCES_SINCE: VersionedSetting = VersionedSetting {

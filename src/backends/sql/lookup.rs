@@ -8,14 +8,14 @@ use portcullis_model::auth::{AuthenticatorKey, Credentials, ProviderError};
 use super::row::{RowKind, SqlColumn, SqlRows, check_password_column, local_time};
 use super::rules::SqlRules;
 use super::settings::SqlSettings;
-use crate::account::unix_time;
 use crate::backend::{Context, Opened};
-use crate::pool::{ConnectionPool, Connector, QueryError};
-use crate::remote::{LookupResult, RemoteProvider};
+use crate::connections::pool::{ConnectionPool, Connector, QueryError};
+use crate::lookups::account::unix_time;
+use crate::lookups::remote::{LookupResult, RemoteProvider};
+use crate::lookups::spelling::other_spellings;
+use crate::lookups::template::{Placeholder, distinct};
 use crate::resilience::Lookup;
 use crate::sources::RuleProvider;
-use crate::spelling::other_spellings;
-use crate::template::{Placeholder, distinct};
 
 /// The driver of one database, with the settings of one authenticator.
 pub(crate) trait SqlDriver: Send + Sync + 'static {

@@ -1,4 +1,4 @@
-//! Makes a query return the stored name of the client, so that its spelling can be checked (see [`crate::spelling`]).
+//! Makes a query return the stored name of the client, so that its spelling can be checked (see [`crate::lookups::spelling`]).
 //!
 //! Each comparison such as `login = ${username}` in the outer `WHERE` or in a join adds a column, which has the value of `login` if the comparison is
 //! true. The query finds the same rows as before.
@@ -7,8 +7,8 @@ use portcullis_model::auth::Credentials;
 use serde_json::{Map, Value};
 
 use super::tokens::{SqlDialect, SqlToken, SqlTokenKind};
-use crate::spelling::{NAMES, StoredName};
-use crate::template::Placeholder;
+use crate::lookups::spelling::{NAMES, StoredName};
+use crate::lookups::template::Placeholder;
 
 /// The added columns have this name and a number.
 const COLUMN_PREFIX: &str = "portcullis_name_";
@@ -380,7 +380,7 @@ mod tests {
     use proptest::prelude::proptest;
 
     use super::{NameColumns, SqlDialect, query_around_scalar};
-    use crate::spelling::is_name_of_login;
+    use crate::lookups::spelling::is_name_of_login;
 
     #[test]
     fn each_comparison_of_a_name_in_the_outer_query_adds_a_column() {

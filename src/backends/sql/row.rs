@@ -6,8 +6,8 @@ use serde_json::{Map, Value};
 
 use super::names::is_name_column;
 use super::rules::{check_rule_columns, read_rule_row};
-use crate::account::{FIELDS, PASSWORD_FIELDS, bad_response};
-use crate::pool::QueryError;
+use crate::connections::pool::QueryError;
+use crate::lookups::account::{FIELDS, PASSWORD_FIELDS, bad_response};
 use crate::sources::{self, RuleFormat};
 
 /// Further rows are read and discarded up to this number, so that the connection can be used again.

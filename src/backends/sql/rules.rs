@@ -6,16 +6,16 @@ use serde_json::{Map, Value};
 use super::lookup::{SqlConnector, SqlRequest};
 use super::names::{is_added_column, is_name_column};
 use super::{SqlColumn, SqlDriver};
-use crate::access_value::AccessValue;
-use crate::account::bad_response;
-use crate::acl::UNSUPPORTED_CONDITIONS;
-use crate::pool::{ConnectionPool, QueryError};
+use crate::connections::pool::{ConnectionPool, QueryError};
+use crate::lookups::access_value::AccessValue;
+use crate::lookups::account::bad_response;
+use crate::lookups::acl::UNSUPPORTED_CONDITIONS;
+use crate::lookups::template::{Placeholder, distinct};
 use crate::resilience::Lookup;
 use crate::sources::{
     FoundRow, GoAuthAccess, GoAuthTopics, MAX_ROWS, RuleFormat, TopicKind, bad_row, own_rows, read_rows, too_many_rows,
     unusable_value,
 };
-use crate::template::{Placeholder, distinct};
 
 pub(crate) const RULE_HELP: &[(&str, &str)] = &[
     ("database", "The database with the table of rules."),

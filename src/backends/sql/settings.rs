@@ -9,14 +9,14 @@ use super::names::NameColumns;
 use super::rules::ACC;
 use super::statement::SqlStatement;
 use super::tokens::SqlDialect;
-use crate::passwords::HashSettings;
-use crate::placeholders::{constant_warning, foreign_warning};
+use crate::connections::ssl::Ssl;
+use crate::lookups::spelling::{NAMES, NameMatching, StoredName, is_name_of_login, is_name_of_source};
+use crate::lookups::template::Placeholder;
+use crate::passwords::check::HashSettings;
 use crate::resilience::{LookupTimeout, RemoteSettings};
-use crate::secrets::SecretSource;
+use crate::secrets::values::SecretSource;
+use crate::settings::placeholders::{constant_warning, foreign_warning};
 use crate::sources::{RuleFormat, check_inputs};
-use crate::spelling::{NAMES, NameMatching, StoredName, is_name_of_login, is_name_of_source};
-use crate::ssl::Ssl;
-use crate::template::Placeholder;
 
 /// The fields that all SQL databases share.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]

@@ -3,7 +3,7 @@
 use portcullis_model::auth::Credentials;
 
 use super::tokens::{SqlDialect, SqlTokenKind};
-use crate::template::{Placeholder, Template, TemplatePart};
+use crate::lookups::template::{Placeholder, Template, TemplatePart};
 
 /// A statement with its placeholders.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

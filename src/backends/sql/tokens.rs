@@ -1,6 +1,6 @@
 //! Splits a query template into words, quotes, comments and placeholders.
 
-use crate::template::{Placeholder, Template, TemplatePart, TemplateUse};
+use crate::lookups::template::{Placeholder, Template, TemplatePart, TemplateUse};
 
 /// SQL dialect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use portcullis_model::auth::{Credentials, Deadline, ProviderError, Reason, StepL
 use tokio::time::Instant;
 
 use super::{BackendClient, Lookup, LookupOutput, LookupTimeout, RemoteSettings};
-use crate::template::Placeholder;
+use crate::lookups::template::Placeholder;
 use crate::testing::{context, key};
 
 /// The default timeout of a lookup.
