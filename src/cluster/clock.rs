@@ -11,7 +11,7 @@ use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use portcullis_model::auth::{Clock, Instant, Timestamp};
 
-use super::reports::millis;
+use crate::status::reports::millis;
 
 /// Clocks agree if they differ by at most this much. A report can take a part of that to arrive.
 const TOLERANCE_MS: u64 = 10_000;

@@ -12,34 +12,36 @@ use portcullis_store::Store;
 use portcullis_store::journal::SyncTimes;
 use tokio::sync::mpsc;
 
-use super::broadcast::NodeServices;
-use super::bulk_writes::BulkWrites;
-use super::caller::LastRefusal;
 use super::clock::NodeClock;
 use super::clones::{KnownProcesses, OwnProcess};
 use super::error::ClusterError;
-use super::join::INTRODUCED_FILE;
-use super::join_address::JoinAddress;
-use super::join_secrets::JoinSecrets;
-use super::key_ring::KeyState;
-use super::links::Links;
-use super::missed_members::MissedMembers;
-use super::next_leader::WaitingWrites;
-use super::obstacles::Obstacles;
-use super::readiness::ReadinessState;
-use super::reads::{ReadState, WaitingRead};
-use super::reports::Reports;
-use super::root_keys::RootKeys;
 use super::settings::Settings;
-use super::silences::Confirmations;
-use super::{
-    best_leader, clones, freshness, initial_nodes, join_address, key_ring, key_rotation, membership, missed_members,
-    readiness, reads, reports, silences,
-};
+use crate::clones;
+use crate::keys::key_ring::KeyState;
+use crate::keys::root_keys::RootKeys;
+use crate::keys::{key_ring, key_rotation};
+use crate::membership::join::INTRODUCED_FILE;
+use crate::membership::join_address::JoinAddress;
+use crate::membership::join_secrets::JoinSecrets;
+use crate::membership::missed_members::MissedMembers;
+use crate::membership::{changes, initial_nodes, join_address, missed_members};
 use crate::net::PeerTls;
+use crate::peers::broadcast::NodeServices;
+use crate::peers::caller::LastRefusal;
 use crate::raft;
 use crate::raft::{Member, decode};
+use crate::reads::requirement::{ReadState, WaitingRead};
+use crate::reads::silences::Confirmations;
+use crate::reads::{freshness, requirement, silences};
+use crate::status::links::Links;
+use crate::status::obstacles::Obstacles;
+use crate::status::readiness::ReadinessState;
+use crate::status::reports::Reports;
+use crate::status::{readiness, reports};
 use crate::wire::Peers;
+use crate::writes::best_leader;
+use crate::writes::bulk_writes::BulkWrites;
+use crate::writes::next_leader::WaitingWrites;
 
 /// The cluster that this node is part of. Cheap to clone.
 #[derive(Clone)]
@@ -126,7 +128,7 @@ impl Cluster {
     ) -> Self {
         let identity = raft.journal().identity();
         let store = raft.store().clone();
-        let (waiting_reads, queue) = mpsc::channel(reads::MAX_WAITING);
+        let (waiting_reads, queue) = mpsc::channel(requirement::MAX_WAITING);
         let introduced = std::fs::read(peers.tls().folder().join(INTRODUCED_FILE)).and_then(|bytes| decode(&bytes));
         let inner = Arc::new(Inner {
             keys: KeyState::new(secrets.root_keys),
@@ -218,13 +220,13 @@ fn spawn_tasks(inner: &Arc<Inner>, queue: mpsc::Receiver<WaitingRead>) {
     let state = (weak(), Arc::new(tokio::sync::Mutex::new(queue)));
     tokio::spawn(supervise("read-index", state, |(inner, queue)| async move {
         let mut queue = queue.lock().await;
-        reads::serve_read_index(inner, &mut queue).await;
+        requirement::serve_read_index(inner, &mut queue).await;
     }));
     tokio::spawn(supervise("freshness", weak(), freshness::keep_confirming));
     tokio::spawn(supervise("key-rotation", weak(), key_rotation::keep_rotating));
     tokio::spawn(supervise("reports", weak(), reports::keep_reporting));
     tokio::spawn(supervise("readiness", weak(), readiness::keep_checking));
-    tokio::spawn(supervise("membership", weak(), membership::keep_completing));
+    tokio::spawn(supervise("membership", weak(), changes::keep_completing));
     tokio::spawn(supervise("best-leader", weak(), best_leader::keep_watching));
     tokio::spawn(supervise("clones", weak(), clones::keep_asking));
     tokio::spawn(supervise("missed-members", weak(), missed_members::keep_asking));

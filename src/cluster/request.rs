@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::raft::{decode, encode};
-use crate::silences::Silences;
+use crate::reads::silences::Silences;
 
 /// Ties a request to the type of its response, for the caller and for the node that executes it.
 pub trait TypedRequest: Into<NodeRequest> {

@@ -144,11 +144,11 @@ fn root() -> TokenAuthor {
     }
 }
 
-fn token_by(cluster: &Cluster, author: TokenAuthor) -> super::join_secrets::JoinSecret {
+fn token_by(cluster: &Cluster, author: TokenAuthor) -> crate::membership::join_secrets::JoinSecret {
     let token = cluster
         .create_join_token(author, super::TokenUse::AnyNode, 10 * PATIENCE)
         .unwrap();
-    super::join_secrets::parse_token(portcullis_model::auth::Secret::new(token)).unwrap()
+    crate::membership::join_secrets::parse_token(portcullis_model::auth::Secret::new(token)).unwrap()
 }
 
 fn change() -> Command {

@@ -5,7 +5,7 @@ use portcullis_model::auth::{KeyRing as _, PasswordRecord};
 use portcullis_store::{AccountChange, Envelope, NewAccount, OperatorRecord, WrappedKeys};
 
 use super::*;
-use crate::key_ring::random_key;
+use crate::keys::key_ring::random_key;
 
 async fn new_node(id: u64) -> TestNode {
     let listener = crate::net::listen("127.0.0.1:0").await.unwrap();
