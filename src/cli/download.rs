@@ -5,7 +5,7 @@ use std::path::Path;
 use tonic::{Code, Status};
 
 use super::options::GlobalOptions;
-use super::output::note;
+use super::terminal::output::note;
 
 /// Makes at most one attempt for each endpoint. Standard output gets only one, because its reader already has a part.
 pub(super) async fn until_complete(

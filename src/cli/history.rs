@@ -11,9 +11,9 @@ use portcullis_client::pb::v1::{
     ListVersionsResponse, ObjectVersion, RestoreRequest, RestoreSettingsRequest, RestoreSignInRequest,
 };
 
-use super::confirmation::{AcceptedWarnings, Confirmation};
 use super::options::{GlobalOptions, IfRevision};
-use super::output::{Column, list, time};
+use super::terminal::confirmation::{AcceptedWarnings, Confirmation};
+use super::terminal::output::{Column, list, time};
 
 const MAX_NAMED_FIELDS: usize = 4;
 

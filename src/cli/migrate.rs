@@ -13,7 +13,7 @@ use portcullis_model::auth::GLOBAL_CHAIN;
 use portcullis_model::text::{printable, shown_path};
 
 use super::options::GlobalOptions;
-use super::output::{count, join};
+use super::terminal::output::{count, join};
 
 const MAX_CHAIN_NAME_BYTES: usize = 64;
 

@@ -10,9 +10,9 @@ use portcullis_model::text::printable;
 use tonic::{Code, Status};
 
 use super::authenticators::list_all;
-use super::operators::list_operators;
+use super::operators::api_keys::list_operators;
 use super::options::GlobalOptions;
-use super::output::time;
+use super::terminal::output::time;
 
 /// An object that has names beside its id.
 pub(super) struct NamedObject {

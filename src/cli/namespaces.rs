@@ -6,9 +6,9 @@ use clap::Subcommand;
 use portcullis_client::Client;
 use portcullis_client::pb::v1::{DeleteNamespaceRequest, ListNamespacesRequest, ListNamespacesResponse};
 
-use super::confirmation::Confirmation;
 use super::options::{GlobalOptions, MAX_PAGE_SIZE};
-use super::output::{count, table, warn};
+use super::terminal::confirmation::Confirmation;
+use super::terminal::output::{count, table, warn};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum NamespaceCommand {

@@ -17,8 +17,8 @@ use portcullis_model::text::PemKind;
 use serde::Serialize;
 
 use super::contexts::{ClusterContext, DEFAULT_ENDPOINT, TargetCluster};
-use super::input::{new_password, read_key, read_pem};
-use super::output::{OutputFormat, note, print, print_json};
+use super::terminal::input::{new_password, read_key, read_pem};
+use super::terminal::output::{OutputFormat, note, print, print_json};
 
 /// The largest page that a node returns of a list.
 pub(super) const MAX_PAGE_SIZE: i32 = 1000;

@@ -9,9 +9,9 @@ use portcullis_model::text::printable;
 use portcullis_server::words::{confirmed_nodes, receipt_remarks, silent_sites, sites_of_receipt};
 use serde::Serialize;
 
-use super::confirmation::lacks_preview;
 use super::options::GlobalOptions;
-use super::output::{time, warn};
+use super::terminal::confirmation::lacks_preview;
+use super::terminal::output::{time, warn};
 
 /// The exit code if a node or a site is silent. The change is stored all the same.
 const UNCONFIRMED: u8 = 3;

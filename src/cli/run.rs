@@ -10,28 +10,44 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 
-use super::audit::{self, AuditCommand};
 use super::authenticators::{self, AuthenticatorCommand};
-use super::authorize::{self, AuthorizeOptions};
-use super::backup::{self, RestoreOptions};
-use super::config::{self, ConfigCommand};
+use super::cluster::audit;
+use super::cluster::audit::AuditCommand;
+use super::cluster::backup;
+use super::cluster::backup::RestoreOptions;
+use super::cluster::nodes;
+use super::cluster::nodes::ClusterCommand;
+use super::cluster::secrets;
+use super::cluster::secrets::SecretsCommand;
+use super::cluster::settings;
+use super::cluster::settings::SettingsCommand;
+use super::cluster::{doctor, status};
 use super::contexts::{self, ContextCommand};
-use super::denials::{self, DenialOptions};
 use super::dev::{self, DevOptions};
-use super::error::{UsageError, report};
-use super::hints::{unknown_command, with_hint};
-use super::local::{self, ConfigFile};
-use super::login::{self, LoginOptions};
-use super::nodes::{self, ClusterCommand};
-use super::operators::{self, OperatorCommand};
+use super::logins::authorize;
+use super::logins::authorize::AuthorizeOptions;
+use super::logins::denials;
+use super::logins::denials::DenialOptions;
+use super::logins::login;
+use super::logins::login::LoginOptions;
+use super::logins::{addresses, bans};
+use super::machine::config;
+use super::machine::config::ConfigCommand;
+use super::machine::local;
+use super::machine::local::ConfigFile;
+use super::machine::serve;
+use super::operators::api_keys;
+use super::operators::api_keys::OperatorCommand;
 use super::options::{GlobalOptions, duration};
-use super::output::{OutputFormat, note, print_verbatim};
-use super::rules::{self, RulesCommand};
-use super::secrets::{self, SecretsCommand};
-use super::settings::{self, SettingsCommand};
+use super::rules::chain_rules;
+use super::rules::chain_rules::RulesCommand;
 use super::sites::{self, SiteCommand};
+use super::terminal::error::{UsageError, report};
+use super::terminal::hints::{unknown_command, with_hint};
+use super::terminal::output::{OutputFormat, note, print_verbatim};
+use super::terminal::{help, layout};
 use super::users::{self, UserCommand};
-use super::{addresses, bans, configuration, doctor, help, layout, migrate, namespaces, revocations, serve, status};
+use super::{configuration, migrate, namespaces, revocations};
 
 const INVALID_ARGUMENTS: u8 = 2;
 
@@ -251,8 +267,8 @@ fn run(command: RootCommand, global: &GlobalOptions) -> anyhow::Result<ExitCode>
         RootCommand::User(command) => call(global, users::run(command, global)),
         RootCommand::Login(options) => call(global, login::run(options, global)),
         RootCommand::Denials(options) => call(global, denials::run(options, global)),
-        RootCommand::Operator(command) => call(global, operators::run(command, global)),
-        RootCommand::Rules(command) => call(global, rules::run(command, global)),
+        RootCommand::Operator(command) => call(global, api_keys::run(command, global)),
+        RootCommand::Rules(command) => call(global, chain_rules::run(command, global)),
         RootCommand::Address(command) => call(global, addresses::run(command, global)),
         RootCommand::Namespace(command) => call(global, namespaces::run(command, global)),
         RootCommand::Dump(options) => call(global, configuration::dump(options, global)),

@@ -16,10 +16,10 @@ use portcullis_model::auth::GLOBAL_CHAIN;
 
 use super::file::{AuthenticatorFile, require_match};
 use super::tables::{authenticator_details, test_results};
-use crate::cli::confirmation::{AcceptedWarnings, Confirmation};
-use crate::cli::layout::screen;
 use crate::cli::options::{GlobalOptions, IfRevision};
-use crate::cli::output::{exit_code, warn};
+use crate::cli::terminal::confirmation::{AcceptedWarnings, Confirmation};
+use crate::cli::terminal::layout::screen;
+use crate::cli::terminal::output::{exit_code, warn};
 
 /// Nodes wait up to 20 s for a backend that is tested.
 pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(30);

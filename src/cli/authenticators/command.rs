@@ -23,13 +23,13 @@ use super::tables::{
 use super::types::{show_backends, show_example, show_schema};
 use super::update;
 use super::update::UpdateOptions;
-use crate::cli::confirmation::{AcceptedWarnings, Confirmation};
-use crate::cli::hints::near_miss;
 use crate::cli::history::{HistoryCommand, HistoryObject, HistoryTarget};
-use crate::cli::input::has_terminal;
 use crate::cli::names::{resolve_authenticator, resolve_with_versions};
 use crate::cli::options::{GlobalOptions, MAX_PAGE_SIZE};
-use crate::cli::output::{count, exit_code, note};
+use crate::cli::terminal::confirmation::{AcceptedWarnings, Confirmation};
+use crate::cli::terminal::hints::near_miss;
+use crate::cli::terminal::input::has_terminal;
+use crate::cli::terminal::output::{count, exit_code, note};
 
 const FILE_HELP: &str = "\
 The file has the fields of the API, or is an authenticator of EMQX.

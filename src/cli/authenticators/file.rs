@@ -8,8 +8,8 @@ use portcullis_client::pb::v1::authenticator::OnFailure;
 use portcullis_model::text::{JsonError, Syntax, parse_json};
 use serde_json::{Map, Value};
 
-use crate::cli::input::read_text;
 use crate::cli::options::duration;
+use crate::cli::terminal::input::read_text;
 
 #[derive(Debug, Default)]
 pub(super) struct AuthenticatorFile {

@@ -9,9 +9,9 @@ use portcullis_client::pb::v1::{
 use serde_json::Value;
 
 use super::patch::child;
-use crate::cli::layout::screen;
 use crate::cli::options::GlobalOptions;
-use crate::cli::output::{
+use crate::cli::terminal::layout::screen;
+use crate::cli::terminal::output::{
     Column, OutputFormat, author, brief, details, fields, join, list, normalize, note, span, time, warn, yes_no,
 };
 

@@ -7,10 +7,10 @@ use portcullis_model::auth::default_id;
 use serde_json::{Value, json};
 
 use super::tables::{backend_list, backend_name, shown_value};
-use crate::cli::layout::{hanging, screen};
 use crate::cli::names::{NamedObject, find, suggestion};
 use crate::cli::options::GlobalOptions;
-use crate::cli::output::{OutputFormat, join, normalize, note, print, print_json};
+use crate::cli::terminal::layout::{hanging, screen};
+use crate::cli::terminal::output::{OutputFormat, join, normalize, note, print, print_json};
 
 /// Asks the node, which can be of another release. Without a key or a node, this program answers.
 async fn backends(global: &GlobalOptions) -> anyhow::Result<ListBackendsResponse> {

@@ -18,10 +18,10 @@ use super::file::{AuthenticatorFile, require_match};
 use super::patch;
 use super::patch::{Assignment, FlagChanges};
 use super::tables::{authenticator_details, settings_of};
-use crate::cli::confirmation::{Confirmation, preview};
-use crate::cli::input::can_ask;
 use crate::cli::options::GlobalOptions;
-use crate::cli::output::{note, warn};
+use crate::cli::terminal::confirmation::{Confirmation, preview};
+use crate::cli::terminal::input::can_ask;
+use crate::cli::terminal::output::{note, warn};
 
 #[derive(Args)]
 #[command(

@@ -22,10 +22,10 @@ use super::outcome::{ApplyOutcome, objects_not_in_files};
 use super::place::Place;
 use super::shared_chains;
 use crate::cli::authenticators::warn_of_test;
-use crate::cli::confirmation::Confirmation;
-use crate::cli::error::Hint;
 use crate::cli::options::GlobalOptions;
-use crate::cli::output::{OutputFormat, count, note, print, time, warn};
+use crate::cli::terminal::confirmation::Confirmation;
+use crate::cli::terminal::error::Hint;
+use crate::cli::terminal::output::{OutputFormat, count, note, print, time, warn};
 
 const HAS_DIFFERENCE: u8 = 2;
 

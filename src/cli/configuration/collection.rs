@@ -9,7 +9,7 @@ use portcullis_server::admin::Twins;
 use tonic::Status;
 
 use super::lists::PAGE_SIZE;
-use crate::cli::output::warn;
+use crate::cli::terminal::output::warn;
 use crate::cli::users::send_deletion;
 
 const USER_PAGE_SIZE: i32 = 1000;

@@ -7,7 +7,7 @@ use portcullis_client::pb::v1::{Difference, PlannedChange};
 use portcullis_model::text::{printable, shown_path};
 use serde::Serialize;
 
-use crate::cli::output::count;
+use crate::cli::terminal::output::count;
 
 /// What a file of users, rules or bans brings.
 #[derive(Serialize)]

@@ -16,8 +16,8 @@ use sha2::{Digest as _, Sha256};
 use super::dump_content::dumped_files;
 use super::source::yaml_files;
 use crate::cli::options::GlobalOptions;
-use crate::cli::output::note;
-use crate::cli::output_file::OutputFile;
+use crate::cli::terminal::output::note;
+use crate::cli::terminal::output_file::OutputFile;
 
 const HEAD: &str = "# Written by `portcullis dump`, which replaces this file. `portcullis apply` reads it.\n";
 /// Begins the line by which a later dump sees whether the file was edited.

@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 
 use super::rules::written_rules;
 use super::sites::{self, SITES_FILE};
-use crate::cli::output::normalize;
+use crate::cli::terminal::output::normalize;
 
 pub(super) struct DumpedFile {
     pub(super) name: String,

@@ -9,7 +9,7 @@ use super::lists::UploadMode;
 use super::mistakes::Mistakes;
 use super::surplus::{Surplus, find_surplus};
 use crate::cli::options::GlobalOptions;
-use crate::cli::output::{count, print};
+use crate::cli::terminal::output::{count, print};
 
 /// Rules and bans come first, so that no user can log in without them.
 async fn add_files(

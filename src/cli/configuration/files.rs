@@ -15,7 +15,7 @@ use super::rules::read_rules;
 use super::source;
 use super::users::UserFile;
 use crate::cli::authenticators::from_object;
-use crate::cli::output::note;
+use crate::cli::terminal::output::note;
 
 /// The chain that a file is about.
 struct OpenChain {

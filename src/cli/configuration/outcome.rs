@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::difference::FileOutcome;
 use super::entry_files::EntryChanges;
-use crate::cli::output::count;
+use crate::cli::terminal::output::count;
 
 const SHOWN_OBJECTS: usize = 10;
 

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::mistakes::{Field, Mistakes};
 use super::place::Place;
-use crate::cli::sign_in::provider_struct;
+use crate::cli::operators::sign_in::provider_struct;
 
 const PROVIDER: &str = "provider";
 const ALLOW_PASSWORDS: &str = "allow_passwords";

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::mistakes::Mistakes;
 use super::place::Place;
-use crate::cli::output::note;
+use crate::cli::terminal::output::note;
 
 const MAX_FILES: usize = 1000;
 

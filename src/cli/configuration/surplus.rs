@@ -14,7 +14,7 @@ use super::files::Files;
 use super::lists::ListFile;
 use super::users::{UserFile, authenticator_id};
 use crate::cli::authenticators::list_all;
-use crate::cli::output::count;
+use crate::cli::terminal::output::count;
 
 const SHOWN_NAMES: usize = 10;
 

@@ -20,7 +20,7 @@ use super::difference::FileOutcome;
 use super::mistakes::{Field, Mistakes};
 use super::place::Place;
 use crate::cli::options::GlobalOptions;
-use crate::cli::output::{normalize, warn};
+use crate::cli::terminal::output::{normalize, warn};
 use crate::cli::users::{import_file, require_twins};
 
 pub(super) struct UserFile {

@@ -12,9 +12,9 @@ use serde_json::json;
 use super::file::{ClusterContext, Contexts, config_folder};
 use super::target::{DEFAULT_ENDPOINT, DEV, overriding_variables, unknown_context};
 use crate::cli::dev::running_devs;
-use crate::cli::input::{has_terminal, read_secret};
 use crate::cli::options::GlobalOptions;
-use crate::cli::output::{Column, join, list, note};
+use crate::cli::terminal::input::{has_terminal, read_secret};
+use crate::cli::terminal::output::{Column, join, list, note};
 
 const MAX_NAME_BYTES: usize = 64;
 

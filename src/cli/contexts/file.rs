@@ -10,7 +10,7 @@ use etcetera::BaseStrategy as _;
 use portcullis_model::text;
 use serde::{Deserialize, Serialize};
 
-use crate::cli::output_file::OutputFile;
+use crate::cli::terminal::output_file::OutputFile;
 
 const FILE: &str = "contexts.toml";
 /// Each context can hold a bundle of CA certificates.

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail, ensure};
 use serde::{Deserialize, Serialize};
 
-use crate::cli::output_file::OutputFile;
-use crate::cli::secrets;
+use crate::cli::cluster::secrets;
+use crate::cli::terminal::output_file::OutputFile;
 
 /// Name of the file for scripts while all nodes are ready. Scripts wait for it.
 const READY: &str = "dev.json";

@@ -16,8 +16,8 @@ use super::processes::Processes;
 use super::setup;
 use super::setup::{DEMO_USER, LoginTests};
 use crate::cli::contexts::{Contexts, overriding_variables};
-use crate::cli::output::{count, exit_code, note, print};
-use crate::cli::setup_token::setup_link;
+use crate::cli::operators::setup_token::setup_link;
+use crate::cli::terminal::output::{count, exit_code, note, print};
 use crate::node::StopSignals;
 
 #[derive(Args, Debug)]

@@ -12,9 +12,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tonic::{Code, Status};
 
 use super::files::{DevLayout, DevNode, DevState};
-use crate::cli::error::describe;
-use crate::cli::login_result::reason_name;
-use crate::cli::output::{note, table};
+use crate::cli::logins::login_result::reason_name;
+use crate::cli::terminal::error::describe;
+use crate::cli::terminal::output::{note, table};
 
 pub(in crate::cli) const DEMO_USER: &str = "demo";
 

@@ -14,8 +14,8 @@ use super::http_api::{BrokerError, CloseOutcome, HttpApi};
 use super::listing::ClientPage;
 use super::rabbitmq::ConnectionTable;
 use super::{emqx, rabbitmq};
-use crate::cli::input::{read_pem, read_text};
 use crate::cli::options::duration;
+use crate::cli::terminal::input::{read_pem, read_text};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -15,8 +15,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use super::brokers::{BrokerApi, Selection};
 use super::http_api::{BrokerError, CONCURRENT_REQUESTS};
-use crate::cli::error::describe;
-use crate::cli::output::{count, note, warn};
+use crate::cli::terminal::error::describe;
+use crate::cli::terminal::output::{count, note, warn};
 
 /// If more names are waiting, all clients are checked instead. So an outage of the broker's API costs bounded memory.
 const MAX_WAITING: usize = 1000;

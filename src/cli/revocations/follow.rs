@@ -14,9 +14,9 @@ use tonic::{Code, Status};
 
 use super::brokers::BrokerOptions;
 use super::disconnect::Disconnector;
-use crate::cli::error::describe;
 use crate::cli::options::GlobalOptions;
-use crate::cli::output::{note, print_verbatim, printable_json};
+use crate::cli::terminal::error::describe;
+use crate::cli::terminal::output::{note, print_verbatim, printable_json};
 
 /// A node sends a message every second.
 const SILENCE: Duration = Duration::from_secs(5);

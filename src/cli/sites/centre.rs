@@ -11,10 +11,10 @@ use portcullis_client::pb::v1 as pb;
 use portcullis_server::words::{FORGOTTEN_MACHINE, site_scope};
 
 use super::shown::{deleted_site, site_details, site_list, site_with_token};
-use crate::cli::confirmation::Confirmation;
 use crate::cli::options::{GlobalOptions, IfRevision, MAX_PAGE_SIZE, duration};
-use crate::cli::output::{count, note, span, warn};
 use crate::cli::receipt::{StoredChange, Wait};
+use crate::cli::terminal::confirmation::Confirmation;
+use crate::cli::terminal::output::{count, note, span, warn};
 
 /// The first call at a node reads all its users.
 const INDEX_TIMEOUT: Duration = Duration::from_secs(60);

@@ -8,9 +8,9 @@ use portcullis_model::fields::parse_duration;
 
 use super::centre::{self, TermOptions};
 use super::following::{self, FollowOptions};
-use crate::cli::confirmation::Confirmation;
 use crate::cli::options::{GlobalOptions, IfRevision};
 use crate::cli::receipt::Wait;
+use crate::cli::terminal::confirmation::Confirmation;
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum SiteCommand {

@@ -9,10 +9,10 @@ use portcullis_client::pb::v1 as pb;
 use portcullis_model::text::PemKind;
 
 use super::shown::copy_details;
-use crate::cli::confirmation::Confirmation;
-use crate::cli::input::{read_key, read_pem};
 use crate::cli::options::GlobalOptions;
-use crate::cli::output::warn;
+use crate::cli::terminal::confirmation::Confirmation;
+use crate::cli::terminal::input::{read_key, read_pem};
+use crate::cli::terminal::output::warn;
 
 /// The site asks its centre first, and waits half a minute each for the handshake and the answer.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(70);

@@ -11,7 +11,7 @@ use portcullis_server::words::{
     site_state_meaning, sites_by_state,
 };
 
-use crate::cli::output::{Column, brief, count, fields, join, list, span, table, time};
+use crate::cli::terminal::output::{Column, brief, count, fields, join, list, span, table, time};
 
 const COLUMNS: &[Column<pb::Site>] = &[
     ("NAME", |site| site.name.clone()),

@@ -9,7 +9,7 @@ use portcullis_model::text::printable;
 use portcullis_server::words::{self, RuleList};
 
 use super::shown::user_details;
-use crate::cli::output::{fields, note, pairs, table};
+use crate::cli::terminal::output::{fields, note, pairs, table};
 
 pub(super) fn user_with_rules(user: &User) -> String {
     // Nodes of earlier releases send only the user's own rules.

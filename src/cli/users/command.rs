@@ -17,11 +17,11 @@ use super::offers::{Changed, Offers, TwinOptions};
 use super::rotate::RotateOptions;
 use super::shown::user_details;
 use super::{bulk, delete, edit, export, import, list, lock, rotate};
-use crate::cli::confirmation::Confirmation;
-use crate::cli::hints::with_hint;
 use crate::cli::names::resolve_authenticator;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision, NamespaceOption};
 use crate::cli::receipt::{StoredChange, Wait};
+use crate::cli::terminal::confirmation::Confirmation;
+use crate::cli::terminal::hints::with_hint;
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum UserCommand {

@@ -15,10 +15,10 @@ use tonic::Code;
 use super::missing::{claims_of_missing, was_any_deleted};
 use super::name_lists::read_names;
 use super::offers::{Changed, Offers, TwinOptions};
-use crate::cli::input::confirm;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision};
-use crate::cli::output::note;
 use crate::cli::receipt::{StoredChange, Wait};
+use crate::cli::terminal::input::confirm;
+use crate::cli::terminal::output::note;
 
 /// The most names that one request can have.
 const BATCH_SIZE: usize = 1000;

@@ -18,13 +18,13 @@ use super::generated::LengthOption;
 use super::list_edits::ListEdits;
 use super::offers::{Changed, Offers, TwinOptions};
 use super::shown::user_details;
-use crate::cli::confirmation::Confirmation;
-use crate::cli::input;
 use crate::cli::names::resolve_authenticator;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision, NewPasswordOptions, require_new_node};
-use crate::cli::output::warn;
 use crate::cli::receipt::{StoredChange, Wait};
-use crate::cli::rules::rule;
+use crate::cli::rules::chain_rules::rule;
+use crate::cli::terminal::confirmation::Confirmation;
+use crate::cli::terminal::input;
+use crate::cli::terminal::output::warn;
 
 pub(super) const SCRAM_DATABASE: &str = "scram:built_in_database";
 

@@ -12,8 +12,8 @@ use portcullis_client::pb::v1::{ExportUsersRequest, ExportUsersResponse, GetImpo
 use super::import::{format_of, format_parser, password_type_parser};
 use crate::cli::download;
 use crate::cli::options::{DatabaseOptions, GlobalOptions};
-use crate::cli::output::note;
-use crate::cli::output_file::OutputFile;
+use crate::cli::terminal::output::note;
+use crate::cli::terminal::output_file::OutputFile;
 
 /// Millions of users over a slow connection take hours.
 const TIMEOUT: Duration = Duration::from_secs(6 * 3600);

@@ -9,8 +9,8 @@ use tonic::Code;
 
 use super::edit::{attribute, send_update};
 use super::offers::Offers;
-use crate::cli::output::warn;
-use crate::cli::rules::rule;
+use crate::cli::rules::chain_rules::rule;
+use crate::cli::terminal::output::warn;
 
 /// An attempt fails only if another change of the user has succeeded, so this many commands can run at once.
 const MAX_EDIT_ATTEMPTS: usize = 100;

@@ -3,7 +3,7 @@
 use portcullis_client::pb::v1::{UnlockUserRequest, User, UserLock};
 
 use crate::cli::options::{GlobalOptions, NamespaceOption};
-use crate::cli::output::{Column, count, note, time, warn};
+use crate::cli::terminal::output::{Column, count, note, time, warn};
 
 pub(super) const COLUMNS: &[Column<User>] = &[
     ("GUESSES", |user| {

@@ -7,8 +7,8 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 use portcullis_model::text::{lines, read_text_file};
 
-use crate::cli::input::read_input;
-use crate::cli::output::{count, note};
+use crate::cli::terminal::input::read_input;
+use crate::cli::terminal::output::{count, note};
 
 /// These limit a list of names, so that a wrong file does not fill the memory.
 const MAX_NAMES: usize = 1_000_000;

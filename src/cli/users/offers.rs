@@ -11,10 +11,10 @@ use portcullis_model::text::printable;
 use portcullis_server::admin::{BATCH_USERS, Twins};
 use tonic::Code;
 
-use crate::cli::confirmation::lacks_preview;
-use crate::cli::input::{can_ask, offer};
 use crate::cli::options::{DatabaseOptions, GlobalOptions};
-use crate::cli::output::{OutputFormat, note};
+use crate::cli::terminal::confirmation::lacks_preview;
+use crate::cli::terminal::input::{can_ask, offer};
+use crate::cli::terminal::output::{OutputFormat, note};
 
 #[derive(Args, Clone, Copy, Debug)]
 pub(super) struct TwinOptions {

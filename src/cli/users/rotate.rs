@@ -15,10 +15,10 @@ use super::edit::{SCRAM_DATABASE, fingerprint, new_password};
 use super::generated::LengthOption;
 use super::offers::{Changed, Offers, TwinOptions};
 use super::shown::user_details;
-use crate::cli::confirmation::Confirmation;
 use crate::cli::names::resolve_authenticator;
 use crate::cli::options::{DatabaseOptions, GlobalOptions, IfRevision, one_of};
 use crate::cli::receipt::{StoredChange, Wait};
+use crate::cli::terminal::confirmation::Confirmation;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

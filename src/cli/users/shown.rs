@@ -5,9 +5,9 @@ use portcullis_client::pb::v1::user::Status;
 use portcullis_client::pb::v1::{ListUsersResponse, User};
 
 use super::lock;
-use crate::cli::layout::screen;
-use crate::cli::output::{Column, brief, date, details, list, pairs, time, without, yes_no};
-use crate::cli::rules::rule_table;
+use crate::cli::rules::chain_rules::rule_table;
+use crate::cli::terminal::layout::screen;
+use crate::cli::terminal::output::{Column, brief, date, details, list, pairs, time, without, yes_no};
 
 const COLUMNS: &[Column<User>] = &[
     ("USER", |user| user.user_id.clone()),

@@ -12,7 +12,7 @@ use portcullis_server::admin::{ban_kind, ban_subject};
 
 use super::entries::{HAS_WRONG_KEYS, ListFormat, MAX_SHOWN, check_text, checked_subject, read_entries};
 use super::upload::{EntryBatch, EntryPage, ListService, NameScope, PAGE_SIZE, UploadMode};
-use crate::cli::output::warn;
+use crate::cli::terminal::output::warn;
 
 pub(in crate::cli::configuration) struct BanFile {
     pub(in crate::cli::configuration) path: PathBuf,

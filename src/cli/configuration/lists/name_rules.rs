@@ -12,7 +12,7 @@ use portcullis_model::rule_limits::check_rules;
 use super::entries::{HAS_WRONG_KEYS, ListFormat, NEEDS_ONE_NAME, check_text, checked_subject};
 use super::upload::{EntryBatch, EntryPage, ListService, NameScope, PAGE_SIZE, UploadMode};
 use crate::cli::configuration::rules::written_rules;
-use crate::cli::output::warn;
+use crate::cli::terminal::output::warn;
 
 pub(in crate::cli::configuration) struct NameRulesFile {
     pub(in crate::cli::configuration) path: PathBuf,

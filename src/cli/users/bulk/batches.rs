@@ -16,8 +16,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use tonic::{Code, Status};
 
 use crate::cli::options::{DatabaseOptions, GlobalOptions};
-use crate::cli::output::{note, warn};
 use crate::cli::receipt::{StoredChange, Wait};
+use crate::cli::terminal::output::{note, warn};
 use crate::cli::users::missing::claims_of_missing;
 use crate::cli::users::name_lists::ListedName;
 

@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 use super::options::ImportArgs;
 use crate::cli::options::DatabaseOptions;
-use crate::cli::output::{count, note};
+use crate::cli::terminal::output::{count, note};
 use crate::cli::users::password_file::PasswordFile;
 
 const COLUMNS: PasswordColumns = PasswordColumns::WithNamespace;

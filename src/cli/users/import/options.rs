@@ -8,8 +8,8 @@ use portcullis_client::pb::v1::import_users_header::{Format, OnConflict, Passwor
 
 use super::columns::column;
 use super::parsers::{PasswordTypeParser, format_parser, on_conflict_parser};
-use crate::cli::confirmation::Confirmation;
 use crate::cli::options::{DatabaseOptions, described, duration};
+use crate::cli::terminal::confirmation::Confirmation;
 use crate::cli::users::generated::LengthOption;
 use crate::cli::users::offers::TwinOptions;
 

@@ -23,9 +23,9 @@ use super::file::SourceFile;
 use super::generated::GeneratedPasswords;
 use super::options::ImportArgs;
 use super::summary::ImportSummary;
-use crate::cli::error::describe;
 use crate::cli::options::GlobalOptions;
-use crate::cli::output::{OutputFormat, exit_code, note, note_verbatim, warn};
+use crate::cli::terminal::error::describe;
+use crate::cli::terminal::output::{OutputFormat, exit_code, note, note_verbatim, warn};
 use crate::cli::users::offers::{makes_offers, offer_twins};
 
 /// Hashing a million plain passwords takes hours.

@@ -10,9 +10,11 @@ use portcullis_model::text::printable;
 use portcullis_server::admin::as_spreadsheet_text;
 
 use super::columns::suggestion;
-use crate::cli::layout::screen;
 use crate::cli::options::GlobalOptions;
-use crate::cli::output::{Column, OutputFormat, brief, count, fields, list, note, note_verbatim, pairs, warn, yes_no};
+use crate::cli::terminal::layout::screen;
+use crate::cli::terminal::output::{
+    Column, OutputFormat, brief, count, fields, list, note, note_verbatim, pairs, warn, yes_no,
+};
 
 /// Bad rows that are printed. The file of `--rejects` has all of them.
 const PRINTED_BAD_ROWS: usize = 1000;
