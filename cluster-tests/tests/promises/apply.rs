@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::Result;
 use serde_json::json;
 
-use super::json_api::{send, start};
+use crate::api::json_api::{send, start};
 
 mod conflicts;
 mod history;

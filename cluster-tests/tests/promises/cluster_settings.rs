@@ -8,7 +8,7 @@ use portcullis::wire::pb::v1;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
-use super::cli::{ask, errors, json as output};
+use crate::command_line::cli::{ask, errors, json as output};
 
 async fn set(client: &Client, request: Value) -> Result<v1::ClusterSettings, Status> {
     let request: v1::UpdateSettingsRequest = message(request).map_err(|why| Status::internal(why.to_string()))?;

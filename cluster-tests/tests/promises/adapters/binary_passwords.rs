@@ -8,7 +8,7 @@ use cluster_tests::servers::Mosquitto;
 use tokio::process::Command;
 
 use super::setup::{AdapterTest, output_of, run};
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 const PASSWORD: &[u8] = b"gr\xfc\xdf \"\\\x01\xff";
 const OTHER_PASSWORD: &[u8] = b"gr\xf6\xdf \"\\\x01\xff";

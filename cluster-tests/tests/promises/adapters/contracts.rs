@@ -59,7 +59,9 @@ async fn go_auth_gets_no_topic_for_a_client_id_that_its_user_may_not_have() -> R
     }
     let script = "user update root --chain go-auth --client-id console\n\
                   rules set --chain go-auth 'allow subscribe inbox/${clientid}'";
-    crate::shell::Shell::new(&test.cluster, 1)?.script(script).await?;
+    crate::command_line::shell::Shell::new(&test.cluster, 1)?
+        .script(script)
+        .await?;
     for (name, client_id, status) in [("ada", "ada", 200), ("ada", "bob", 403), ("root", "root", 403)] {
         let question =
             json!({"username": name, "clientid": client_id, "topic": format!("inbox/{client_id}"), "acc": 4});

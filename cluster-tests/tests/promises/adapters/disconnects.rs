@@ -18,7 +18,7 @@ use tokio::process::Child;
 
 use super::fleets::plugin_lines;
 use super::setup::AdapterTest;
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 /// Cuts off a client in each way, while another one stays connected. Prints how long each took after its command.
 pub(super) async fn check_disconnects(test: &AdapterTest, broker: SocketAddr, knows_subjects: bool) -> Result<()> {

@@ -11,7 +11,7 @@ use tokio::process::Command;
 
 use super::fleets::plugin_lines;
 use super::setup::{AdapterTest, output_of};
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 /// What a broker has allowed, such as `ada subscribes a/#`. `root` must be allowed everything, with the password `pw`.
 pub(super) async fn allowed(

@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::setup::{ADA, AdapterTest, Login};
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 const SLOW_LOGINS: usize = 400;
 const OWN_LOGINS: usize = 20;

@@ -12,8 +12,8 @@ use tokio::process::Command;
 
 use super::mqtt::{Subscriber, publish};
 use super::setup::{AdapterTest, SUPERUSER, run};
-use crate::certificates::Certificates;
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
+use crate::logins::certificates::Certificates;
 
 /// The lines for a broker whose plugin knows all nodes, and waits long enough for a busy machine.
 pub(super) fn plugin_lines(test: &AdapterTest) -> Result<String> {

@@ -12,8 +12,8 @@ use tokio::process::Child;
 use self::mock::{EmqxMock, offline, online};
 use super::disconnects::{follow, follower_says};
 use super::setup::{ADA, AdapterTest};
-use crate::certificates::Certificates;
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
+use crate::logins::certificates::Certificates;
 
 async fn start_follower(test: &mut AdapterTest, emqx: &EmqxMock) -> Result<Child> {
     follow(test, "emqx", emqx.serve().await?, "key:secret\r\n").await

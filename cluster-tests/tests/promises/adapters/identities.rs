@@ -10,7 +10,7 @@ use tokio::process::Command;
 
 use super::fleets::plugin_lines;
 use super::setup::{AdapterTest, SUPERUSER, output_of};
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 /// Connects, and returns the client with those of the topics that it may publish to.
 async fn published(broker: &Mosquitto, connect: Connect<'_>, topics: &[&str]) -> Result<(MqttClient, Vec<String>)> {

@@ -8,7 +8,7 @@ use cluster_tests::manual::{OutputComparer, Page};
 use tokio::process::Command;
 
 use super::setup::{AdapterTest, run};
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 const PROXIES: [&str; 4] = ["nginx", "Caddy", "Traefik", "Envoy"];
 

@@ -14,7 +14,7 @@ use super::dynamic_security::{allowed, start_dynamic_security};
 use super::fleets::plugin_lines;
 
 use super::setup::{AdapterTest, output_of};
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 const TOPICS: [&str; 12] = [
     "a", "a/b", "a/c", "a/b/c", "b/u1", "b/u2", "b/c1/x", "b/%u", "c/u3-x", "c d/e", "d/*", "news",

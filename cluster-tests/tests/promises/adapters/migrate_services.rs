@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::migrate::moved;
 use super::setup::AdapterTest;
-use crate::migrate_go_auth::HASH;
+use crate::migration::migrate_go_auth::HASH;
 
 fn status(is_allowed: bool) -> Reply {
     Reply::status(if is_allowed { "200 OK" } else { "401 Unauthorized" })

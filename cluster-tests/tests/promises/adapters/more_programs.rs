@@ -32,8 +32,8 @@ use super::proxies::{
     application, check_cut_off, check_demanded_group, check_proxy, check_without_nodes, demanding_staff, visit_locked,
 };
 use super::setup::{ADA, AdapterTest, LOGINS, Login, ROOT, SUPERUSER, output_of, python_program, run, values};
-use crate::certificates::Certificates;
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
+use crate::logins::certificates::Certificates;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rabbitmq_3_checks_mqtt_and_amqp_clients() -> Result<()> {

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::fleets::plugin_lines;
 use super::setup::{AdapterTest, SUPERUSER};
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 const TWO_DAYS: SignedDuration = SignedDuration::from_hours(48);
 

@@ -12,7 +12,7 @@ use tokio::time::{Duration, Instant};
 
 use super::fleets::plugin_lines;
 use super::setup::{ADA, AdapterTest, SUPERUSER};
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 /// No list runs out during a test, so only the poll can bring a change.
 const LONG_LEASES: &str = "plugin_opt_cache_ms 3600000\n";

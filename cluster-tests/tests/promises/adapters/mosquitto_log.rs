@@ -7,7 +7,7 @@ use cluster_tests::wait_for;
 
 use super::fleets::plugin_lines;
 use super::setup::{AdapterTest, SUPERUSER};
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 /// Each refusal of a node is a warning. A question to a node about that warning would cause the next one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -14,7 +14,7 @@ use tokio::process::Command;
 use super::fleets::plugin_lines;
 use super::setup::{ADA, AdapterTest, output_of};
 use super::transports::TlsListener;
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 /// What a node reads of a request.
 const MAX_REQUEST_BYTES: usize = 1 << 20;

@@ -14,7 +14,7 @@ use tokio::io::DuplexStream;
 use super::fleets::plugin_lines;
 use super::setup::{ADA, AdapterTest, SUPERUSER};
 use super::transports::{TlsListener, open_websocket};
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 const CONTINUE_AUTHENTICATION: u8 = 0x18;
 /// The broker logs each revoked client and each expired session at this level.

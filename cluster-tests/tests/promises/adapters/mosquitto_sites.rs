@@ -26,7 +26,7 @@ use serde_json::json;
 use super::fleets::{default_plugin_lines, plugin_lines};
 use super::setup::AdapterTest;
 use super::transports::TlsListener;
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 use crate::sites::{follow, token_of, wait_for_output, wait_for_state};
 
 const PLANTED_USER: &str = "planted-user-of-plant-8";

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use super::fleets::{default_plugin_lines, plugin_lines};
 use super::setup::{AdapterTest, SUPERUSER};
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 pub(super) const PASSWORD: &str = "pencil";
 

@@ -16,7 +16,7 @@ use tonic::Code;
 
 use super::contracts::send;
 use super::setup::{ADA, AdapterTest, ROOT, output_of, python_program};
-use crate::cli::succeed;
+use crate::command_line::cli::succeed;
 
 const LOGIN: &str = "/rabbitmq/user?username=root&password=pw";
 

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::manual::check_as_documented;
 use super::setup::{ADA, AdapterTest, LOGINS};
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 /// The application behind the proxy, and its port. It responds with all `Remote-User` headers that it gets, or at `/groups`
 /// and `/tenant` with all headers of that name.

@@ -6,7 +6,7 @@ use cluster_tests::{Options, TIMEOUT, node_binary, wait_for};
 use serde_json::json;
 
 use super::setup::AdapterTest;
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 /// Repeats the question while the node cannot decide.
 async fn is_allowed(test: &AdapterTest, node: u64, path: &str, form: String) -> Result<bool> {

@@ -13,8 +13,8 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
 use super::setup::AdapterTest;
-use crate::certificates::Certificates;
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
+use crate::logins::certificates::Certificates;
 
 const HOUR: Duration = Duration::from_secs(3600);
 const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);

@@ -6,7 +6,7 @@ use reqwest::Client;
 use serde_json::Value;
 
 use super::setup::AdapterTest;
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 /// Waits for the refused request with this text in its cause.
 async fn refusal(shell: &Shell, cause: &str) -> Result<Value> {

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::fleets::plugin_lines;
 use super::setup::{ADA, AdapterTest, SUPERUSER};
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 pub(super) use self::nats::check_nats;
 

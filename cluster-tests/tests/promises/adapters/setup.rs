@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio::process::Command;
 
 use super::manual::documented;
-use crate::cli::succeed;
+use crate::command_line::cli::succeed;
 
 pub(super) const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
@@ -124,7 +124,7 @@ impl AdapterTest {
         for id in self.cluster.ids().into_iter().skip(1) {
             self.cluster.node(id)?.wipe()?;
         }
-        crate::recovery::restore(&self.cluster, &self.cluster).await
+        crate::faults::recovery::restore(&self.cluster, &self.cluster).await
     }
 
     pub(super) fn passed(self) -> Result<()> {

@@ -14,8 +14,8 @@ use tokio::process::Command;
 
 use super::fleets::plugin_lines;
 use super::setup::AdapterTest;
-use crate::certificates::Certificates;
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
+use crate::logins::certificates::Certificates;
 
 async fn connect(broker: SocketAddr, username: &str, password: &str) -> Result<MqttClient> {
     Connect::new(username, password)

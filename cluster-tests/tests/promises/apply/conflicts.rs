@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Context as _, Result};
 
-use crate::json_api::start;
+use crate::api::json_api::start;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_revision_of_another_cluster_protects_as_if_it_were_missing() -> Result<()> {

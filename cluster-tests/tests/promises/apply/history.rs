@@ -5,7 +5,7 @@ use cluster_tests::browser::{PASSWORD, WebClient};
 use cluster_tests::calls::ensure_account;
 use portcullis::wire::pb::v1::Role;
 
-use crate::json_api::start;
+use crate::api::json_api::start;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_object_of_an_apply_is_found_and_restored_by_itself() -> Result<()> {

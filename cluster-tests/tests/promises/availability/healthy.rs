@@ -9,7 +9,7 @@ use cluster_tests::{Cluster, Options, TIMEOUT, let_pass, node_binary, wait_for};
 use portcullis::wire::pb::v1::import_users_header::Format;
 
 use super::interfaces::{Claim, Interfaces};
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 const IMPORTED_USERS: usize = 100_000;
 const MIN_ROUNDS: usize = 10;

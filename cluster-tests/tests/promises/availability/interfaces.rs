@@ -14,8 +14,8 @@ use portcullis::wire::pb::v1::node_verdict::State;
 use regex::Regex;
 use serde_json::Value;
 
-use crate::partition::is_serving;
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
+use crate::faults::partition::is_serving;
 
 /// The alerts about quorum and nodes. One that is pending has its condition fulfilled.
 const ALERTS: &str = "ALERTS{alertname=~'Portcullis(QuorumLost|QuorumAtRisk|NodeDown|NodeNotReady|StaleAnswers)'}";

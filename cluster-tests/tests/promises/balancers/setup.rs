@@ -123,7 +123,8 @@ impl Setup {
             .into_iter()
             .chain(line.split(' '))
             .collect();
-        let output = crate::cli::run(&arguments, &[("PORTCULLIS_API_KEY", self.cluster.api_key())], "").await?;
+        let output =
+            crate::command_line::cli::run(&arguments, &[("PORTCULLIS_API_KEY", self.cluster.api_key())], "").await?;
         ensure!(output.status.success(), "{line}: {output:?}");
         Ok(String::from_utf8(output.stdout)?)
     }

@@ -16,7 +16,7 @@ use cluster_tests::{Cluster, Options, node_binary};
 use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
 
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 const FLEET: &str = "\
 rules set --group meters 'allow publish data/${client_attrs.site}/${username}/#'

@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result};
 use cluster_tests::calls::{BUILT_IN, is_allowed};
 use serde_json::{Value, json};
 
-use crate::json_api::{send, start};
+use crate::api::json_api::{send, start};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_preview_changes_nothing_and_the_change_itself_has_its_warning() -> Result<()> {

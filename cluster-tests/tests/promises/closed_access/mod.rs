@@ -26,7 +26,7 @@ use tempfile::TempDir;
 use self::blocks::Block;
 use self::device::{Credential, Device, Kind};
 use self::interfaces::Interface;
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {
@@ -87,7 +87,7 @@ struct Fleet {
 
 impl Fleet {
     async fn start() -> Result<Self> {
-        let (cluster, shell, http, url) = crate::json_api::start().await?;
+        let (cluster, shell, http, url) = crate::api::json_api::start().await?;
         let client = cluster.client(1).await?;
         ensure_account(&client, "ed", Role::Editor, PASSWORD).await?;
         let fleet = Self {

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::setup::{DATA_OF_6, read_lines};
-use crate::json_api::{send, start};
+use crate::api::json_api::{send, start};
 
 /// Each entry has the lines of the recording that get another response here, and the text of the manual that explains why.
 const DIFFERENCES: [(&[usize], &str); 8] = [

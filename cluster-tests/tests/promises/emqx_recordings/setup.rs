@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 pub(super) const DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/data/emqx-5.8");
 pub(super) const DATA_OF_6: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/data/emqx-6.2");

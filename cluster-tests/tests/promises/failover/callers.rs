@@ -16,7 +16,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
-use crate::cluster_status::cluster_status;
+use crate::status::cluster_status::cluster_status;
 
 pub(super) const PASSWORD: &str = "pw";
 

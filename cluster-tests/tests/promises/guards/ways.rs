@@ -16,7 +16,7 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Endpoint;
 
 use super::readmissions::Readmissions;
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 const SCRAM_METHOD: &str = "SCRAM-SHA-256";
 

@@ -10,7 +10,7 @@ use portcullis_model::auth::Reason;
 use regex::Regex;
 use serde_json::Value;
 
-use crate::cli::ask;
+use crate::command_line::cli::ask;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_type_of_authenticator_has_an_example_that_can_be_created() -> Result<()> {

@@ -4,7 +4,7 @@ use anyhow::Result;
 use cluster_tests::calls::{create_user, is_allowed, transfer_leadership};
 use cluster_tests::{Cluster, node_binary, wait_for};
 
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 /// Stops a node, and waits until node 1 has noticed that.
 pub(super) async fn take_down(cluster: &mut Cluster, id: u64) -> Result<()> {

@@ -9,7 +9,7 @@ use cluster_tests::regions::{Place, place_nodes};
 use cluster_tests::{Options, let_pass, node_binary, wait_for};
 use portcullis::wire::pb::v1::Decision;
 
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn voters_in_three_regions_work_with_the_default_timing() -> Result<()> {

@@ -10,7 +10,7 @@ use cluster_tests::{Cluster, Options, node_binary, wait_for};
 use jiff::Timestamp;
 
 use super::absence::succeed_soon;
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 /// Bans a name, and returns the exit code with the receipt.
 async fn ban(shell: &Shell, options: &str) -> Result<(Option<i32>, String)> {

@@ -19,8 +19,8 @@ use portcullis_model::auth::Timestamp;
 use portcullis_store::{Envelope, NEWEST_VERSION, OperatorRecord, Role, WriteOptions, command};
 
 use super::absence::succeed_soon;
-use crate::cli;
-use crate::shell::Shell;
+use crate::command_line::cli;
+use crate::command_line::shell::Shell;
 
 async fn recover_on(cluster: &Cluster, id: u64) -> Result<Output> {
     let config = cluster.node(id)?.config_file();

@@ -14,7 +14,7 @@ use cluster_tests::{Cluster, Options, TIMEOUT, let_pass, node_binary, wait_at_mo
 use portcullis::wire::pb::v1::import_users_header::Format;
 use sha2::{Digest as _, Sha256};
 
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 /// Each user takes about 200 bytes in the log.
 pub(super) fn file_of_users(count: u64) -> Bytes {

@@ -6,7 +6,7 @@ use cluster_tests::proxy::Fault;
 use cluster_tests::{Options, node_binary, wait_for};
 
 use super::wait_for_unready;
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_the_leader_cannot_call_says_so_and_is_not_ready() -> Result<()> {

@@ -8,7 +8,7 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use tonic::Status;
 
-use crate::any_method::{AnyMethodClient, method_named};
+use crate::api::any_method::{AnyMethodClient, method_named};
 
 /// What a repetition must get.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

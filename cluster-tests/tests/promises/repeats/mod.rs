@@ -18,7 +18,7 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 use self::case::{Case, Expected, FirstAttempt, cases, has_request_id};
-use crate::any_method::{AnyMethodClient, name_of, public_methods};
+use crate::api::any_method::{AnyMethodClient, name_of, public_methods};
 
 /// A first attempt and its preparations take less time, so the node has none of them when it gets the repetition.
 const LAG: Duration = Duration::from_millis(120);

@@ -13,7 +13,7 @@ use serde_json::json;
 use tonic::Code;
 
 use super::Nodes;
-use crate::any_method::{AnyMethodClient, method_named};
+use crate::api::any_method::{AnyMethodClient, method_named};
 
 const METHOD: &str = "SCRAM-SHA-256";
 

@@ -13,7 +13,7 @@ use cluster_tests::token_fixtures::{hs256_authenticator, hs256_token};
 use cluster_tests::{Cluster, Options, node_binary};
 use serde_json::{Value, json};
 
-use super::shell::Shell;
+use crate::command_line::shell::Shell;
 
 /// The requests of brokers to one node, with one key.
 struct Broker {

@@ -13,7 +13,7 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 
 use super::{CentreAndSite, follow, login, restart, token_of, wait_for_login, wait_for_output};
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 async fn wait_for_certificate(site: &Shell, options: &str, pem: &str, is_allowed: bool) -> Result<()> {
     let file = tempfile::NamedTempFile::new()?;

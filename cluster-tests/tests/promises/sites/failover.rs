@@ -7,8 +7,8 @@ use cluster_tests::proxy::Fault;
 use cluster_tests::{Cluster, Options, node_binary, wait_at_most, wait_for};
 
 use super::{USERS, follow, login, token_of};
-use crate::partition::is_serving;
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
+use crate::faults::partition::is_serving;
 
 /// A site that had chosen the bad node would stay there for 30 seconds or more.
 const LIMIT: Duration = Duration::from_secs(25);

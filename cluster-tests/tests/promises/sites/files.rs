@@ -6,7 +6,7 @@ use anyhow::Result;
 use cluster_tests::{Cluster, node_binary};
 use serde_json::json;
 
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sites_are_dumped_and_applied_without_their_tokens() -> Result<()> {

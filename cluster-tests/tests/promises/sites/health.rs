@@ -11,7 +11,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
 use super::{CentreAndSite, login, metrics, printed, restart, wait_for_login, wait_for_output, wait_for_state};
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_fails_only_at_a_site_is_announced_and_then_shown_at_the_centre() -> Result<()> {

@@ -9,7 +9,7 @@ use super::{
     CentreAndSite, copy_folder, follow, login, printed, restart, token_of, wait_for_login, wait_for_output,
     wait_for_state,
 };
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 /// Bans a name, and expects that the receipt names one machine. Forgets that, and expects a complete receipt.
 async fn ban_and_forget(centre: &Shell, name: &str) -> Result<()> {

@@ -23,7 +23,7 @@ use cluster_tests::site_line::SiteLine;
 use cluster_tests::{Cluster, Options, node_binary, wait_for};
 use tempfile::NamedTempFile;
 
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 /// `ada` is in the group of the site, and `bob` is not.
 const USERS: &str = "user create ada --group plant-7 --password-stdin <<< pw

@@ -15,7 +15,7 @@ use portcullis::wire::pb::v1::import_users_header::Format;
 use portcullis::wire::pb::v1::{GetCopyRequest, SiteCopy};
 
 use super::{CentreAndSite, DISABLED, login, token_of, wait_for_login, wait_for_output, wait_for_state};
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 const TOO_OLD: &str = "older than its limit of 10s";
 
@@ -33,7 +33,7 @@ async fn a_site_stops_at_its_limit_also_after_a_restart_with_an_earlier_clock() 
         ("portcullis.v1.Sites", true),
     ] {
         assert_eq!(
-            crate::partition::is_serving(&pair.site, 1, name).await?,
+            crate::faults::partition::is_serving(&pair.site, 1, name).await?,
             expected,
             "`{name}`"
         );

@@ -9,7 +9,7 @@ use cluster_tests::{Cluster, node_binary, wait_for};
 use serde_json::json;
 
 use super::{CentreAndSite, follow, restart, wait_for_login, wait_for_output, wait_for_state};
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/releases");
 

@@ -13,7 +13,7 @@ use portcullis::wire::Client;
 use portcullis::wire::pb::v1;
 use serde_json::{Value, json};
 
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 pub(super) const DAY: SignedDuration = SignedDuration::from_hours(24);
 pub(super) const PASSWORD: &str = "pw";

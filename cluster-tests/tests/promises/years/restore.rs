@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::fixture::limited_token;
 use super::secret_files::{add_database, write_secret};
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 const VARIABLE: &str = "PORTCULLIS_SECRET_TOKENS";
 const NEEDED: [&str; 4] = [

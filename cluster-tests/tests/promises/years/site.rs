@@ -8,7 +8,7 @@ use cluster_tests::site_line::SiteLine;
 use cluster_tests::{Cluster, Options, node_binary, wait_for};
 
 use super::fixture::{AgeingCluster, PASSWORD};
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 use crate::sites::{follow, token_of, wait_for_output};
 
 pub(super) struct AgeingSite {

@@ -12,7 +12,7 @@ use tokio::sync::RwLock;
 use super::RECOVERY;
 use super::members::{Fleet, LoginKind, Member, RightsOrigin};
 use super::site::DeniedNames;
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 /// A restriction lasts longer than the time that it usually takes to apply.
 const RESTRICTED_FOR: Duration = Duration::from_secs(27);

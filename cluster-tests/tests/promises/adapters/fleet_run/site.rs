@@ -29,7 +29,7 @@ use super::settings::Settings;
 use crate::adapters::fleets::plugin_lines_for;
 use crate::adapters::setup::AdapterTest;
 use crate::adapters::transports::TlsListener;
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 /// How long the nodes keep the answer of a source. It is short, so that the faults outlast it.
 pub(super) const SOURCE_TTL: Duration = Duration::from_secs(10);

@@ -11,7 +11,7 @@ use tokio::process::Command;
 
 use super::rabbitmq::RabbitMq;
 use crate::adapters::setup::{ADA, AdapterTest, Login, SUPERUSER, run};
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 const ANN: Login<'_> = ("ann", "pw");
 

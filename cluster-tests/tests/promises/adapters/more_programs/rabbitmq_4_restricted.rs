@@ -13,7 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::rabbitmq::RabbitMq;
 use crate::adapters::disconnects::{follow, follower_says};
 use crate::adapters::setup::AdapterTest;
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn follow_closes_what_it_can_and_names_the_rest() -> Result<()> {

@@ -12,8 +12,8 @@ use tokio::process::Command;
 
 use super::rabbitmq::RabbitMq;
 use crate::adapters::setup::{AdapterTest, ROOT, output_of, python_program, run};
-use crate::certificates::Certificates;
-use crate::shell::Shell;
+use crate::command_line::shell::Shell;
+use crate::logins::certificates::Certificates;
 
 const USERS: [&str; 7] = ["guest", "shop", "worker", "device", "mute", "none", "odd"];
 

@@ -1,0 +1,6 @@
+//! Rules for topics, bans and revocations.
+
+pub(crate) mod authorization;
+pub(crate) mod explanations;
+pub(crate) mod large_settings;
+pub(crate) mod revoked_clients;
