@@ -95,7 +95,8 @@ fn may_use(module: &str, path: &str) -> bool {
     if first == "crate" {
         let used = rest.split("::").next().unwrap();
         let is_own = module.rsplit('/').next() == Some(used);
-        return is_own || row(LAYERS, module).is_none_or(|lower| lower.contains(&used));
+        // What converts for earlier releases stands at the edge of any module.
+        return is_own || used == "legacy" || row(LAYERS, module).is_none_or(|lower| lower.contains(&used));
     }
     if row(FORBIDDEN_CRATES, module).is_some_and(|crates| crates.contains(&first)) {
         return false;

@@ -8,6 +8,7 @@ mod dev;
 mod download;
 mod history;
 mod hosts;
+mod legacy;
 mod logins;
 mod machine;
 mod migrate;

@@ -8,7 +8,6 @@ use anyhow::Context as _;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
-use portcullis_client::pb::v1::CheckClientsRequest;
 use portcullis_client::{Client, Connection};
 use portcullis_model::auth::GLOBAL_CHAIN;
 use portcullis_model::fields::parse_duration;
@@ -17,6 +16,7 @@ use portcullis_model::text::PemKind;
 use serde::Serialize;
 
 use super::contexts::{ClusterContext, DEFAULT_ENDPOINT, TargetCluster};
+use super::legacy::require_new_node;
 use super::terminal::input::{new_password, read_key, read_pem};
 use super::terminal::output::{OutputFormat, note, print, print_json};
 
@@ -255,16 +255,6 @@ impl NamespaceOption {
             require_new_node(client, "--namespace").await?;
         }
         Ok(self.name)
-    }
-}
-
-/// Fails if the node is of release 0.1.0, which ignores the fields of requests that it does not know.
-pub(super) async fn require_new_node(client: &Client, option: &str) -> anyhow::Result<()> {
-    match client.login().check_clients(CheckClientsRequest::default()).await {
-        Err(status) if status.code() == tonic::Code::Unimplemented => {
-            anyhow::bail!("this node is too old for {option}. Upgrade it.")
-        }
-        _ => Ok(()),
     }
 }
 

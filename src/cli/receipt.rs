@@ -9,8 +9,8 @@ use portcullis_model::text::printable;
 use portcullis_server::words::{confirmed_nodes, receipt_remarks, silent_sites, sites_of_receipt};
 use serde::Serialize;
 
+use super::legacy::lacks_safeguards;
 use super::options::GlobalOptions;
-use super::terminal::confirmation::lacks_preview;
 use super::terminal::output::{time, warn};
 
 /// The exit code if a node or a site is silent. The change is stored all the same.
@@ -102,14 +102,6 @@ impl Wait {
             ExitCode::from(UNCONFIRMED)
         })
     }
-}
-
-/// A node before release 0.5.0 returns no claim, even if the change closes access.
-async fn lacks_safeguards(global: &GlobalOptions) -> bool {
-    let Ok(client) = global.connect().await else {
-        return false;
-    };
-    lacks_preview(&client).await
 }
 
 /// Each claim is checked, and only the request with the last one waits for the other nodes.

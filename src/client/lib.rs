@@ -1,5 +1,6 @@
 //! gRPC as a caller sees it: the generated code and the client.
 
+mod legacy;
 pub mod pb;
 
 mod batch_counts;

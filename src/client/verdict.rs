@@ -28,16 +28,7 @@ impl NodeVerdict {
         Self::new(State::Unknown, reason)
     }
 
-    /// Release 0.5.0 sends no verdict. It says only why a node is not ready, and whether it has a quorum.
-    pub fn of_older_release(not_ready: Option<&str>, has_quorum: Option<bool>) -> Self {
-        match not_ready {
-            Some(reason) => Self::not_serving(reason.to_owned()),
-            None if has_quorum == Some(false) => Self::new(State::Stale, "it has no quorum".to_owned()),
-            None => Self::serving(),
-        }
-    }
-
-    fn new(state: State, reason: String) -> Self {
+    pub(crate) fn new(state: State, reason: String) -> Self {
         Self {
             state: state.into(),
             reason,

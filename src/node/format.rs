@@ -8,7 +8,8 @@ use std::time::Duration;
 use portcullis_cluster::blocking_io;
 use portcullis_store::disk::write_private;
 use portcullis_store::journal::{Journal, JournalError};
-use portcullis_store::{NEWEST_VERSION, SNAPSHOT_FORMAT, Store, format_0, snapshot_format};
+use portcullis_store::legacy::format_0;
+use portcullis_store::{NEWEST_VERSION, SNAPSHOT_FORMAT, Store, snapshot_format};
 
 pub(super) const FORMAT_FILE: &str = "FORMAT";
 /// The newest format that this release reads and writes. A folder has the format of its cluster's version.

@@ -8,6 +8,7 @@ pub mod admin;
 pub mod api;
 pub mod audit;
 pub mod cluster_settings;
+mod legacy;
 pub mod login;
 pub mod permissions;
 pub mod replication;

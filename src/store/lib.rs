@@ -5,10 +5,10 @@ pub mod command;
 pub mod disk;
 mod encryption;
 mod error;
-pub mod format_0;
 mod handle;
 mod history;
 pub mod journal;
+pub mod legacy;
 mod operators;
 mod reads;
 mod revocations;
@@ -18,7 +18,6 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod version;
-mod version_1_changes;
 mod writes;
 
 pub use portcullis_model::auth::{NewUser, UserChange};
@@ -29,12 +28,12 @@ pub use self::command::{
 pub use self::error::StoreError;
 pub use self::handle::{JournalFacts, LoadedSnapshot, Settings, Store};
 pub use self::version::{NEWEST_VERSION, check_version};
-pub use self::version_1_changes::Version1Change;
 pub use crate::encryption::cipher::{ClusterKeys, OpenKeys, WrappedKeys};
 pub use crate::encryption::secrets::SecretText;
 pub use crate::history::action::{ChangeAction, ChangedObject};
 pub use crate::history::changed_values::ChangedValue;
 pub use crate::history::changes::{ChangeRecord, ChangeSummary, Version, VersionContent, VersionedObject};
+pub use crate::legacy::version_1_changes::Version1Change;
 pub use crate::operators::records::{
     AccountChange, AccountRecord, InvitationRecord, KeyHandover, NewAccount, NewSession, OperatorRecord, Role,
     SecretHash, SessionRecord, SetupTokenRecord, account_name_error,

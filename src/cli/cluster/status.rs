@@ -9,15 +9,15 @@ use clap::Args;
 use portcullis_client::Client;
 use portcullis_client::pb::v1::finding::Severity;
 use portcullis_client::pb::v1::{
-    ClusterStatus, DiagnoseRequest, Finding, GetAuthenticatorStatusRequest, GetClusterStatusRequest,
-    GetSettingsRequest, ListNodesResponse, NamedAuthenticatorStatus, Node,
+    ClusterStatus, Finding, GetClusterStatusRequest, GetSettingsRequest, ListNodesResponse, NamedAuthenticatorStatus,
+    Node,
 };
 use serde::Serialize;
 use tokio::time::{Instant, interval, timeout};
 use tonic::Code;
 
 use super::nodes::{list_nodes, node_list};
-use crate::cli::authenticators::list_all;
+use crate::cli::legacy::read_from_older_node;
 use crate::cli::options::GlobalOptions;
 use crate::cli::terminal::output::{OutputFormat, exit_code, join, note, print, table, warn};
 
@@ -47,37 +47,7 @@ async fn read_status(client: &Client) -> anyhow::Result<ClusterStatus> {
     }
 }
 
-/// Release 0.4.0 needs a call for each part, and a quorum for the authenticators.
-async fn read_from_older_node(client: &Client) -> anyhow::Result<ClusterStatus> {
-    let mut whole = ClusterStatus {
-        members: Some(list_nodes(client).await?),
-        findings: client.nodes().diagnose(DiagnoseRequest {}).await?.into_inner().findings,
-        ..ClusterStatus::default()
-    };
-    if lacks_quorum(&whole) {
-        return Ok(whole);
-    }
-    for authenticator in list_all(client, "").await?.authenticators {
-        let request = GetAuthenticatorStatusRequest {
-            chain: authenticator.chain.clone(),
-            id: authenticator.id.clone(),
-        };
-        whole.authenticators.push(NamedAuthenticatorStatus {
-            status: Some(client.authenticators().get_status(request).await?.into_inner()),
-            chain: authenticator.chain,
-            id: authenticator.id,
-        });
-    }
-    whole.warnings = client
-        .nodes()
-        .get_settings(GetSettingsRequest {})
-        .await?
-        .into_inner()
-        .warnings;
-    Ok(whole)
-}
-
-fn lacks_quorum(status: &ClusterStatus) -> bool {
+pub(in crate::cli) fn lacks_quorum(status: &ClusterStatus) -> bool {
     let mut findings = status.findings.iter();
     findings.any(|finding| finding.check == "quorum" && finding.severity() == Severity::Failure)
 }

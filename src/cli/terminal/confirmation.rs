@@ -67,9 +67,3 @@ pub(in crate::cli) async fn preview(client: &Client, change: Change) -> anyhow::
         response => Ok(response?.into_inner().warnings),
     }
 }
-
-/// Whether the node is older than release 0.5.0.
-pub(in crate::cli) async fn lacks_preview(client: &Client) -> bool {
-    let response = client.configuration().preview(PreviewRequest::default()).await;
-    response.is_err_and(|error| error.code() == Code::Unimplemented)
-}

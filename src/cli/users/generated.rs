@@ -5,7 +5,7 @@ use portcullis_client::Client;
 use portcullis_client::pb::v1::NewPassword;
 use portcullis_hash::PasswordLength;
 
-use crate::cli::terminal::confirmation::lacks_preview;
+use crate::cli::legacy::lacks_preview;
 
 #[derive(Args, Clone, Copy, Debug)]
 pub(super) struct LengthOption {

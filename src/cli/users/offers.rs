@@ -11,8 +11,8 @@ use portcullis_model::text::printable;
 use portcullis_server::admin::{BATCH_USERS, Twins};
 use tonic::Code;
 
+use crate::cli::legacy::lacks_preview;
 use crate::cli::options::{DatabaseOptions, GlobalOptions};
-use crate::cli::terminal::confirmation::lacks_preview;
 use crate::cli::terminal::input::{can_ask, offer};
 use crate::cli::terminal::output::{OutputFormat, note};
 

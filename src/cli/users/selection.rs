@@ -12,7 +12,8 @@ use portcullis_server::admin::BATCH_USERS;
 
 use super::edit::attribute;
 use super::name_lists::{ListedName, read_name_file, warn_of_unknown_names};
-use crate::cli::options::{DatabaseOptions, duration, require_new_node};
+use crate::cli::legacy::require_new_node;
+use crate::cli::options::{DatabaseOptions, duration};
 use crate::cli::terminal::output::{count, note, warn};
 
 /// A user must pass all filters.

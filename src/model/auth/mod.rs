@@ -6,7 +6,6 @@ mod caches;
 mod clock;
 pub mod encoding;
 mod feature;
-mod grant;
 mod logins;
 mod rules;
 mod scope;
@@ -32,11 +31,10 @@ pub use self::caches::copies::{
     PageLimits, Relayed, WantedOrigins,
 };
 pub use self::caches::remembered::{LoginCursor, LoginEntry, LoginEntryKey, LoginPage};
-pub use self::caches::shared_cache::{CacheEntry, CachePage, CachePages, CacheTag, SharedCache};
+pub use self::caches::shared_cache::{CacheEntry, CacheTag, SharedCache};
 pub use self::clock::{Clock, Instant, Moment, SystemClock, Timestamp};
 pub use self::encoding::{Since, is_unset};
 pub use self::feature::Feature;
-pub use self::grant::Grant;
 pub use self::logins::address::parse_address;
 pub use self::logins::chain::{Chain, Decision, Link, LiveChains, LoginOutcome, LoginStep, StepVerdict};
 pub use self::logins::connection::{ConnectionValue, ConnectionValues};
@@ -87,3 +85,5 @@ pub use self::users::password_record::{PasswordRecord, SEALED_PREFIX};
 pub use self::users::user::{CERTIFICATE_RECORD, Rehasher, UserDirectory, UserKey};
 pub use self::users::user_fields::{NewUser, UserChange, UserRecord};
 pub use self::users::user_history::{LastLogin, OldPassword};
+pub use crate::legacy::cache_pages::{CachePage, CachePages};
+pub use crate::legacy::grant::Grant;

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use portcullis_model::auth::{Clock as _, ClusterKey, SystemClock};
-use portcullis_store::format_0::{PlainState, SNAPSHOT_VERSION};
 use portcullis_store::journal::Journal;
+use portcullis_store::legacy::format_0::{PlainState, SNAPSHOT_VERSION};
 use portcullis_store::{ClusterKeys, Store};
 
 use super::source::CopiedState;

@@ -36,7 +36,7 @@ pub struct LoginCaches {
     pub(super) readmission_windows: Windows,
     pub passwords: Arc<CredentialCache>,
     /// Identifies this process.
-    pub(super) run: Origin,
+    pub(crate) run: Origin,
     /// The revision at which this process has begun to serve.
     pub(super) first_revision: OnceLock<u64>,
     is_filled: AtomicBool,

@@ -2,10 +2,10 @@
 
 mod authorize;
 mod bans;
-mod caches;
+pub(crate) mod caches;
 mod chain;
 mod clock_jumps;
-mod copies;
+pub(crate) mod copies;
 mod copy_age;
 mod decider;
 mod denied_topics;

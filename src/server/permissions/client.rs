@@ -26,7 +26,7 @@ pub struct Client {
     /// The name that the client's token, certificate or SCRAM exchange has proved; empty if there is none.
     pub subject: String,
     /// The user name for rules, if that is not the one that the client has sent.
-    pub(super) rule_name: Option<String>,
+    pub(crate) rule_name: Option<String>,
     pub source: Source,
     /// Tickets and remembered logins have this behind their other bytes.
     #[serde(skip)]
@@ -51,12 +51,12 @@ pub enum Source {
 /// What a token or a backend has given a client.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackendRights {
-    pub(super) is_superuser: bool,
-    pub(super) acl: Vec<AclRule>,
+    pub(crate) is_superuser: bool,
+    pub(crate) acl: Vec<AclRule>,
     /// The attributes include the client's groups.
-    pub(super) attributes: BTreeMap<String, String>,
-    pub(super) expires_at: Option<Timestamp>,
-    pub(super) proof: LoginProof,
+    pub(crate) attributes: BTreeMap<String, String>,
+    pub(crate) expires_at: Option<Timestamp>,
+    pub(crate) proof: LoginProof,
 }
 
 /// When a client has logged in.

@@ -12,7 +12,8 @@ use super::memory::LoginMemory;
 use super::question::{Asker, ExpiryCheck, Question};
 use super::remembered::{LoginPlace, RememberedClient};
 use super::ticket::Tickets;
-use super::{forgotten, released, remembered};
+use super::{forgotten, remembered};
+use crate::legacy;
 
 /// A caller's time of a connection can be this much too early, and still mean the remembered login.
 const CLOCK_MARGIN: Duration = Duration::from_secs(3);
@@ -33,8 +34,8 @@ impl LoginMemory {
         if question.past.requires_ticket {
             let mut candidates = vec![Candidate::without_login(question)];
             // The client can have logged in before there were tickets, and have rules that deny it something.
-            if released::is_guess_in_force(question.view) {
-                candidates.push(released::guess(self, question));
+            if legacy::permissions::is_guess_in_force(question.view) {
+                candidates.push(legacy::permissions::guess(self, question));
             }
             return ClientPermissions::new(Basis::NoTicket, candidates, question);
         }
@@ -44,7 +45,7 @@ impl LoginMemory {
         if !remembered.is_empty() {
             return ClientPermissions::new(Basis::RememberedLogin, remembered, question);
         }
-        if let Some(granted) = released::granted(self, question) {
+        if let Some(granted) = legacy::permissions::granted(self, question) {
             return ClientPermissions::new(Basis::RememberedLogin, vec![granted], question);
         }
         if let Some(sender) = self.sender_with_earlier_key(question) {
@@ -88,8 +89,8 @@ impl LoginMemory {
         let is_vouched = question.asker == Asker::Service;
         if !is_vouched && question.view.store.chain_rules(&question.chain.name).denies_forgotten {
             vec![Candidate::refused(question, Reason::LoginForgotten)]
-        } else if released::is_guess_in_force(question.view) {
-            vec![released::guess(self, question)]
+        } else if legacy::permissions::is_guess_in_force(question.view) {
+            vec![legacy::permissions::guess(self, question)]
         } else if forgotten::is_certificate_of_other_namespace(question) {
             vec![Candidate::refused(question, Reason::CertificateNameMismatch)]
         } else if is_vouched {

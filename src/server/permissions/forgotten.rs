@@ -146,7 +146,7 @@ fn is_tied_to_other_client_id(client: &Client, question: Question<'_>) -> bool {
 }
 
 /// The user that a login with these names would find at this authenticator now.
-pub(super) fn located_user(link: &Link, question: Question<'_>) -> Option<Client> {
+pub(crate) fn located_user(link: &Link, question: Question<'_>) -> Option<Client> {
     let users = link.users?;
     let view = question.view;
     let name = users.id_type.pick(view.sent.names());
@@ -184,7 +184,7 @@ fn names_at<'a>(link: &Link, question: Question<'a>) -> Vec<UserName<'a>> {
         .collect()
 }
 
-pub(super) fn existing_user(link: &Link, name: UserName<'_>, question: Question<'_>) -> Option<Client> {
+pub(crate) fn existing_user(link: &Link, name: UserName<'_>, question: Question<'_>) -> Option<Client> {
     let client = Client {
         login: question.past.time(),
         subject: question.past.subject.clone(),

@@ -9,8 +9,8 @@ use portcullis_store::name_bucket;
 use super::client::StoreView;
 use super::least::{Basis, ClientPermissions};
 use super::names::{AllNames, ban_of};
-use super::released;
 use super::table::digest;
+use crate::legacy;
 
 /// A question extends what the nodes remember of a long ticket, so the broker must ask now and then.
 const RENEWABLE_WITH_TICKET: Duration = Duration::from_secs(3600);
@@ -172,7 +172,7 @@ impl ClientPermissions {
         match self.basis {
             Basis::Ticket => RENEWABLE_WITH_TICKET,
             // The guess also depends on whether a namespace has other users.
-            Basis::Names | Basis::NoTicket if released::is_guess_in_force(view) => Duration::ZERO,
+            Basis::Names | Basis::NoTicket if legacy::permissions::is_guess_in_force(view) => Duration::ZERO,
             Basis::Names | Basis::NoTicket | Basis::RememberedLogin => RENEWABLE_BY_NAMES,
         }
     }

@@ -29,10 +29,10 @@ pub enum Basis {
 }
 
 /// A client that a question can be about.
-pub(super) struct Candidate {
-    pub(super) client: Client,
+pub(crate) struct Candidate {
+    pub(crate) client: Client,
     /// The candidate is cut off for this reason, which cannot be read from `client`.
-    pub(super) refusal: Option<Reason>,
+    pub(crate) refusal: Option<Reason>,
     /// Nothing proves that the question is about this client, so the client does not get the superuser flag.
     pub(super) is_unproven: bool,
 }
@@ -76,14 +76,14 @@ impl From<Client> for Candidate {
 
 impl Candidate {
     /// A client of which the node knows only the names in the question.
-    pub(super) fn without_login(question: Question<'_>) -> Self {
+    pub(crate) fn without_login(question: Question<'_>) -> Self {
         let mut client = Client::without_login(&question.chain.name, &question.view.sent.namespace.name);
         client.login = question.past.time();
         client.subject.clone_from(&question.past.subject);
         client.into()
     }
 
-    pub(super) fn refused(question: Question<'_>, reason: Reason) -> Self {
+    pub(crate) fn refused(question: Question<'_>, reason: Reason) -> Self {
         Self {
             refusal: Some(reason),
             ..Self::without_login(question)

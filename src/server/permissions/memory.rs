@@ -11,18 +11,19 @@ use portcullis_store::Store;
 use super::client::{AllowedLogin, Client, StoreView};
 use super::key::LoginKey;
 use super::question::{Asker, LaterQuestions};
-use super::released::Grants;
+use super::remembered;
 use super::remembered::LoginPlace;
 use super::removals::Removals;
 use super::table::LoginTable;
 use super::ticket::Tickets;
-use super::{released, remembered};
+use crate::legacy;
+use crate::legacy::permissions::Grants;
 
 #[derive(Default)]
 pub(crate) struct LoginMemory {
     pub(crate) table: LoginTable,
     pub(crate) grants: Grants,
-    pub(super) removals: Removals,
+    pub(crate) removals: Removals,
     cluster_id: OnceLock<String>,
     key: ArcSwapOption<LoginKey>,
 }
@@ -87,7 +88,7 @@ impl LoginMemory {
             return added;
         }
         if !view.store.has(Feature::Tickets) {
-            released::remember(self, login, view);
+            legacy::permissions::remember(self, login, view);
             return added;
         }
         added.is_tagged = login.client.is_tagged();

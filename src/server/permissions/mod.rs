@@ -18,7 +18,7 @@
 //! If that gives several clients, each of them must be allowed (`least.rs`). `--forgotten deny` cuts off a broker's client in the last
 //! row, and so does a login with denials that the table has dropped (`dropped.rs`).
 //! A watcher, which looks for revoked clients, gets the answers of a broker from the logins of any key. For a week after an
-//! upgrade from a release without tickets, `released` takes the place of the last row.
+//! upgrade from a release without tickets, `legacy/permissions` takes the place of the last row.
 //!
 //! # Five rules, and their homes
 //!
@@ -39,30 +39,29 @@
 
 mod aliases;
 mod assumed;
-mod client;
+pub(crate) mod client;
 mod client_ids;
 mod cut_off;
 mod dropped;
 mod expiry;
 mod facts;
 mod find;
-mod forgotten;
+pub(crate) mod forgotten;
 mod key;
 mod lease;
-mod least;
-mod memory;
+pub(crate) mod least;
+pub(crate) mod memory;
 mod names;
 mod proof;
-mod question;
+pub(crate) mod question;
 mod queue_owners;
-mod released;
 mod remembered;
 mod removals;
 mod rule_sets;
 mod rules;
 mod sessions;
 mod source_subscribers;
-mod table;
+pub(crate) mod table;
 mod ticket;
 
 pub(crate) use self::assumed::{assumed_rules_of_user, assumed_rules_without_user, rules_of_remembered_login};

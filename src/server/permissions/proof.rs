@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// Older tickets have only the flag `lacks_subject`, which is the lowest bit. They read as logins that prove no sent name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "u8", try_from = "u8")]
-pub(super) struct LoginProof {
+pub(crate) struct LoginProof {
     pub(super) name: NameProof,
     /// The rights come from a token without a subject.
     pub(super) lacks_subject: bool,

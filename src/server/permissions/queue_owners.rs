@@ -11,9 +11,9 @@ use portcullis_model::auth::{Credentials, LoginEntry, LoginEntryKey, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::client::{Client, StoreView};
-use super::released::is_guess_in_force;
 use super::remembered::{KEPT_FOR, identity_of};
 use super::table::{LoginTable, digest};
+use crate::legacy::permissions::is_guess_in_force;
 
 /// Each bucket holds 16 queues of a user.
 const BUCKETS: u64 = 4096;

@@ -20,11 +20,11 @@ const MAX_ENTRIES: usize = 400_000;
 
 /// The index is built from replicated records, so all nodes agree, also after a restart.
 #[derive(Default)]
-pub(super) struct Removals(RwLock<RemovalIndex>);
+pub(crate) struct Removals(RwLock<RemovalIndex>);
 
 /// A user that was disabled or deleted.
-pub(super) struct RemovedName {
-    pub(super) owner: UserOwner,
+pub(crate) struct RemovedName {
+    pub(crate) owner: UserOwner,
     pub(super) user_id: String,
 }
 
@@ -70,7 +70,7 @@ struct RemovalIndex {
 
 impl Removals {
     /// The users of this chain that the sent names can mean, and that an operator has disabled or deleted.
-    pub(super) fn of_names(&self, chain: &Chain, view: StoreView<'_>) -> Vec<RemovedName> {
+    pub(crate) fn of_names(&self, chain: &Chain, view: StoreView<'_>) -> Vec<RemovedName> {
         self.read(view.store, |index| {
             let mut removed = Vec::new();
             for id_type in [NameKind::Username, NameKind::ClientId] {
@@ -89,13 +89,13 @@ impl Removals {
     }
 
     /// Whether an authenticator was deleted after this revision. Another one can have its id now.
-    pub(super) fn was_deleted_after(&self, store: &Store, authenticator: &AuthenticatorKey, revision: u64) -> bool {
+    pub(crate) fn was_deleted_after(&self, store: &Store, authenticator: &AuthenticatorKey, revision: u64) -> bool {
         let deletion = self.read(store, |index| index.deleted_authenticators.get(authenticator).copied());
         deletion.is_some_and(|deletion| deletion.revision > revision)
     }
 
     /// Whether the authenticator that the caller names was deleted after the login. If it names none, each of the chain counts.
-    pub(super) fn has_lost_authenticator(&self, question: Question<'_>) -> bool {
+    pub(crate) fn has_lost_authenticator(&self, question: Question<'_>) -> bool {
         let past = question.past;
         let can_be_own = |key: &AuthenticatorKey| {
             key.chain == question.chain.name && (past.authenticator.is_empty() || key.id == past.authenticator)
@@ -116,7 +116,7 @@ impl Removals {
     }
 
     /// Whether the user of a client was revoked after its login, and before users had the moment from which their logins are valid.
-    pub(super) fn has_revoked_user(&self, client: &Client, store: &Store) -> bool {
+    pub(crate) fn has_revoked_user(&self, client: &Client, store: &Store) -> bool {
         let (Source::User { user_id, .. }, Some(user)) = (&client.source, client.user(store)) else {
             return false;
         };

@@ -5,12 +5,12 @@ use std::ops::RangeInclusive;
 
 use parking_lot::RwLock;
 use portcullis_model::auth::{
-    BoundedTable, CacheTag, ListedEntry, LoginEntry, LoginEntryKey, LoginPage, Origin, Page, PageLimits, Relayed,
-    Timestamp,
+    BoundedTable, CacheTag, ListedEntry, LoginEntry, LoginEntryKey, Origin, Page, PageLimits, Relayed, Timestamp,
 };
 use sha2::{Digest as _, Sha256};
 
-use super::dropped::{self, LoginLimits};
+use super::dropped;
+use super::dropped::LoginLimits;
 
 /// The default for the memory of all entries together. Beyond it, the entries that are idle for the longest time are forgotten.
 pub const DEFAULT_TABLE_BYTES: usize = 512 << 20;
@@ -158,16 +158,6 @@ impl LoginTable {
             })
         });
         limits.page_of(listed, entries.next_position, |(key, slot)| slot.entry(*key))
-    }
-
-    /// Like [`Self::read`], for the disk and for nodes of release 0.3.0.
-    pub(crate) fn page(&self, from: u64, with_copies: bool) -> LoginPage {
-        let page = self.read(from, PageLimits::released(with_copies));
-        LoginPage {
-            next: page.next,
-            has_more: page.has_more,
-            entries: page.into_entries(),
-        }
     }
 
     /// Forgets all entries. Positions go on, so that readers miss no later entry.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::remembered::LoginEntry;
 use super::shared_cache::CacheEntry;
 use crate::auth::blocking::guess::{GuessCursor, GuessEvent};
-use crate::auth::grant::Grant;
+use crate::legacy::grant::Grant;
 
 /// A page looks at no more entries, so that it holds its lock for a short time.
 pub const PAGE_ENTRIES: usize = 8192;

@@ -7,12 +7,12 @@ use portcullis_cluster::request::{self, TypedRequest};
 use portcullis_model::auth::{BoxFuture, CopyPage, CopyRequest, Feature};
 use portcullis_store::Store;
 
-pub(in crate::login) struct PageRequest {
-    pub(in crate::login) node: u64,
-    pub(in crate::login) request: CopyRequest,
+pub(crate) struct PageRequest {
+    pub(crate) node: u64,
+    pub(crate) request: CopyRequest,
     /// The asking node needs only what the other one has written itself. Older releases know no finer choice.
-    pub(in crate::login) has_copies: bool,
-    pub(in crate::login) timeout: Duration,
+    pub(crate) has_copies: bool,
+    pub(crate) timeout: Duration,
 }
 
 pub(in crate::login) trait Links: Sync {
@@ -27,13 +27,13 @@ pub(in crate::login) trait Links: Sync {
 }
 
 #[derive(Clone, Copy)]
-pub(in crate::login) struct ClusterLinks<'a> {
+pub(crate) struct ClusterLinks<'a> {
     pub(in crate::login) cluster: &'a Cluster,
-    pub(in crate::login) store: &'a Store,
+    pub(crate) store: &'a Store,
 }
 
 impl ClusterLinks<'_> {
-    pub(super) async fn send<R: TypedRequest>(
+    pub(crate) async fn send<R: TypedRequest>(
         self,
         node: u64,
         request: R,

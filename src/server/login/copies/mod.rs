@@ -8,12 +8,11 @@
 //! The size of a page follows the speed of its link (`pace.rs`). A question that may lack a new login does not wait for the next
 //! round, but it asks only the nodes that can help in time (`urgent.rs`).
 
-mod links;
+pub(crate) mod links;
 mod pace;
 mod pages;
 mod peers;
 mod progress;
-mod released;
 mod rounds;
 mod urgent;
 

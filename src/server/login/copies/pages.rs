@@ -68,7 +68,7 @@ impl LoginCaches {
         Ok(())
     }
 
-    pub(super) fn require_key(&self, store: &Store, key_id: &str) -> Result<(), String> {
+    pub(crate) fn require_key(&self, store: &Store, key_id: &str) -> Result<(), String> {
         if self.memory.key(store).is_none_or(|key| key.id != key_id) {
             return Err("this node has another key for tickets".to_owned());
         }

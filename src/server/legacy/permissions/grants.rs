@@ -30,7 +30,7 @@ const SUBJECT: &str = "subject";
 
 /// Who a grant says that a client is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum GrantedClient {
+pub(crate) enum GrantedClient {
     User {
         authenticator: String,
         namespace: String,
@@ -42,29 +42,29 @@ pub(super) enum GrantedClient {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct GrantedRights {
-    pub(super) is_superuser: bool,
-    pub(super) acl: Vec<AclRule>,
-    pub(super) expires_at: Option<Timestamp>,
-    pub(super) attributes: BTreeMap<String, String>,
+pub(crate) struct GrantedRights {
+    pub(crate) is_superuser: bool,
+    pub(crate) acl: Vec<AclRule>,
+    pub(crate) expires_at: Option<Timestamp>,
+    pub(crate) attributes: BTreeMap<String, String>,
     /// The name from a certificate.
-    pub(super) username: Option<String>,
-    pub(super) subject: Option<String>,
+    pub(crate) username: Option<String>,
+    pub(crate) subject: Option<String>,
     /// Grants of release 0.1.0 have none.
-    pub(super) origin: Option<GrantOrigin>,
+    pub(crate) origin: Option<GrantOrigin>,
 }
 
 /// The authenticator that has given a client its rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct GrantOrigin {
-    pub(super) authenticator: AuthenticatorKey,
+pub(crate) struct GrantOrigin {
+    pub(crate) authenticator: AuthenticatorKey,
     /// The applied revision at the login. It tells the authenticator from a later one with the same id.
-    pub(super) revision: u64,
+    pub(crate) revision: u64,
 }
 
 impl GrantedRights {
     /// Whether the client would get other rules without these rights.
-    pub(super) fn has_any(&self) -> bool {
+    pub(crate) fn has_any(&self) -> bool {
         self.is_superuser || !self.acl.is_empty() || !self.attributes.is_empty() || self.username.is_some()
     }
 
@@ -192,7 +192,7 @@ impl Default for Grants {
 }
 
 impl Grants {
-    pub(super) fn insert(
+    pub(crate) fn insert(
         &self,
         listener: &str,
         names: ClientNames<'_>,
@@ -209,7 +209,7 @@ impl Grants {
     }
 
     /// Keeps the grant for another day. Otherwise a client that stays connected would outlast the rules that deny it something.
-    pub(super) fn get(
+    pub(crate) fn get(
         &self,
         listener: &str,
         names: ClientNames<'_>,

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 
 use portcullis_model::auth::{AuthenticatorKey, Moment, UserKey};
 
-use super::handle::Store;
+use crate::handle::Store;
 use crate::history::action::ChangeAction;
 use crate::history::changes::{ChangeRecord, ChangeSummary};
 use crate::state::{key, value};

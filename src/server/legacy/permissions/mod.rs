@@ -8,5 +8,5 @@ mod guess;
 mod remember;
 
 pub(crate) use self::grants::Grants;
-pub(super) use self::guess::{granted, guess, is_guess_in_force};
-pub(super) use self::remember::remember;
+pub(crate) use self::guess::{granted, guess, is_guess_in_force};
+pub(crate) use self::remember::remember;

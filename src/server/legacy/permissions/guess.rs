@@ -14,12 +14,12 @@ use crate::permissions::question::Question;
 /// How long the guess stays in force after `cluster finalise`.
 const GUESS_AFTER_UPGRADE: Duration = Duration::from_secs(7 * 24 * 3600);
 
-pub(in crate::permissions) fn is_guess_in_force(view: StoreView<'_>) -> bool {
+pub(crate) fn is_guess_in_force(view: StoreView<'_>) -> bool {
     let upgrade = view.store.upgraded_to_tickets();
     !view.store.has(Feature::Tickets) || upgrade.is_some_and(|upgrade| view.now < upgrade.at.plus(GUESS_AFTER_UPGRADE))
 }
 
-pub(in crate::permissions) fn guess(memory: &LoginMemory, question: Question<'_>) -> Candidate {
+pub(crate) fn guess(memory: &LoginMemory, question: Question<'_>) -> Candidate {
     if let Some(granted) = granted(memory, question) {
         return granted;
     }
@@ -37,7 +37,7 @@ pub(in crate::permissions) fn guess(memory: &LoginMemory, question: Question<'_>
 }
 
 /// The client in the grant for these names, if there is one.
-pub(in crate::permissions) fn granted(memory: &LoginMemory, question: Question<'_>) -> Option<Candidate> {
+pub(crate) fn granted(memory: &LoginMemory, question: Question<'_>) -> Option<Candidate> {
     let sent = question.view.sent;
     let granted = memory
         .grants

@@ -10,7 +10,7 @@ use crate::permissions::client::StoreView;
 use crate::permissions::memory::{LoginMemory, NewLogin};
 
 /// Remembers a login under all names that its broker may use later.
-pub(in crate::permissions) fn remember(memory: &LoginMemory, login: NewLogin<'_>, view: StoreView<'_>) {
+pub(crate) fn remember(memory: &LoginMemory, login: NewLogin<'_>, view: StoreView<'_>) {
     let granted = granted_client(login, view);
     for namespace in later_namespaces(login, view.sent) {
         for names in later_names(login, view.sent) {

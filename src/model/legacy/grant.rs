@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{AclRule, Timestamp};
+use crate::auth::{AclRule, Timestamp};
 
 /// What a login has established about a client's permissions. Nodes keep it for brokers that ask later without the password.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

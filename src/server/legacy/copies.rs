@@ -2,11 +2,14 @@
 
 use futures_util::future::join3;
 use portcullis_cluster::{CacheCursor, request};
-use portcullis_model::auth::{CachePages, CopyCursor, CopyPage, Feature, LoginCursor, LoginPage, Origin, Relayed};
+use portcullis_model::auth::{
+    CachePages, CopyCursor, CopyPage, Feature, LoginCursor, LoginPage, Origin, PageLimits, Relayed,
+};
 use portcullis_store::Store;
 
-use super::links::{ClusterLinks, PageRequest};
 use crate::login::caches::LoginCaches;
+use crate::login::copies::links::{ClusterLinks, PageRequest};
+use crate::permissions::table::LoginTable;
 
 impl LoginCaches {
     /// The next grants and verified passwords for another node.
@@ -37,7 +40,7 @@ impl LoginCaches {
 
 impl ClusterLinks<'_> {
     /// Makes one page of the three answers. Release 0.1.0 knows only the first request, and 0.2.0 the first two.
-    pub(super) async fn read_released(self, asked: PageRequest) -> Result<CopyPage, String> {
+    pub(crate) async fn read_released(self, asked: PageRequest) -> Result<CopyPage, String> {
         let PageRequest {
             node,
             request,
@@ -104,4 +107,16 @@ fn page_of_caches(caches: CachePages, cursor: CopyCursor) -> CopyPage {
         page.passwords = passwords.into_entries();
     }
     page
+}
+
+impl LoginTable {
+    /// Like [`Self::read`], in the form of release 0.3.0, which the saved file has too.
+    pub(crate) fn page(&self, from: u64, with_copies: bool) -> LoginPage {
+        let page = self.read(from, PageLimits::released(with_copies));
+        LoginPage {
+            next: page.next,
+            has_more: page.has_more,
+            entries: page.into_entries(),
+        }
+    }
 }
