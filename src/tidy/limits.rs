@@ -5,7 +5,7 @@ use std::path::Path;
 
 use portcullis_model::text::byte_size;
 
-/// The code of a module, such as `admin` or `auth/topic`.
+/// The code of a module, such as `server/admin` or `model/auth/rules/topic`.
 fn code_of(module: &Path) -> String {
     let own = fs::read_to_string(module.with_extension("rs")).unwrap_or_default();
     let children = fs::read_dir(module).into_iter().flatten();

@@ -43,8 +43,8 @@ fn the_fuzzer_of_hashes_reads_hashes() -> Result<()> {
 #[test]
 fn the_fuzzer_of_imports_reads_each_format() -> Result<()> {
     let mut seeds = strings_in(&[
-        "src/server/admin/users/import/tests",
-        "src/server/admin/users/import/tests.rs",
+        "src/server/admin/imports/tests",
+        "src/server/admin/imports/tests.rs",
         "src/foreign/users/tests",
         "src/foreign/users/tests.rs",
     ])?;

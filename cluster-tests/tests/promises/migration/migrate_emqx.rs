@@ -34,7 +34,10 @@ async fn an_export_of_emqx_moves_in_with_two_commands() -> Result<()> {
     let at = folder.path().display();
     fs::write(folder.path().join("cluster.hocon"), AUTHORIZATION)?;
     fs::write(folder.path().join("emqx.conf"), AUTHENTICATION)?;
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/promises/migrate_emqx.escript");
+    let script = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/promises/migration/migrate_emqx.escript"
+    );
     let mut erlang = tokio::process::Command::new(find("escript", "erlang-base")?);
     let written = erlang
         .args([script, "export.tar.gz", "cluster.hocon", "2000"])
