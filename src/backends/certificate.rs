@@ -1,4 +1,10 @@
 //! Admits clients by their TLS certificates. The broker has checked that the client has the private key.
+//!
+//! # Decisions
+//!
+//! - **OpenSSL checks the paths of client certificates**, and nothing else: TLS is rustls. The verifier of rustls is
+//!   made for the web, and refuses much that fleets have, such as version 1 and most forms of RSA-PSS. We link the
+//!   library of the system, which costs no build time and gets its security updates.
 
 mod authorities;
 mod constraints;

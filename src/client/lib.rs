@@ -1,4 +1,8 @@
 //! gRPC as a caller sees it: the generated code and the client.
+//!
+//! # Decisions
+//!
+//! - **protox instead of protoc.** The project builds without an installed protobuf compiler.
 
 mod legacy;
 pub mod pb;

@@ -1,4 +1,24 @@
 //! The nodes as one cluster: formation, membership, writes through the leader, freshness of reads, and the status of all nodes.
+//!
+//! # Decisions
+//!
+//! - **One entry for each command.** The leader gathers the waiting commands while a group is committed, and hands them
+//!   to openraft together. So they share syncs and messages, and a revision still names one change.
+//! - **Staleness is measured** with the node's monotonic clock since it last heard of a quorum through the leader. Wall
+//!   clocks play no part. A learner adds the leader's staleness to its own instead of asking a quorum
+//!   (`cluster/reads/freshness.rs`). The leader knows when each node was last confirmed, which bounds receipts
+//!   (`cluster/reads/silences.rs`).
+//! - **A majority outvotes a clock.** All code reads one `NodeClock` (`cluster/clock.rs`), so none has to handle a
+//!   single wrong clock. Code that deletes what has expired asks `is_doubtful` first. After a jump or a start, brokers
+//!   check all their clients (`login/clock_jumps.rs`).
+//! - **Timeouts follow the distance.** The reports measure each round trip, and requests that need a quorum get that
+//!   much more time (`cluster/status/links.rs`). Only the election timeout is a setting.
+//! - **A leader must be callable.** openraft silences a leader that has lost its quorum. One that keeps it, although no
+//!   majority can call it, hands over to a voter that is connected both ways (`cluster/writes/best_leader.rs`).
+//! - **The process at a member's address is that member.** Each call names its process, and an unknown one is called
+//!   back. So a copy of a running node is refused, and a move needs no step (`cluster/clones`).
+//! - **Pinned keys instead of a CA.** The Raft membership holds the key of each node. The key of a CA would be on every
+//!   node, so a removed node could still issue certificates.
 
 // The futures of the gRPC services nest deeper than the default allows.
 #![recursion_limit = "256"]

@@ -1,4 +1,21 @@
 //! The applied state: users, authenticators, operators, settings. In memory, and kept on disk by sled. Also the journal.
+//!
+//! # Decisions
+//!
+//! - **Two storage engines.** A sled flush does not survive every power loss, so sled holds only what can be rebuilt.
+//!   redb checksums its pages and syncs each commit, so it holds votes and the log.
+//! - **Logins read from memory.** Concurrent readers of sled can see half of a batch, and its point reads take
+//!   microseconds. The large tables are sorted blocks, the same in memory as in sled, which is read at start. After a
+//!   node has switched to a snapshot, readers use sled until the new blocks have replaced the old ones in memory.
+//! - **sled is behind.** A write waits only for the log. sled gets the changed blocks in one batch about once a second,
+//!   and is synced before the log is purged. After a crash the log replays the rest.
+//! - **Encryption at the edge of the store.** Other modules see plain text, and apply sees ciphertext. Settings are
+//!   encrypted as a whole, so a new field cannot be forgotten. Where apply compares hashes, the leader first gives them
+//!   the data keys of the stored ones (`store/encryption/equal_hashes.rs`).
+//! - **A namespace is part of the owner of a user** (`UserOwner`, stored as `ID/NAMESPACE`). So all that is keyed by
+//!   the owner is keyed by the namespace, and a login costs one lookup however many there are.
+//! - **Groups have no stored list of members.** Each node counts them while it loads and changes users. It keeps the
+//!   names of a small group, and only the first and last name of a large one (`store/state/group_index.rs`).
 
 mod apply;
 pub mod command;

@@ -1,4 +1,11 @@
 //! Networking for all servers and clients: TLS, listeners, connection limits and the HTTP server.
+//!
+//! # Decisions
+//!
+//! - **Batches instead of a runtime for each core.** One task starts the calls that arrive together on an HTTP/2
+//!   connection (`net/http/executor.rs`). Those that wait move to another task. After a millisecond, the rest of a
+//!   batch is divided between two new tasks. So idle threads can still take over work, and a slow call blocks no other
+//!   connection.
 
 mod activity;
 mod connections;

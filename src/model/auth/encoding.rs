@@ -12,6 +12,12 @@
 //!
 //! The code that decodes a type is compiled in each crate that calls [`decode`] for it, so only `store` does.
 //! Frames, such as the messages of consensus, have format 1 in every cluster, and [`decode_frame`] needs no CBOR.
+//!
+//! # Decisions
+//!
+//! - **CBOR instead of protobuf for records.** Both number their fields. CBOR works through serde on the types of the
+//!   domain, so a record needs no second type and no conversion. `serde_cbor_2` writes it. Its reader took megabytes of
+//!   machine code, so `auth/encoding/reader.rs` connects serde to the parser of `ciborium-ll`.
 
 mod reader;
 

@@ -1,4 +1,4 @@
-//! All administrative operations, for every interface: users, authenticators, operators, nodes, diagnosis.
+//! All administrative operations, for every interface. Each subject has a folder with its service, which `services.rs` builds.
 
 mod access;
 mod applied_rules;

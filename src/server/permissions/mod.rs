@@ -36,6 +36,37 @@
 //! - **A denial does not depend on an order that the operator did not choose** (`rule_sets.rs`).
 //!
 //! The table in `cluster-tests/tests/promises/guards` asks each guard of each path. Add a new guard or path there first.
+//!
+//! # The way of an authorization
+//!
+//! 1. An allowed login yields a `Client` (`permissions/client.rs`). The node seals it into a ticket, and remembers it
+//!    for callers that cannot keep one.
+//! 2. `permissions/find.rs` finds the `Client` of a question: in its ticket, else among the remembered logins, else it
+//!    lists all that the names can mean (`forgotten.rs`).
+//! 3. For each, `cut_off.rs` says whether it is cut off, and `rules.rs` collects its rules. Both read only the store,
+//!    whose users, authenticators and deleted namespaces have the revision from which logins are valid.
+//! 4. If those rules do not decide, `auth/rules/source_steps.rs` asks the rule sources of the client's chain. A source
+//!    is stored as an authenticator with the mechanism `rules`; its cache is that of all backends
+//!    (`backends/resilience/cache.rs`).
+//! 5. `auth/rules/permissions.rs` takes the first rule that matches, in the order of `auth/rules/rule_order.rs`. If
+//!    there are several clients, each must be allowed (`least.rs`).
+//!
+//! An operator's check of a topic assumes a new login of a built-in user, or else takes a remembered login
+//! (`permissions/assumed.rs`), and `admin/applied_rules` lists the rules for it.
+//!
+//! `legacy/permissions` has the guess of the releases before tickets, which a cluster needs until a week after `cluster
+//! finalise`.
+//!
+//! Apply records each revocation in a numbered table (`store/revocations/log.rs`). Streams and the Mosquitto plugin
+//! read it by revision, so a node keeps nothing for a reader.
+//!
+//! The Mosquitto plugin decides about messages from a lease (`permissions/lease.rs`): the client's rules as a flat list
+//! (`auth/rules/topic_list.rs`), and the buckets of the names that the list depends on. The store records the revision
+//! at which each bucket has last changed (`store/revocations/rights_changes.rs`), so one poll renews all other leases.
+//! A login of the plugin includes its lease, and is undecided while a source is missing
+//! (`adapters/mosquitto/logins.rs`). A site does without a source where that loses no message
+//! (`permissions/source_subscribers.rs`). A lease can also let the plugin admit its device again. `login/readmissions`
+//! says when, renews that with the lease, and makes receipts wait for that.
 
 mod aliases;
 mod assumed;

@@ -28,6 +28,18 @@
 //! | The centre was restored | `feed.rs` holds the site |
 //!
 //! `login/tests/model/sites.rs` compares the answers of both after random changes.
+//!
+//! # The way of a copy
+//!
+//! A site is a cluster of its own, so its logins take the usual way. Its leader keeps one chain equal to a part of a
+//! chain of the centre.
+//!
+//! 1. The leader polls any node of the centre, through the public API. That node answers when the digest of the site's
+//!    scope differs.
+//! 2. The site fetches the recently changed records, or else the chunks that differ, and stages them through its own
+//!    Raft log. Bans and revoked users hold at once.
+//! 3. When the staged state has the centre's digest, one command puts it in force, with local revisions and
+//!    revocations. It builds a second view for that, so logins go on (`store/state/fork.rs`).
 
 mod callers;
 mod feed;

@@ -1,4 +1,4 @@
-//! The handle on all administrative operations, and how they read and write.
+//! How the services read and write.
 
 use std::borrow::Cow;
 use std::sync::Arc;
