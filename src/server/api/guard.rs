@@ -16,11 +16,10 @@ use super::convert::role;
 use super::error::{no_keys_yet, permission_denied, status, unauthenticated};
 use super::own_writes;
 use super::server::Services;
-use crate::admin::{AdminContext, Caller, HistoryService, OperatorService, ReadFor};
-use crate::audit::{AuditClass, AuditEvent, AuditOutcome};
+use crate::admin::{self, AdminContext, Caller, HistoryService, OperatorService, ReadFor};
+use crate::audit::{self, AuditClass, AuditEvent, AuditOutcome};
 use crate::login::LoginLog;
 use crate::replication::FeedService;
-use crate::{admin, audit};
 
 /// The largest request of a method that needs no API key.
 pub const PUBLIC_REQUEST_BYTES: usize = 16 << 10;

@@ -90,10 +90,10 @@ fn an_interface_reaches_an_operation_only_with_a_call() {
     );
 
     // The compiler keeps other crates from the internal methods, but not the interfaces in this one.
-    let as_called = |method: &Method| format!(".{}.{}(", method.service, method.name);
+    let as_called = |method: &Method| format!("{}.{}(", method.service, method.name);
     let mut internal: Vec<_> = methods("pub(crate)").iter().map(as_called).collect();
     assert!(internal.len() > 50);
-    internal.extend([".context.store.", ".context.cluster."].map(str::to_owned));
+    internal.extend(["context.store.", "context.cluster."].map(str::to_owned));
     let others = sources("").into_iter().filter(|(path, _)| {
         !FOLDERS
             .iter()
