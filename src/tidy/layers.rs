@@ -6,9 +6,10 @@
 /// must come before it.
 pub(super) const LAYERS: &[(&str, &str)] = &[
     ("model/text", ""),
+    ("model/slices", ""),
     ("model/tasks", "text"),
     ("model/fields", "text"),
-    ("model/auth", "text"),
+    ("model/auth", "slices text"),
     ("model/rule_limits", "auth fields text"),
     ("store/disk", ""),
     ("store/journal", "disk"),

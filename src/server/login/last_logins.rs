@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use portcullis_model::auth::{BoundedTable, BoxFuture, LastLogin, UserMatch, UserOwner};
+use portcullis_model::slices::is_same_text;
 use portcullis_model::tasks::run_blocking;
 use portcullis_store::WriteOptions;
 use portcullis_store::command::{RecordLogins, RecordedLogin};
@@ -55,7 +56,10 @@ pub(crate) struct LastLogins {
 impl WaitingLogins {
     fn shared_owner(&mut self, chain: &str, authenticator: &str, namespace: &str) -> Arc<UserOwner> {
         let last = &self.last_owner;
-        if last.chain() != chain || last.authenticator_id() != authenticator || last.namespace() != namespace {
+        if last.chain() != chain
+            || last.authenticator_id() != authenticator
+            || !is_same_text(last.namespace(), namespace)
+        {
             self.last_owner = Arc::new(UserOwner::from_stored(chain, authenticator).in_namespace(namespace));
         }
         Arc::clone(&self.last_owner)

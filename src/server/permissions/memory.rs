@@ -6,6 +6,7 @@ use arc_swap::ArcSwapOption;
 use portcullis_model::auth::{
     Chain, ClientIdentity, ClientNames, Credentials, Feature, LoginEntry, NAMESPACE_ATTRIBUTE,
 };
+use portcullis_model::slices::is_same_text;
 use portcullis_store::Store;
 
 use super::client::{AllowedLogin, Client, StoreView};
@@ -172,7 +173,7 @@ fn is_found_by_name(login: NewLogin<'_>, view: StoreView<'_>) -> bool {
         && login.chain.links.len() == 1
         && login.chain.sources.is_empty()
         && login.client.ends_at().is_none()
-        && claimed.namespace == user.namespace
+        && is_same_text(claimed.namespace, &user.namespace)
         && claimed.user_id == user.user_id
         && !has_namespace_from_attribute(view.sent)
         && !view.store.chain_rules(&login.chain.name).denies_forgotten

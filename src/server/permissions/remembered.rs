@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use portcullis_model::auth::encoding::encode_frame;
 use portcullis_model::auth::{CacheTag, ClientNames, Credentials, LoginEntry, LoginEntryKey, Timestamp};
+use portcullis_model::slices::is_same_text;
 use portcullis_store::Store;
 use serde::{Deserialize, Serialize};
 
@@ -73,7 +74,7 @@ impl<'a> LoginPlace<'a> {
     /// Whether a question at this place would find the client cut off.
     fn is_cut_off(self, client: &Client, view: StoreView<'_>) -> bool {
         let user = client.user(view.store);
-        if self.namespace == view.sent.namespace.name {
+        if is_same_text(self.namespace, &view.sent.namespace.name) {
             return cut_off(client, user.as_ref(), view).is_some();
         }
         let mut sent = Credentials {
@@ -347,7 +348,7 @@ fn number_among(earlier_logins: &[RememberedClient], client: &Client) -> u64 {
     let is_repeated = |earlier: &&RememberedClient| {
         earlier.client.chain == client.chain
             && earlier.client.authenticator == client.authenticator
-            && earlier.client.namespace == client.namespace
+            && is_same_text(&earlier.client.namespace, &client.namespace)
             && has_same_rights(&earlier.client, client)
     };
     match earlier_logins.iter().find(is_repeated) {
@@ -398,7 +399,7 @@ fn is_as_valid_as(earlier: &Client, login: NewLogin<'_>, view: StoreView<'_>) ->
 fn has_same_rights(earlier: &Client, later: &Client) -> bool {
     earlier.source == later.source
         && earlier.kept == later.kept
-        && earlier.subject == later.subject
+        && is_same_text(&earlier.subject, &later.subject)
         && earlier.rule_name == later.rule_name
 }
 

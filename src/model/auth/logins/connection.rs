@@ -1,6 +1,7 @@
 //! What a broker knows of a client's connection, and may send only with its login.
 
 use crate::auth::Credentials;
+use crate::slices::is_same;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConnectionValue {
@@ -33,13 +34,24 @@ impl ConnectionValue {
 }
 
 /// An empty value says that the client has none. `None` says that the value is unknown, because the login is forgotten.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, Eq)]
 pub struct ConnectionValues {
     pub peer_host: Option<String>,
     pub zone: Option<String>,
     pub cert_common_name: Option<String>,
     pub cert_subject: Option<String>,
     pub cert_pem: Option<Vec<u8>>,
+}
+
+/// Each login compares its values with those of the last one, and most are empty.
+impl PartialEq for ConnectionValues {
+    fn eq(&self, other: &Self) -> bool {
+        let is_equal = |value| match (self.get(value), other.get(value)) {
+            (Some(own), Some(others)) => is_same(own, others),
+            (own, others) => own.is_none() && others.is_none(),
+        };
+        ConnectionValue::ALL.into_iter().all(is_equal)
+    }
 }
 
 impl ConnectionValues {

@@ -22,6 +22,7 @@ pub use self::wide::{ALL_TOPICS, EVERYTHING, RESPONSE_TOPIC};
 pub use self::words::{RuleAction, RulePermission};
 use super::topic;
 use crate::auth::Feature;
+use crate::slices::is_same;
 
 /// EMQX's prefix of a topic that is compared as text, without wildcards and placeholders.
 const EXACT: &str = "eq ";
@@ -31,7 +32,8 @@ const CLIENT_ID: &str = "${clientid}";
 const SHORT_PLACEHOLDERS: [(&str, &str); 2] = [("%u", USERNAME), ("%c", CLIENT_ID)];
 
 /// Allows or denies access to topics. As text: `allow publish sensors/${clientid}/# qos=0,1 retain=false`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Eq, Hash, Serialize, Deserialize)]
+#[expect(clippy::derived_hash_with_manual_eq, reason = "both use every field")]
 pub struct AclRule {
     pub permission: RulePermission,
     pub action: RuleAction,
@@ -41,6 +43,24 @@ pub struct AclRule {
     pub qos: Vec<u32>,
     /// Whether the rule applies to retained messages only, or to others only; `None` for both.
     pub retain: Option<bool>,
+}
+
+/// Each login with a token compares its rules with those of the last one, and most have no `qos`.
+impl PartialEq for AclRule {
+    fn eq(&self, other: &Self) -> bool {
+        let Self {
+            permission,
+            action,
+            topic,
+            qos,
+            retain,
+        } = self;
+        *permission == other.permission
+            && *action == other.action
+            && *topic == other.topic
+            && is_same(qos, &other.qos)
+            && *retain == other.retain
+    }
 }
 
 /// See [`AclRule::part_of`].
