@@ -132,10 +132,11 @@ fn folded(name: &str) -> Cow<'_, str> {
 
 /// Whether a password has the form of a JWT. Such a guess can only match a password that is too long to guess.
 pub(super) fn is_token(password: &[u8]) -> bool {
-    let is_base64 = |part: &[u8]| {
-        part.iter()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"-_=".contains(byte))
-    };
-    let parts = || password.split(|byte| *byte == b'.');
-    password.len() >= MIN_TOKEN_BYTES && password.starts_with(b"ey") && parts().count() == 3 && parts().all(is_base64)
+    if password.len() < MIN_TOKEN_BYTES || !password.starts_with(b"ey") {
+        return false;
+    }
+    // Without an early exit, the compiler checks many bytes at once.
+    let is_valid = |byte: &u8| byte.is_ascii_alphanumeric() | matches!(byte, b'-' | b'_' | b'=' | b'.');
+    let are_all_valid = password.iter().fold(true, |so_far, byte| so_far & is_valid(byte));
+    are_all_valid && memchr::memchr_iter(b'.', password).count() == 2
 }

@@ -337,7 +337,13 @@ fn a_token_passes_a_locked_name_and_a_short_imitation_does_not() {
     node.guess("ada", STRANGER, 5);
     let token = format!("eyJhbGciOiJIUzI1NiJ9.e30.{}", "a".repeat(43));
     assert_eq!(node.log_in("ada", &token, STRANGER), Ok(false));
-    for imitation in ["ey.a.b".to_owned(), format!("{token}\0"), format!("x{token}")] {
+    for imitation in [
+        "ey.a.b".to_owned(),
+        format!("{token}\0"),
+        format!("x{token}"),
+        format!("{token}.a"),
+        token.replacen('.', "a", 1),
+    ] {
         assert!(node.log_in("ada", &imitation, STRANGER).is_err());
     }
 }
