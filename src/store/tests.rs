@@ -212,7 +212,7 @@ fn create_user_with(user_id: &str, user: NewUser) -> Command {
 fn update_user(user_id: &str, change: UserChange) -> Command {
     Command::from(command::UpdateUser {
         key: user_key(user_id),
-        change,
+        change: Box::new(change),
     })
 }
 

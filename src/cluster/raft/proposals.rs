@@ -91,7 +91,7 @@ async fn lose_one(waiting: &mut Vec<WaitingProposal>, queue: &mut mpsc::Receiver
         if let Ok(mut envelope) = proposal.envelope()
             && let Command::UpdateUser(update) = &mut envelope.command
         {
-            update.change = UserChange::default();
+            *update.change = UserChange::default();
             envelope.has_doubtful_time = false;
             proposal = super::types::encode(&envelope).map_or(proposal, Proposal);
         }

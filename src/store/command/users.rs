@@ -83,7 +83,8 @@ impl Definition for CreateUsers {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateUser {
     pub key: UserKey,
-    pub change: UserChange,
+    /// Without the box, every [`Command`](super::Command) would be almost twice as large.
+    pub change: Box<UserChange>,
 }
 
 impl Definition for UpdateUser {

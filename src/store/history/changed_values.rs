@@ -165,7 +165,7 @@ impl ValueList {
             weaker_hash: _,
             #[cfg(feature = "next-version")]
                 probe: _,
-        } = change;
+        } = change.as_ref();
         if let Some(disabled) = disabled {
             self.compare("disabled", &old.disabled.to_string(), &disabled.to_string());
         }

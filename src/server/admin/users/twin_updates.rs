@@ -35,7 +35,7 @@ impl UserService {
                 let checked = self.check_for_twin(password, &own.key, &twin)?;
                 change.password = Some(self.hash_password(checked).await?);
             }
-            if change == UserChange::default() {
+            if *change == UserChange::default() {
                 continue;
             }
             let ends_only_own_overlap = own.change.old_password.is_some() && change.old_password.is_none();

@@ -110,7 +110,7 @@ impl UserService {
         let before = self.directory.user_record(&key);
         let own = command::UpdateUser {
             key: key.clone(),
-            change: change.clone(),
+            change: Box::new(change.clone()),
         };
         let twins = self.twin_updates(call.twins, &own, patch.password.as_ref()).await?;
         let mut user = self

@@ -244,7 +244,7 @@ impl Event {
         let update = |change| {
             node.write(command::UpdateUser {
                 key: key.clone(),
-                change,
+                change: Box::new(change),
             })
         };
         let set_disabled = |disabled| {

@@ -179,14 +179,14 @@ impl OldCommand {
             Self::CreateUsers(old) => command::CreateUsers { users: users(old) }.into(),
             Self::UpdateUser(key, old, _) => Command::from(command::UpdateUser {
                 key,
-                change: UserChange {
+                change: Box::new(UserChange {
                     password: old.password,
                     is_superuser: old.is_superuser,
                     disabled: old.disabled,
                     expires_at: old.expires_at,
                     attributes: old.attributes,
                     ..UserChange::default()
-                },
+                }),
             }),
             Self::DeleteUser(key, _) => Command::from(command::DeleteUser {
                 key,

@@ -40,7 +40,7 @@ impl UserPlace {
     fn update(self, change: UserChange) -> Command {
         command::UpdateUser {
             key: self.key(),
-            change,
+            change: Box::new(change),
         }
         .into()
     }
