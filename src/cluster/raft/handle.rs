@@ -1,6 +1,7 @@
 //! The handle on consensus: starts and stops it, proposes commands and reads its status.
 
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -237,8 +238,9 @@ impl Handle {
         {
             return Err(ProposeError::Refused(lost.to_string()));
         }
-        self.wait_with_quorum(timeout, self.node.proposals.commit(Proposal(envelope)))
-            .await
+        // Pinned here, because each layer that takes the future by value would hold a copy of it.
+        let committed = pin!(self.node.proposals.commit(Proposal(envelope)));
+        self.wait_with_quorum(timeout, committed).await
     }
 
     /// Tells the followers of all commits without delay, because one of them waits for that.

@@ -1,4 +1,5 @@
 //! Runs what only the leader can do: on this node if it leads, otherwise on the leader, to which the request is forwarded once.
+#![warn(clippy::large_futures)]
 
 use std::time::Duration;
 
@@ -41,26 +42,7 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<WriteResponse, ClusterError>> {
         Box::pin(async move {
             let has_id = !options.request_id.is_empty();
-            let mut options = options.clone();
-            if !has_id {
-                // A write needs an id to be sent again after a broken connection.
-                options.request_id = uuid::Uuid::new_v4().to_string();
-            }
-            self.inner.initialized()?;
-            let Some(command) = self.inner.store.encrypt(command) else {
-                self.inner.open_keys()?;
-                return Err(ClusterError::NotReady("it cannot encrypt secrets yet".to_owned()));
-            };
-            let envelope = self.inner.envelope(options, command);
-            let encoded = self.inner.encode(&envelope)?;
-            let mut timeout = self.inner.settings.write_timeout();
-            if bulk_writes::is_bulk(&envelope.command, encoded.len()) {
-                timeout += bulk_writes::MAX_WAIT;
-            }
-            if envelope.command.is_switch() {
-                timeout += SWITCH_TIME;
-            }
-            drop(envelope);
+            let EncodedWrite { encoded, timeout } = self.inner.encode_write(options, command)?;
             let response = self.inner.forward_to_leader(Request::Write(encoded), timeout).await?;
             let Response::Written(written) = response else {
                 return Err(unknown_response());
@@ -75,7 +57,37 @@ impl Cluster {
     }
 }
 
+/// A write on its way to the leader.
+struct EncodedWrite {
+    encoded: Bytes,
+    timeout: Duration,
+}
+
 impl Inner {
+    fn encode_write(&self, options: &WriteOptions, command: Command) -> Result<EncodedWrite, ClusterError> {
+        let mut options = options.clone();
+        if options.request_id.is_empty() {
+            // A write needs an id to be sent again after a broken connection.
+            options.request_id = uuid::Uuid::new_v4().to_string();
+        }
+        self.initialized()?;
+        let Some(command) = self.store.encrypt(command) else {
+            self.open_keys()?;
+            return Err(ClusterError::NotReady("it cannot encrypt secrets yet".to_owned()));
+        };
+        let envelope = self.envelope(options, command);
+        let encoded = self.encode(&envelope)?;
+
+        let mut timeout = self.settings.write_timeout();
+        if bulk_writes::is_bulk(&envelope.command, encoded.len()) {
+            timeout += bulk_writes::MAX_WAIT;
+        }
+        if envelope.command.is_switch() {
+            timeout += SWITCH_TIME;
+        }
+        Ok(EncodedWrite { encoded, timeout })
+    }
+
     /// Encodes in the newest format that all nodes read.
     pub(crate) fn encode(&self, envelope: &Envelope) -> Result<Bytes, ClusterError> {
         let encoded = envelope.encode(self.store.cluster_version()).map_err(not_encoded)?;
@@ -99,7 +111,7 @@ impl Inner {
         self.store.has(Feature::WrongClocks) && self.clock.is_doubtful()
     }
 
-    /// Runs a request on the leader, and tries again while the cluster elects one.
+    /// Runs a request on the leader, and tries again while the cluster elects one. The boxes keep the future of a write small.
     pub(crate) async fn forward_to_leader(
         &self,
         request: Request,
@@ -139,7 +151,7 @@ impl Inner {
                 && (search_end..deadline).contains(&Instant::now())
             {
                 drop(place);
-                place = self.place_to_wait(envelope.len()).await;
+                place = Box::pin(self.place_to_wait(envelope.len())).await;
                 if place.is_some() {
                     search_end = deadline.min(Instant::now() + search_time);
                 }
@@ -155,7 +167,7 @@ impl Inner {
             // A node that names the leader is believed at once, but two nodes can name each other.
             if leader.is_none() || hint.is_some() {
                 // The wait is short, because the others can elect a leader without a change on this node.
-                let _ = tokio::time::timeout(left.min(RETRY_INTERVAL), changes.changed()).await;
+                let _ = Box::pin(tokio::time::timeout(left.min(RETRY_INTERVAL), changes.changed())).await;
             }
             hint = leader;
         }
@@ -233,7 +245,7 @@ impl Inner {
         request: Request,
         timeout: Duration,
     ) -> Result<Response, ClusterError> {
-        match self.peers.forward(leader, request, timeout).await {
+        match Box::pin(self.peers.forward(leader, request, timeout)).await {
             Ok(Some(Response::Error(error))) => Err(decode(&error)?),
             Ok(Some(response)) => Ok(response),
             Ok(None) => Err(unknown_response()),

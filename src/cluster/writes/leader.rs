@@ -1,4 +1,5 @@
 //! What the leader does with a request of its own or of another node: it checks the request and commits it.
+#![warn(clippy::large_futures)]
 
 use std::time::Duration;
 
@@ -18,18 +19,23 @@ use crate::keys::ciphertexts::CiphertextUse;
 use crate::raft::{CommittedProposal, invalid_data};
 use crate::status::reports::SILENT_AFTER;
 
+/// What decides when a command gets its turn.
+struct AdmittedCommand {
+    usage: CiphertextUse,
+    is_bulk: bool,
+}
+
 impl Inner {
-    /// Runs a request on this node, which leads.
+    /// Runs a request on this node, which leads. The boxes keep the future of a write small.
     pub(crate) async fn lead(&self, request: Request, timeout: Duration) -> Result<Response, ClusterError> {
         match request {
             Request::Write(envelope) => self.lead_write(envelope, timeout).await,
             Request::Membership(MembershipChange { change: Some(change) }) => {
-                // The box keeps the future of a write small.
                 let leader = Box::pin(self.change_membership(change, timeout)).await?;
                 Ok(Response::Leader(leader))
             }
             Request::Membership(_) => Err(ClusterError::refused("the leader does not know the change")),
-            Request::ReadIndex(_) => Ok(Response::ReadIndex(self.raft.read_index(timeout).await?)),
+            Request::ReadIndex(_) => Ok(Response::ReadIndex(Box::pin(self.raft.read_index(timeout)).await?)),
             Request::ReadFreshness(_) => Ok(Response::Freshness(self.lend_freshness()?)),
         }
     }
@@ -38,7 +44,7 @@ impl Inner {
         let CommittedProposal { revision, outcome } = self.commit(envelope.clone(), timeout).await?;
         let is_repeated = outcome.revision < revision;
         let first_attempt = if is_repeated {
-            self.first_attempt(outcome.revision, &envelope).await?
+            Box::pin(self.first_attempt(outcome.revision, &envelope)).await?
         } else {
             None
         };
@@ -113,8 +119,8 @@ impl Inner {
         )))
     }
 
-    /// Returns the command of an envelope that may enter the log.
-    fn check_envelope(&self, encoded: &mut Bytes) -> Result<Command, ClusterError> {
+    /// Fails unless the envelope may enter the log.
+    fn check_envelope(&self, encoded: &mut Bytes) -> Result<AdmittedCommand, ClusterError> {
         // A command that cannot be decoded must not get into the log, because it would stop every node that applies it.
         let mut envelope = Envelope::decode(encoded).map_err(invalid_data)?;
         self.check_journal()?;
@@ -126,13 +132,15 @@ impl Inner {
             envelope.has_doubtful_time = self.doubts_time();
             *encoded = self.encode(&envelope)?;
         }
-        Ok(envelope.command)
+        Ok(AdmittedCommand {
+            usage: CiphertextUse::of(&envelope.command),
+            is_bulk: is_bulk(&envelope.command, encoded.len()),
+        })
     }
 
     async fn commit(&self, mut envelope: Bytes, timeout: Duration) -> Result<CommittedProposal, ClusterError> {
-        let command = self.check_envelope(&mut envelope)?;
-        let usage = CiphertextUse::of(&command);
-        if !is_bulk(&command, envelope.len()) {
+        let AdmittedCommand { usage, is_bulk } = self.check_envelope(&mut envelope)?;
+        if !is_bulk {
             return self.commit_in_order(usage, envelope, timeout).await;
         }
 

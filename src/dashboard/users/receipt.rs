@@ -20,7 +20,7 @@ fn promised_time(until: Timestamp) -> String {
 impl Session {
     /// A message with the warnings about a changed user, and with a receipt if the change closes access.
     pub(crate) async fn flash_about(&self, text: String, user: &User) -> Flash {
-        let flash = match &user.claim {
+        let flash = match user.claim.as_deref() {
             Some(claim) => self.flash_with_receipt(text, user.revision, Some(claim.clone())).await,
             None => Flash::new(text),
         };

@@ -191,7 +191,7 @@ pub(crate) async fn rotate(
 
     let text = format!("{user_id} has a new {}.", noun(&user));
     let flash = session
-        .flash_with_receipt(text, user.revision, user.claim.clone())
+        .flash_with_receipt(text, user.revision, user.claim.as_deref().cloned())
         .await
         .with_warnings(&user.warnings);
     Ok(match user.generated {

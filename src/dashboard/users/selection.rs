@@ -132,7 +132,7 @@ async fn set_disabled(session: &Session, call: &Call<op::UpdateUser>, names: &[S
     {
         let claim = Claim {
             user_ids: changed,
-            ..claim
+            ..*claim
         };
         flash = session.flash_with_receipt(flash.text, user.revision, Some(claim)).await;
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::response::{IntoResponse, Response};
+use futures_util::FutureExt as _;
 use http::StatusCode;
 use portcullis_model::auth::{Access, Action, Adapter, ClientIdentity, Credentials, LoginOutcome, Reason};
 use portcullis_model::fields::Violation;
@@ -125,10 +126,9 @@ pub(super) struct AdapterCall<'a> {
 
 impl AdapterCall<'_> {
     /// Decides a login, or one step of an exchange.
-    pub(super) async fn exchange(&self, credentials: Credentials) -> CallResult<LoginResponse> {
-        let result = self.attempt(credentials).await;
-        self.note_if_undecided(&result);
-        result
+    pub(super) fn exchange(&self, credentials: Credentials) -> impl Future<Output = CallResult<LoginResponse>> {
+        self.attempt(credentials)
+            .inspect(|result| self.note_if_undecided(result))
     }
 
     pub(super) fn note_if_undecided(&self, login: &CallResult<LoginResponse>) {
@@ -138,10 +138,15 @@ impl AdapterCall<'_> {
     }
 
     /// Like [`Self::exchange`], for a caller that repeats an undecided login by itself.
-    pub(super) async fn attempt(&self, credentials: Credentials) -> CallResult<LoginResponse> {
-        let mut request = self.request(credentials);
-        // Boxed, because otherwise the large future would be part of every request.
-        let response = Box::pin(self.login.authenticate(&mut request)).await?;
+    ///
+    /// This is no `async fn`, because each future on the way would then have room for the credentials.
+    pub(super) fn attempt(&self, credentials: Credentials) -> impl Future<Output = CallResult<LoginResponse>> {
+        Box::pin(self.decide(Box::new(self.request(credentials))))
+    }
+
+    #[warn(clippy::large_futures)]
+    async fn decide(&self, mut request: Box<LoginRequest>) -> CallResult<LoginResponse> {
+        let response = self.login.authenticate(&mut request).await?;
         if let LoginOutcome::Deny(reason) = response.decision.outcome {
             if reason.is_failure() {
                 return Err(CallError::Undecided(reason));

@@ -33,7 +33,8 @@ struct AdmissionFields {
 pub(super) async fn serve(mut call: AdapterCall<'_>, endpoint: &str, request: Request) -> HttpResult {
     let result = match endpoint {
         "authenticate" => authenticate(&mut call, request).await,
-        "authorize" => authorize(&mut call, request).await,
+        // The box keeps the future of a login small.
+        "authorize" => Box::pin(authorize(&mut call, request)).await,
         _ => return Ok(call.refuse_path()),
     };
     let response = call.outcome(result)?;

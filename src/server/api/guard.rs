@@ -1,7 +1,9 @@
 //! Finds the caller of each call, and refuses what the table of `admin` forbids before a service reads the request.
+#![warn(clippy::large_futures)]
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt as _};
 use http::header::{AUTHORIZATION, USER_AGENT};
 use http::{HeaderMap, Request, Response};
@@ -42,6 +44,16 @@ fn limit_body(path: &str, body: RequestBody) -> RequestBody {
 #[derive(Clone, Copy)]
 pub struct Interface(pub &'static str);
 
+pub(super) type PendingResponse<'a> = BoxFuture<'a, Response<RequestBody>>;
+
+/// Why the response to a call names the revision of this node.
+#[derive(Clone, Copy)]
+struct RevisionNeeds {
+    is_change: bool,
+    /// The caller has seen a revision that this node must apply first.
+    is_behind: bool,
+}
+
 /// Checks the access of every call.
 pub(super) struct Guard {
     pub(super) context: Arc<AdminContext>,
@@ -54,7 +66,9 @@ pub(super) struct Guard {
 
 impl Guard {
     /// Passes an allowed call on, and records it unless it is a login.
-    pub(super) async fn check(&self, request: Request<RequestBody>, next: &Services) -> Response<RequestBody> {
+    ///
+    /// This is no `async fn`, because the future of a login would then have room for all other calls too.
+    pub(super) fn check<'a>(&'a self, mut request: Request<RequestBody>, next: &'a Services) -> PendingResponse<'a> {
         let path = request.uri().path();
         let headers = request.headers();
         let address = client_address(request.extensions());
@@ -69,15 +83,17 @@ impl Guard {
             && let Some((token, address)) = bearer(headers).zip(address)
             && let Some(site) = self.feed.authenticate_site(token, address)
         {
-            let mut request = request;
             request.extensions_mut().insert(site);
-            return Box::pin(pass_on(None, request, next)).await;
+            return pass_on(request, next);
         }
         let class = policy.map_or(AuditClass::Unrecorded, |policy| policy.class);
         let is_behind = own_writes::must_catch_up(&self.cluster, class, &request);
         let knows_key = |key: &str| self.check_knows_key(key);
         let (checked, actor) = match authorize(path, policy, headers, find_caller, name, knows_key) {
-            Ok(caller) if class == AuditClass::Unrecorded && !is_behind => return pass_on(caller, request, next).await,
+            Ok(caller) if class == AuditClass::Unrecorded && !is_behind => {
+                add_caller(&mut request, caller);
+                return pass_on(request, next);
+            }
             Ok(caller) => {
                 let checked = policy.map_or(Ok(()), |policy| self.context.check_node_for(policy, caller.as_ref()));
                 (checked.map_err(Status::from), caller)
@@ -101,42 +117,38 @@ impl Guard {
                 .map(|caller| self.history.event_by(&caller.id))
                 .unwrap_or_default()
         };
-        let call = async {
-            let response = match checked {
-                Ok(()) => {
-                    self.pass_on_with_revisions(class, is_behind, actor, request, next)
-                        .await
-                }
-                Err(status) => status.into_http(),
+        let revisions = actor.is_some().then_some(RevisionNeeds {
+            is_change: class == AuditClass::Change,
+            is_behind,
+        });
+        add_caller(&mut request, actor);
+        let call = async move {
+            let response = match (checked, revisions) {
+                (Ok(()), Some(needs)) => self.pass_on_with_revisions(needs, request, next).await,
+                // A stranger can neither cause work for the leader nor learn the revision.
+                (Ok(()), None) => pass_on(request, next).await,
+                (Err(status), _) => status.into_http(),
             };
             audit::annotate(|event| set_outcome(event, response.headers()));
             response
         };
-        // The call is boxed, so that the future of a login stays small.
-        Box::pin(self.context.audit.record_call(class, event, call)).await
+        Box::pin(self.context.audit.record_call(class, event, call))
     }
 
     async fn pass_on_with_revisions(
         &self,
-        class: AuditClass,
-        is_behind: bool,
-        caller: Option<Caller>,
+        needs: RevisionNeeds,
         request: Request<RequestBody>,
         next: &Services,
     ) -> Response<RequestBody> {
-        // A stranger can neither cause work for the leader nor learn the revision.
-        let has_key = caller.is_some();
-        let is_change = class == AuditClass::Change;
+        let RevisionNeeds { is_change, is_behind } = needs;
         let purpose = if is_change { ReadFor::Change } else { ReadFor::Response };
-        if has_key
-            && is_behind
-            && let Err(error) = Box::pin(self.context.ensure_linearizable(purpose)).await
-        {
+        if is_behind && let Err(error) = self.context.ensure_linearizable(purpose).await {
             return Status::from(error).into_http();
         }
         let is_stream = CLIENT_STREAMS.contains(&request.uri().path());
-        let mut response = pass_on(caller, request, next).await;
-        if has_key && (is_change || is_behind) {
+        let mut response = pass_on(request, next).await;
+        if is_change || is_behind {
             own_writes::add_revision(&self.cluster, &mut response);
         }
         if is_change && is_stream && !response.headers().contains_key(Status::GRPC_STATUS) {
@@ -223,23 +235,19 @@ pub(super) fn while_key_works<T, S: Stream<Item = Result<T, Status>>>(
     })
 }
 
-/// Services get the [`Caller`] as an extension, and must not see the API key.
-async fn pass_on(caller: Option<Caller>, request: Request<RequestBody>, next: &Services) -> Response<RequestBody> {
-    let (mut head, body) = request.into_parts();
-    head.headers.remove(AUTHORIZATION);
+/// Services get the [`Caller`] as an extension.
+fn add_caller(request: &mut Request<RequestBody>, caller: Option<Caller>) {
     if let Some(caller) = caller {
-        head.extensions.insert(caller);
+        request.extensions_mut().insert(caller);
     }
-    let body = limit_body(head.uri.path(), body);
-    if head.uri.path() == "/portcullis.v1.Login/Authenticate" {
-        return next.authenticate(Request::from_parts(head, body)).await;
-    }
-    if head.uri.path() == "/portcullis.v1.Users/Create" {
-        // The call is boxed, so that the future of a login stays small.
-        return Box::pin(next.create_user(Request::from_parts(head, body))).await;
-    }
+}
 
-    next.call(Request::from_parts(head, body)).await
+/// Services must not see the API key.
+fn pass_on(mut request: Request<RequestBody>, next: &Services) -> PendingResponse<'_> {
+    request.headers_mut().remove(AUTHORIZATION);
+    let body = std::mem::take(request.body_mut());
+    *request.body_mut() = limit_body(request.uri().path(), body);
+    next.serve(request)
 }
 
 /// A call that fails has its status in the headers. Its message is left out, because that can repeat the request.

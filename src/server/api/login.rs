@@ -20,7 +20,7 @@ use super::pipeline::pipeline;
 use super::revocations;
 use super::settings::Settings;
 use crate::admin::{AdminContext, AdminError, AdminServices, Caller, OperatorService, Policy, ReadFor, op};
-use crate::login::{Authorization, BrokerChecks, CallSpan, LoginError, LoginResponse, LoginService};
+use crate::login::{Authorization, BrokerChecks, CallSpan, LoginError, LoginRequest, LoginResponse, LoginService};
 
 /// How a caller wants to learn that an authenticator or a rule source has failed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -83,6 +83,26 @@ impl LoginApi {
         }
     }
 
+    #[warn(clippy::large_futures)]
+    pub(super) async fn decide(
+        &self,
+        request: Request<Box<v1::AuthenticateRequest>>,
+    ) -> Result<v1::AuthenticateResponse, Status> {
+        let id = request.get_ref().id;
+        let on_failure = FailureForm::of(request.get_ref().fail_if_undecided);
+        let mut request = self.read_login(request)?;
+        let answer = on_failure.of_login(self.login.authenticate(&mut request).await)?;
+        Ok(response(id, &self.node, Ok(answer)))
+    }
+
+    /// This is a function of its own, so that its values take no room in the future of a login.
+    fn read_login(&self, request: Request<Box<v1::AuthenticateRequest>>) -> Result<Box<LoginRequest>, Status> {
+        let timeout = login_timeout(request.metadata(), self.default_timeout);
+        let call = call_span("Authenticate", request.metadata());
+        let (caller, request) = with_caller(request)?;
+        Ok(Box::new(from_caller(&caller, login_request(*request, timeout, call))))
+    }
+
     /// The caller and the requests of a stream.
     fn open_stream<T: Send + 'static>(
         &self,
@@ -99,14 +119,7 @@ impl LoginApi {
 #[tonic::async_trait]
 impl Login for LoginApi {
     async fn authenticate(&self, request: Request<v1::AuthenticateRequest>) -> RpcResult<v1::AuthenticateResponse> {
-        let timeout = login_timeout(request.metadata(), self.default_timeout);
-        let call = call_span("Authenticate", request.metadata());
-        let (caller, request) = with_caller(request)?;
-        let id = request.id;
-        let on_failure = FailureForm::of(request.fail_if_undecided);
-        let mut request = from_caller(&caller, login_request(request, timeout, call));
-        let answer = on_failure.of_login(self.login.authenticate(&mut request).await)?;
-        Ok(response(id, &self.node, Ok(answer)).into())
+        Ok(self.decide(request.map(Box::new)).await?.into())
     }
 
     type AuthenticateStreamStream = MessageStream<v1::AuthenticateResponse>;

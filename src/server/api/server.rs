@@ -1,9 +1,11 @@
 //! The gRPC server for clients and operators.
+#![warn(clippy::large_futures)]
 
 use std::future::Future;
 use std::sync::Arc;
 
 use axum::Router;
+use bytes::Bytes;
 use futures_util::FutureExt as _;
 use http::{Request, Response};
 use portcullis_client::pb::DESCRIPTORS;
@@ -12,15 +14,15 @@ use portcullis_client::pb::v1::authenticators_server::AuthenticatorsServer;
 use portcullis_client::pb::v1::bans_server::BansServer;
 use portcullis_client::pb::v1::configuration_server::ConfigurationServer;
 use portcullis_client::pb::v1::denials_server::DenialsServer;
-use portcullis_client::pb::v1::login_server::{Login as _, LoginServer};
+use portcullis_client::pb::v1::login_server::LoginServer;
 use portcullis_client::pb::v1::nodes_server::NodesServer;
 use portcullis_client::pb::v1::operators_server::OperatorsServer;
 use portcullis_client::pb::v1::rule_sets_server::RuleSetsServer;
 use portcullis_client::pb::v1::sites_server::SitesServer;
-use portcullis_client::pb::v1::users_server::{Users as _, UsersServer};
+use portcullis_client::pb::v1::users_server::UsersServer;
 use portcullis_client::pb::v1::{
-    AuthenticateRequest, CreateUserRequest, audit_server, authenticators_server, bans_server, configuration_server,
-    denials_server, login_server, nodes_server, operators_server, rule_sets_server, sites_server, users_server,
+    audit_server, authenticators_server, bans_server, configuration_server, denials_server, login_server, nodes_server,
+    operators_server, rule_sets_server, sites_server, users_server,
 };
 use portcullis_cluster::Cluster;
 use portcullis_cluster::net::{
@@ -42,17 +44,16 @@ use super::audit::AuditApi;
 use super::authenticators::AuthenticatorsApi;
 use super::bans::BansApi;
 use super::configuration::ConfigurationApi;
-use super::convert::RpcResult;
 use super::counting::CountedCall;
 use super::denials::DenialsApi;
-use super::guard::{Guard, PUBLIC_REQUEST_BYTES};
+use super::guard::{Guard, PUBLIC_REQUEST_BYTES, PendingResponse};
 use super::health::HealthApi;
 use super::login::LoginApi;
 use super::nodes::NodesApi;
 use super::operators::OperatorsApi;
 use super::rule_sets::RuleSetsApi;
 use super::sites::SitesApi;
-use super::users::UsersApi;
+use super::users::{self, UsersApi};
 use crate::admin::{AdminServices, OperatorService};
 use crate::login::LoginService;
 use crate::replication::FeedService;
@@ -97,31 +98,39 @@ pub(super) struct Services {
 }
 
 impl Services {
-    /// Serves the most frequent call, `Authenticate`, in one piece.
-    pub(super) async fn authenticate(&self, mut request: Request<RequestBody>) -> Response<RequestBody> {
-        let decode = |bytes| AuthenticateRequest::decode(bytes).ok();
-        let Some(sent) = take_single_message(&mut request, self.max_message_bytes, decode).await else {
-            return Box::pin(self.call(request)).await;
-        };
-        let request = tonic::Request::from_http(request.map(|_| sent));
-        whole_response(self.login_api.authenticate(request).await)
+    /// The most frequent call and the most frequent change are served in one piece. Each has a future of its own size.
+    pub(super) fn serve(&self, request: Request<RequestBody>) -> PendingResponse<'_> {
+        match request.uri().path() {
+            "/portcullis.v1.Login/Authenticate" => Box::pin(self.authenticate(request)),
+            "/portcullis.v1.Users/Create" => Box::pin(self.create_user(request)),
+            _ => Box::pin(self.call(request)),
+        }
     }
 
-    /// Serves the most frequent change, `Users.Create`, in one piece.
-    pub(super) async fn create_user(&self, mut request: Request<RequestBody>) -> Response<RequestBody> {
-        let decode = |bytes| CreateUserRequest::decode(bytes).ok();
-        let Some(sent) = take_single_message(&mut request, self.max_message_bytes, decode).await else {
+    async fn authenticate(&self, mut request: Request<RequestBody>) -> Response<RequestBody> {
+        let Some(sent) = take_single_message(&mut request, self.max_message_bytes, decode_boxed).await else {
             return self.call(request).await;
         };
         let request = tonic::Request::from_http(request.map(|_| sent));
-        whole_response(self.users.create(request).await)
+        match self.login_api.decide(request).await {
+            Ok(response) => whole_response(&response),
+            Err(status) => status.into_http(),
+        }
+    }
+
+    async fn create_user(&self, mut request: Request<RequestBody>) -> Response<RequestBody> {
+        let Some(sent) = take_single_message(&mut request, self.max_message_bytes, decode_boxed).await else {
+            return self.call(request).await;
+        };
+        let request = tonic::Request::from_http(request.map(|_| sent));
+        match self.users.create_user(request).await {
+            Ok(user) => whole_response(&users::message(user)),
+            Err(status) => status.into_http(),
+        }
     }
 
     /// Services are always ready. Each call needs its own clone.
-    pub(super) fn call(
-        &self,
-        request: Request<RequestBody>,
-    ) -> impl Future<Output = Response<RequestBody>> + Send + use<> {
+    fn call(&self, request: Request<RequestBody>) -> impl Future<Output = Response<RequestBody>> + Send + use<> {
         if request.uri().path().starts_with("/portcullis.v1.Login/") {
             let response = self.logins.clone().call(request);
             response
@@ -134,11 +143,15 @@ impl Services {
     }
 }
 
-fn whole_response<T: Message>(result: RpcResult<T>) -> Response<RequestBody> {
-    match result.map(tonic::Response::into_inner) {
-        Ok(message) => single_response(message.encoded_len(), |bytes| message.encode_raw(bytes)),
-        Err(status) => status.into_http(),
-    }
+/// A request has up to a kilobyte, and each layer on its way would copy that.
+fn decode_boxed<T: Message + Default>(bytes: Bytes) -> Option<Box<T>> {
+    let mut message = Box::<T>::default();
+    message.merge(bytes).ok()?;
+    Some(message)
+}
+
+fn whole_response(message: &impl Message) -> Response<RequestBody> {
+    single_response(message.encoded_len(), |bytes| message.encode_raw(bytes))
 }
 
 /// The services with their [`Guard`], for the gRPC port and for the interfaces that translate to gRPC. Cheap to clone.

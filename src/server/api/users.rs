@@ -1,5 +1,6 @@
 //! The `Users` service: users of the built-in databases.
 
+use std::mem::take;
 use std::sync::Arc;
 
 use portcullis_backends::NameLock;
@@ -64,6 +65,18 @@ impl UsersApi {
     }
 }
 
+impl UsersApi {
+    pub(super) async fn create_user(&self, request: Request<Box<pb::CreateUserRequest>>) -> Result<User, Status> {
+        let (caller, mut request) = with_caller(request)?;
+        let call = self
+            .context
+            .call(op::CreateUser, caller, database_of(request.user.as_ref()))?;
+        let call = call.request_id(take(&mut request.request_id));
+        let draft = take_draft(&mut request).map_err(AdminError::from)?;
+        Ok(self.users.create_user(&call, draft).await?)
+    }
+}
+
 #[tonic::async_trait]
 impl Users for UsersApi {
     async fn list(&self, request: Request<pb::ListUsersRequest>) -> RpcResult<pb::ListUsersResponse> {
@@ -123,13 +136,7 @@ impl Users for UsersApi {
     }
 
     async fn create(&self, request: Request<pb::CreateUserRequest>) -> RpcResult<pb::User> {
-        let (caller, mut request) = with_caller(request)?;
-        let call = self
-            .context
-            .call(op::CreateUser, caller, database_of(request.user.as_ref()))?;
-        let call = call.request_id(std::mem::take(&mut request.request_id));
-        let draft = draft(request).map_err(AdminError::from)?;
-        Ok(message(self.users.create_user(&call, draft).await?).into())
+        Ok(message(self.create_user(request.map(Box::new)).await?).into())
     }
 
     async fn update(&self, request: Request<pb::UpdateUserRequest>) -> RpcResult<pb::User> {
@@ -350,13 +357,13 @@ pub(super) fn message(user: User) -> pb::User {
         acl: acl.into_iter().map(Into::into).collect(),
         applied_rules: None,
         warnings,
-        claim,
+        claim: claim.map(|claim| *claim),
         hash,
         revision,
         updated_at: known_timestamp(updated_at),
         lock: lock_message(lock),
         status: status.into(),
-        ban: ban.map(super::bans::without_author),
+        ban: ban.map(|ban| super::bans::without_author(*ban)),
         client_id,
     }
 }
@@ -372,20 +379,21 @@ fn lock_message(lock: NameLock) -> Option<pb::UserLock> {
     })
 }
 
-fn draft(request: pb::CreateUserRequest) -> Result<UserDraft, Violation> {
-    let user = required(request.user, "user")?;
+/// Takes the fields one by one, because the whole request is large.
+fn take_draft(request: &mut pb::CreateUserRequest) -> Result<UserDraft, Violation> {
+    let user = required(request.user.as_mut(), "user")?;
     let expires_at = optional_timestamp(user.expires_at, "expires_at")?;
     Ok(UserDraft {
-        also_in: request.also_in,
-        user_id: user.user_id,
-        password: new_password(request.password.unwrap_or_default())?,
+        also_in: take(&mut request.also_in),
+        user_id: take(&mut user.user_id),
+        password: new_password(request.password.take().unwrap_or_default())?,
         is_superuser: user.is_superuser,
         disabled: user.disabled,
         expires_at,
-        client_id: user.client_id,
-        groups: user.groups,
-        attributes: user.attributes,
-        acl: user.acl.into_iter().map(Into::into).collect(),
+        client_id: take(&mut user.client_id),
+        groups: take(&mut user.groups),
+        attributes: take(&mut user.attributes),
+        acl: user.acl.drain(..).map(Into::into).collect(),
     })
 }
 

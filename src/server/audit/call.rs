@@ -22,7 +22,8 @@ pub enum AuditClass {
 }
 
 tokio::task_local! {
-    static CALL: RefCell<RunningCall>;
+    /// Each poll of a call swaps this value twice, so it is a box.
+    static CALL: Box<RefCell<RunningCall>>;
 }
 
 /// Records the event when it is dropped, so that a caller cannot avoid that by disconnecting.
@@ -50,19 +51,19 @@ impl Drop for RunningCall {
 
 impl AuditLog {
     /// Runs a call and records its event. The call sets the outcome with [`annotate`].
-    pub async fn record_call<T>(
+    pub fn record_call<F: Future>(
         self: &Arc<Self>,
         class: AuditClass,
         event: AuditEvent,
-        call: impl Future<Output = T>,
-    ) -> T {
+        call: F,
+    ) -> impl Future<Output = F::Output> + use<F> {
         let running = RunningCall {
             log: Arc::clone(self),
             class,
             event,
             started: self.clock.instant(),
         };
-        CALL.scope(RefCell::new(running), call).await
+        CALL.scope(Box::new(RefCell::new(running)), call)
     }
 }
 

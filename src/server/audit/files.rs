@@ -25,6 +25,8 @@ const MAC_BYTES: usize = 16;
 /// These texts stand before the two MACs at the end of a line.
 const PREVIOUS: &str = ",\"previous\":\"";
 const MAC: &str = "\",\"mac\":\"";
+/// The line of a change of a user has about this size.
+const USUAL_LINE_BYTES: usize = 768;
 
 /// The event in a line of the files.
 pub fn parse_event(line: &str) -> Option<AuditEvent> {
@@ -198,6 +200,7 @@ impl AuditFiles {
         }
         let mut file = self.newest_file(sequence.saturating_add(1))?;
         let key = MacKey::new(key);
+        lines.reserve(events.len() * USUAL_LINE_BYTES);
         for event in events {
             sequence = sequence.saturating_add(1);
             event.node = self.node;

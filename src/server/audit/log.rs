@@ -268,7 +268,9 @@ impl AuditLog {
                 },
             );
         }
-        std::mem::take(&mut queue.events)
+        // The next batch is mostly as large, and growing would copy each event again.
+        let next = Vec::with_capacity(queue.events.len());
+        std::mem::replace(&mut queue.events, next)
     }
 
     /// The matching lines, newest first, and the sequence number from which a watch continues. Blocking.

@@ -1,4 +1,5 @@
 //! Asks a chain within the limits on guesses and the deadline.
+#![warn(clippy::large_futures)]
 
 use std::pin::pin;
 use std::time::Duration;

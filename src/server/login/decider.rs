@@ -1,4 +1,5 @@
 //! Decides logins and topics from the state of this node. It needs no cluster, so tests can run it in their process.
+#![warn(clippy::large_futures)]
 
 use std::sync::Arc;
 use std::time::Duration;

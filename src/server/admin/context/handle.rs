@@ -1,4 +1,5 @@
 //! How the services read and write.
+#![warn(clippy::large_futures)]
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -121,12 +122,14 @@ impl AdminContext {
         command: Command,
         plain: &[Option<Secret>],
     ) -> Result<Outcome, AdminError> {
-        let response = self.cluster.write_once(options, command.clone()).await?;
+        // Only a write with a request id can turn out to be a retry.
+        let retry = (!options.request_id.is_empty()).then(|| Box::new(command.clone()));
+        let response = self.cluster.write_once(options, command).await?;
         let mut outcome = response.outcome;
         self.catch_up(outcome.revision, READ_TIMEOUT).await;
         self.store.decrypt(&mut outcome.reply);
-        if let Some(first) = response.first_attempt {
-            self.check_retry(first, &outcome, command, plain).await?;
+        if let Some((first, retry)) = response.first_attempt.zip(retry) {
+            self.check_retry(first, &outcome, *retry, plain).await?;
         }
         accepted(outcome)
     }

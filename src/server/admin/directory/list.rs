@@ -43,7 +43,7 @@ pub struct User {
     pub revision: u64,
     pub updated_at: Timestamp,
     pub status: UserStatus,
-    pub ban: Option<Ban>,
+    pub ban: Option<Box<Ban>>,
     pub lock: NameLock,
     pub groups: Vec<String>,
     /// Set during the overlap of a rotation.
@@ -57,7 +57,7 @@ pub struct User {
     pub generated: Option<Secret>,
     /// Only the reply to a change has warnings and a claim.
     pub warnings: Vec<String>,
-    pub claim: Option<Claim>,
+    pub claim: Option<Box<Claim>>,
 }
 
 impl User {

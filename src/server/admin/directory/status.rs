@@ -40,7 +40,7 @@ impl<'a> StatusReader<'a> {
     pub(in crate::admin) fn user(&self, key: UserKey, record: &UserRecord) -> User {
         let mut user = User::new(key, record, self.now);
         user.lock = self.lock_of(&user.key);
-        user.ban = self.ban_of(&user);
+        user.ban = self.ban_of(&user).map(Box::new);
         user.status = self.status_of(&user, record);
         user
     }

@@ -130,7 +130,7 @@ impl SafeguardService {
             }
         }
         check.compare(write);
-        user.claim = claim_for(&key.owner(), vec![key.user_id.clone()], claim);
+        user.claim = claim_for(&key.owner(), vec![key.user_id.clone()], claim).map(Box::new);
         if let Some(claim) = &user.claim {
             check.verify(claim, key, self.directory.user_record(key).as_deref());
         }

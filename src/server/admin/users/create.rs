@@ -1,4 +1,5 @@
 //! Creates users: in one built-in database, or in several of a chain at once.
+#![warn(clippy::large_futures)]
 
 use std::collections::BTreeMap;
 

@@ -273,7 +273,8 @@ impl UserService {
         match password {
             CheckedPassword::Record(record) => Ok(record),
             CheckedPassword::Plain(password, algorithm) => {
-                let hash = self.context.hasher.hash(&algorithm, password.expose()).await?;
+                // The box keeps the future small for users that come with a hash.
+                let hash = Box::pin(self.context.hasher.hash(&algorithm, password.expose())).await?;
                 Ok(PasswordRecord::new(hash))
             }
         }
