@@ -1,4 +1,5 @@
 //! Checks passwords of users that the cluster keeps.
+#![warn(clippy::large_futures)]
 
 mod settings;
 

@@ -95,6 +95,7 @@ struct JwtAuthenticator {
 }
 
 impl JwtAuthenticator {
+    #[warn(clippy::large_futures)]
     async fn decide(&self, credentials: &Credentials) -> Result<Verdict, ProviderError> {
         let text = match self.settings.from {
             TokenField::Username => Some(credentials.username.as_bytes()),
@@ -112,7 +113,8 @@ impl JwtAuthenticator {
             KeySource::Settings(keys) => keys.check(&token),
             KeySource::Remote(keys) => {
                 let _timer = credentials.trace.time(Phase::Backend);
-                keys.check(&token, WaitBudget::of(credentials)).await?
+                // The box keeps the future small for keys in the settings.
+                Box::pin(keys.check(&token, WaitBudget::of(credentials))).await?
             }
         };
         Ok(match check {

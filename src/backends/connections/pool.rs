@@ -125,7 +125,8 @@ impl<C: Connector> ConnectionPool<C> {
                 other => return other.map_err(ProviderError::from),
             }
         }
-        let connection = self.connect().await?;
+        // The box keeps the future of a lookup small.
+        let connection = Box::pin(self.connect()).await?;
         self.run_on(connection, query).await.map_err(ProviderError::from)
     }
 

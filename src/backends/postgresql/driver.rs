@@ -78,6 +78,7 @@ impl SqlDriver for PostgreSqlDriver {
         })
     }
 
+    #[warn(clippy::large_futures)]
     async fn select(
         &self,
         connection: &mut PostgreSqlConnection,
@@ -158,7 +159,8 @@ impl PostgreSqlDriver {
         let Some(statement) = statement else {
             let typed: Vec<_> = parameters.into_iter().map(|value| (value, Type::UNKNOWN)).collect();
             let request = connection.client.query_typed_raw(self.settings.statement.text(), typed);
-            return connection.with_time_limit(request).await;
+            // The box keeps the future of a prepared statement small.
+            return Box::pin(connection.with_time_limit(request)).await;
         };
         connection.client.query_raw(statement, parameters).await
     }

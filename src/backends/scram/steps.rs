@@ -1,4 +1,5 @@
 //! The two steps of a SCRAM login: the challenge, and the check of the client's proof.
+#![warn(clippy::large_futures)]
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -30,6 +31,7 @@ struct ProvenUser {
 }
 
 impl ScramAuthenticator {
+    /// Both steps box their requests to an HTTP server, so that the future stays small for built-in users.
     pub(super) async fn decide(&self, credentials: &Credentials) -> Result<Verdict, ProviderError> {
         let hash = match ScramHash::from_mechanism(&credentials.auth_method) {
             Some(hash) if self.supports(&credentials.auth_method) => hash,
@@ -66,7 +68,7 @@ impl ScramAuthenticator {
                     let why = format!("the client has no `{}`", missing.name());
                     return Ok(Verdict::Ignore(Rejection::new(Reason::MissingCredential, why)));
                 }
-                let user = Option::clone(&client.look_up(&proven).await?.output);
+                let user = Option::clone(&Box::pin(client.look_up(&proven)).await?.output);
                 user.map(|user| (user.clone(), ChallengedUser::Fetched(Box::new(user))))
             }
         };
@@ -139,7 +141,7 @@ impl ScramAuthenticator {
         };
 
         if let ChallengedUser::FetchedKeys { record } = &exchange.user {
-            proven.user = self.fetch_again(credentials, &exchange.username, record).await?;
+            proven.user = Box::pin(self.fetch_again(credentials, &exchange.username, record)).await?;
         }
         self.admit(
             proven.user,

@@ -132,7 +132,9 @@ impl<D: SqlDriver> SqlConnector<D> {
     /// Keeps even a statement that cannot be used. Otherwise each login would leave another one open, until the database refuses more.
     async fn prepare(&self, connection: &mut SqlConnection<D>) -> Result<(), QueryError> {
         let previous = connection.prepared.take().map(|prepared| prepared.statement);
-        connection.prepared = Some(self.driver.prepare(&mut connection.connection, previous).await?);
+        // The box keeps the future of a lookup small.
+        let prepared = Box::pin(self.driver.prepare(&mut connection.connection, previous));
+        connection.prepared = Some(prepared.await?);
         Ok(())
     }
 
@@ -183,7 +185,7 @@ impl<D: SqlDriver> SqlConnector<D> {
             let seconds = if time.year() < 1970 {
                 0
             } else {
-                self.driver.unix_seconds(&mut connection.connection, time).await?
+                Box::pin(self.driver.unix_seconds(&mut connection.connection, time)).await?
             };
             *expire_at = unix_time(seconds);
         }
@@ -232,7 +234,7 @@ impl<D: SqlDriver> Connector for SqlConnector<D> {
         match request {
             SqlRequest::User(values) => self.select_user(connection, values).await,
             SqlRequest::Rules(values) => self.select(connection, values, QueryPurpose::Rules).await,
-            SqlRequest::Probe => self.probe(connection).await.map(|()| SqlRows::default()),
+            SqlRequest::Probe => Box::pin(self.probe(connection)).await.map(|()| SqlRows::default()),
         }
     }
 
