@@ -158,8 +158,6 @@ impl Node {
             .arg(self.config_file())
             .envs(self.environment.iter().map(|(name, value)| (name, value)))
             .env("RUST_BACKTRACE", "1")
-            // Unless it is measured: huge pages more than double the time that a node needs to start.
-            .envs(cfg!(debug_assertions).then_some(("MIMALLOC_ALLOW_THP", "0")))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(stderr)
