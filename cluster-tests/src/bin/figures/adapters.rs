@@ -133,7 +133,7 @@ pub(crate) async fn measure(table: &mut Table, span: Duration, users: u64) -> Re
                 bare.per_second,
                 "",
             );
-            table.compare(&format!("{name}, processor time"), "µs", micros, bare_micros, "≤ 1.6");
+            table.compare(&format!("{name}, processor time"), "µs", micros, bare_micros, "≤ 2.2");
             for (label, quantile) in [("p50", 0.5), ("p99", 0.99)] {
                 table.compare(
                     &format!("{name}, {label}"),

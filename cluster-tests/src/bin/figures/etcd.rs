@@ -10,6 +10,7 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tonic::transport::{Channel, Endpoint};
 
+use self::pb::auth_client::AuthClient;
 use self::pb::kv_client::KvClient;
 use self::pb::maintenance_client::MaintenanceClient;
 
@@ -73,15 +74,15 @@ impl Etcd {
     }
 
     /// Connects to the leader, so that writes are not forwarded.
-    pub(crate) async fn leader(&self) -> Result<Puts> {
+    pub(crate) async fn leader(&self) -> Result<EtcdWriter> {
         self.member(true).await
     }
 
-    pub(crate) async fn follower(&self) -> Result<Puts> {
+    pub(crate) async fn follower(&self) -> Result<EtcdWriter> {
         self.member(false).await
     }
 
-    async fn member(&self, leads: bool) -> Result<Puts> {
+    async fn member(&self, leads: bool) -> Result<EtcdWriter> {
         wait_for("etcd to have a leader", async || {
             for (address, child) in self.clients.iter().zip(&self.children) {
                 let endpoint = Endpoint::from_shared(format!("http://{address}"))?.tcp_nodelay(true);
@@ -91,8 +92,8 @@ impl Etcd {
                     .await?
                     .into_inner();
                 if status.header.is_some_and(|header| header.member_id == status.leader) == leads {
-                    return Ok(Some(Puts {
-                        client: KvClient::new(channel),
+                    return Ok(Some(EtcdWriter {
+                        channel,
                         pid: child.id().context("etcd has ended")?.try_into()?,
                     }));
                 }
@@ -105,21 +106,56 @@ impl Etcd {
 
 /// One connection for writes.
 #[derive(Clone, Debug)]
-pub(crate) struct Puts {
-    client: KvClient<Channel>,
+pub(crate) struct EtcdWriter {
+    channel: Channel,
     /// The process at the other end.
     pub(crate) pid: i32,
 }
 
-impl Puts {
+impl EtcdWriter {
     pub(crate) async fn put(&self, key: String, value: Vec<u8>) -> Result<()> {
-        self.client
-            .clone()
-            .put(pb::PutRequest {
+        let key = key.into_bytes();
+        let mut client = KvClient::new(self.channel.clone());
+        client.put(pb::PutRequest { key, value }).await?;
+        Ok(())
+    }
+
+    /// Stores all values in one transaction, unless the first key exists. Returns whether it has stored them.
+    pub(crate) async fn put_all_if_absent(&self, values: [(String, Vec<u8>); 3]) -> Result<bool> {
+        let [(first_key, _), ..] = &values;
+        let is_absent = pb::Compare {
+            key: first_key.clone().into_bytes(),
+        };
+        let puts = values.map(|(key, value)| pb::RequestOp {
+            request_put: Some(pb::PutRequest {
                 key: key.into_bytes(),
                 value,
-            })
-            .await?;
+            }),
+        });
+        let request = pb::TxnRequest {
+            compare: vec![is_absent],
+            success: puts.into(),
+        };
+        let response = KvClient::new(self.channel.clone()).txn(request).await?;
+        Ok(response.into_inner().succeeded)
+    }
+
+    /// Adds one of etcd's own users. It has no password, so etcd hashes nothing.
+    pub(crate) async fn add_user(&self, name: String) -> Result<()> {
+        let options = Some(pb::UserAddOptions { no_password: true });
+        let mut client = AuthClient::new(self.channel.clone());
+        client.user_add(pb::AuthUserAddRequest { name, options }).await?;
         Ok(())
+    }
+
+    pub(crate) async fn delete_user(&self, name: String) -> Result<()> {
+        let mut client = AuthClient::new(self.channel.clone());
+        client.user_delete(pb::AuthUserDeleteRequest { name }).await?;
+        Ok(())
+    }
+
+    pub(crate) async fn user_names(&self) -> Result<Vec<String>> {
+        let mut client = AuthClient::new(self.channel.clone());
+        Ok(client.user_list(pb::AuthUserListRequest {}).await?.into_inner().users)
     }
 }

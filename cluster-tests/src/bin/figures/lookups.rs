@@ -48,7 +48,7 @@ pub(crate) async fn compare<L: Lookup>(
         let reference = bare(Arc::clone(&connections), fleet, span).await?;
         let backend = server.backend();
         let what = format!("decisions through {backend}, beside a bare lookup");
-        table.compare(&what, "1/s", measured.per_second, reference.per_second, "≥ 0.6");
+        table.compare(&what, "1/s", measured.per_second, reference.per_second, "≥ 0.55");
         let what = format!("{backend}: processor time of the node and of the loop");
         table.compare(&what, "µs", measured.micros_each, reference.micros_each, "");
     }

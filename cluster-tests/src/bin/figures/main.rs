@@ -97,7 +97,9 @@ enum Section {
     Argon,
     /// Whole exchanges of 100,000 users, with SHA-256 and SHA-512. The reference is two empty calls and the arithmetic.
     Scram,
-    /// The leader of three nodes creates users with a given hash. The reference is three processes of etcd 3.4.
+    /// The leader of three nodes creates users with a given hash. The references are three calls to three processes
+    /// of etcd 3.4: a put of 96 bytes, a transaction that stores 96, 96 and 48 bytes if the first key is absent, and `UserAdd`
+    /// without a password. Each round of that starts with 1,000 users.
     Writes,
     /// The leader of three nodes is killed or frozen, and a follower gets a new write every 20 ms until one succeeds. The
     /// reference is etcd 3.4. Both have their default timing.
@@ -176,7 +178,7 @@ impl Section {
             Self::Adapters => adapters::measure(table, span, users).await,
             Self::Argon => argon::measure(table, users).await,
             Self::Scram => scram::measure(table, span, users).await,
-            Self::Writes => writes::measure(table, span).await,
+            Self::Writes => writes::measure(table, span, users).await,
             Self::Pauses => pauses::measure(table).await,
             Self::Import => imports::measure(table, users).await,
             Self::Bulk => bulk::measure(table, users).await,

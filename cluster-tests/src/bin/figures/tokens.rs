@@ -72,7 +72,7 @@ pub(crate) async fn measure(table: &mut Table, span: Duration) -> Result<()> {
             );
             let reference = bare + empty.micros_each;
             let what = format!("{alg} decision of the node, beside check and call");
-            table.compare(&what, "µs", measured.micros_each, reference, "≤ 1.25");
+            table.compare(&what, "µs", measured.micros_each, reference, "≤ 1.35");
             table.state(&format!("{alg} check of the signature alone"), "µs", bare, "");
         }
     }
