@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use parking_lot::RwLock;
 use portcullis_model::auth::{
@@ -32,9 +33,9 @@ pub(crate) struct LoginTable {
 
 #[derive(Default)]
 struct TableEntries {
-    by_key: BTreeMap<LoginEntryKey, Slot>,
-    /// The keys in the order in which they were written.
-    by_position: BTreeMap<u64, LoginEntryKey>,
+    by_key: BTreeMap<LoginEntryKey, Arc<Slot>>,
+    /// The same slots in the order in which they were written, so that a page needs no search for each of them.
+    by_position: BTreeMap<u64, Arc<Slot>>,
     by_end: BTreeSet<SlotEnd>,
     /// The search for expired entries goes on here. It has kept the earlier ones because they have denials.
     next_to_expire: SlotEnd,
@@ -54,6 +55,7 @@ struct SlotEnd {
 }
 
 struct Slot {
+    key: LoginEntryKey,
     bytes: Box<[u8]>,
     written_at: Timestamp,
     kept_until: Timestamp,
@@ -97,7 +99,7 @@ impl LoginTable {
         let entries = self.entries.read();
         let slots = entries.by_key.range(keys_with(names, operator));
         let kept = slots.filter(|(_, slot)| now < slot.kept_until);
-        kept.map(|(key, slot)| slot.entry(*key)).collect()
+        kept.map(|(_, slot)| slot.entry()).collect()
     }
 
     /// Also finds an entry that has expired.
@@ -148,16 +150,13 @@ impl LoginTable {
     /// The entries from this position on.
     pub(crate) fn read(&self, from: u64, limits: PageLimits<'_>) -> Page<LoginEntry> {
         let entries = self.entries.read();
-        let listed = entries.by_position.range(from..).filter_map(|(position, key)| {
-            let slot = entries.by_key.get(key)?;
-            Some(ListedEntry {
-                position: *position,
-                origin: slot.origin,
-                bytes: ENCODED_OVERHEAD + slot.bytes.len(),
-                entry: (key, slot),
-            })
+        let listed = entries.by_position.range(from..).map(|(position, slot)| ListedEntry {
+            position: *position,
+            origin: slot.origin,
+            bytes: ENCODED_OVERHEAD + slot.bytes.len(),
+            entry: slot.as_ref(),
         });
-        limits.page_of(listed, entries.next_position, |(key, slot)| slot.entry(*key))
+        limits.page_of(listed, entries.next_position, Slot::entry)
     }
 
     /// Forgets all entries. Positions go on, so that readers miss no later entry.
@@ -188,9 +187,9 @@ impl Slot {
         }
     }
 
-    fn entry(&self, key: LoginEntryKey) -> LoginEntry {
+    fn entry(&self) -> LoginEntry {
         LoginEntry {
-            key,
+            key: self.key,
             bytes: self.bytes.to_vec(),
             written_at: self.written_at,
             kept_until: self.kept_until,
@@ -206,7 +205,7 @@ impl TableEntries {
 
     fn insert(&mut self, entry: LoginEntry, origin: Origin, now: Timestamp) {
         let key = entry.key;
-        let is_newer = |old: &Slot| (entry.written_at, entry.kept_until) > (old.written_at, old.kept_until);
+        let is_newer = |old: &Arc<Slot>| (entry.written_at, entry.kept_until) > (old.written_at, old.kept_until);
         if !self.by_key.get(&key).is_none_or(is_newer) {
             return;
         }
@@ -218,17 +217,18 @@ impl TableEntries {
         if is_new_key {
             self.added_bytes = self.added_bytes.wrapping_add(entry.bytes.len() + ENTRY_OVERHEAD);
         }
-        let slot = Slot {
+        let slot = Arc::new(Slot {
+            key,
             bytes: entry.bytes.as_slice().into(),
             written_at: entry.written_at,
             kept_until: entry.kept_until,
             position: self.next_position,
             origin,
             added_before: self.added_bytes,
-        };
+        });
         self.next_position += 1;
         self.bytes += slot.bytes.len() + ENTRY_OVERHEAD;
-        self.by_position.insert(slot.position, key);
+        self.by_position.insert(slot.position, Arc::clone(&slot));
         self.by_end.insert(slot.end());
         self.by_key.insert(key, slot);
         self.limit_namesakes(key);
@@ -245,13 +245,13 @@ impl TableEntries {
 
     fn make_room(&mut self, max_bytes: usize, now: Timestamp) {
         while BoundedTable::RememberedLoginBytes.overflows(self.bytes, max_bytes)
-            && let Some(&key) = self.by_end.first().and_then(|end| self.by_position.get(&end.position))
-            && let Some(slot) = self.remove(key)
+            && let Some(oldest) = self.by_end.first().and_then(|end| self.by_position.get(&end.position))
+            && let Some(slot) = self.remove(oldest.key)
         {
             let is_early = now < slot.kept_until;
             self.displaced += u64::from(is_early);
             if LoginLimits::of(&slot.bytes).need_mark(is_early, now) {
-                self.insert(dropped::mark(key.operator), Origin::OWN, now);
+                self.insert(dropped::mark(slot.key.operator), Origin::OWN, now);
             }
         }
     }
@@ -265,18 +265,15 @@ impl TableEntries {
         let batch: Vec<_> = expired.by_ref().take(EXPIRED_AT_ONCE).collect();
         self.next_to_expire = expired.next().unwrap_or(present);
         for end in batch {
-            if let Some(&key) = self.by_position.get(&end.position)
-                && self
-                    .by_key
-                    .get(&key)
-                    .is_some_and(|slot| !LoginLimits::of(&slot.bytes).has_denials)
+            if let Some(slot) = self.by_position.get(&end.position)
+                && !LoginLimits::of(&slot.bytes).has_denials
             {
-                self.remove(key);
+                self.remove(slot.key);
             }
         }
     }
 
-    fn remove(&mut self, key: LoginEntryKey) -> Option<Slot> {
+    fn remove(&mut self, key: LoginEntryKey) -> Option<Arc<Slot>> {
         let slot = self.by_key.remove(&key)?;
         self.by_position.remove(&slot.position);
         self.by_end.remove(&slot.end());
