@@ -118,7 +118,7 @@ fn command_entry(index: u64, at: u64, options: WriteOptions, command: Command) -
         has_doubtful_time: false,
         required_role: None,
     };
-    entry(index, Payload::Command(envelope))
+    entry(index, Payload::Command(Box::new(envelope)))
 }
 
 fn request(index: u64, request_id: &str, command: Command) -> CommittedEntry {

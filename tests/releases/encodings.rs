@@ -240,7 +240,7 @@ fn entry(index: u64, envelope: Envelope) -> CommittedEntry {
     CommittedEntry {
         index,
         position: "position".into(),
-        payload: Payload::Command(envelope),
+        payload: Payload::Command(Box::new(envelope)),
         has_caller: true,
     }
 }

@@ -285,7 +285,7 @@ pub(super) fn store_entry(entry: RaftEntry) -> io::Result<CommittedEntry> {
     let payload = match entry.payload {
         EntryPayload::Blank => Payload::Blank,
         EntryPayload::Normal(proposal) => {
-            let envelope = proposal.envelope()?;
+            let envelope = Box::new(proposal.envelope()?);
             if let Command::SetClusterVersion(command::SetClusterVersion(version)) = envelope.command {
                 check_version(version, NEWEST_VERSION).map_err(io::Error::other)?;
             }

@@ -30,7 +30,7 @@ const SWITCH_TIME: Duration = Duration::from_secs(300);
 impl Cluster {
     /// Encrypts the secrets of a command, commits it, and returns the outcome of the leader.
     pub async fn write(&self, options: &WriteOptions, command: impl Into<Command>) -> Result<Outcome, ClusterError> {
-        Ok(self.write_once(options, command.into()).await?.outcome)
+        Ok(self.write_once(options, Box::new(command.into())).await?.outcome)
     }
 
     /// Works like [`Self::write`]. If an earlier request had the same request id, the response has the outcome and the command of
@@ -38,11 +38,11 @@ impl Cluster {
     pub fn write_once<'a>(
         &'a self,
         options: &'a WriteOptions,
-        command: Command,
+        command: Box<Command>,
     ) -> BoxFuture<'a, Result<WriteResponse, ClusterError>> {
         Box::pin(async move {
             let has_id = !options.request_id.is_empty();
-            let EncodedWrite { encoded, timeout } = self.inner.encode_write(options, command)?;
+            let EncodedWrite { encoded, timeout } = self.inner.encode_write(options, *command)?;
             let response = self.inner.forward_to_leader(Request::Write(encoded), timeout).await?;
             let Response::Written(written) = response else {
                 return Err(unknown_response());

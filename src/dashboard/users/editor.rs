@@ -125,7 +125,7 @@ pub(crate) async fn create(
         ..UserDraft::default()
     };
     if errors.is_empty() {
-        errors = match session.admin().users.create_user(&call, draft).await {
+        errors = match session.admin().users.create_user(&call, Box::new(draft)).await {
             Ok(user) if user.generated.is_some() => {
                 let hints = with_hints(Flash::new(""), &user);
                 return Ok(password_page(&session, &authenticator, &user, &hints));

@@ -40,7 +40,7 @@ pub(crate) async fn record(State(app): State<Arc<AppState>>, request: Request, n
         audit::annotate(|event| set_outcome(event, class, response.status()));
         response
     };
-    admin.context.audit.record_call(class, event, call).await
+    admin.context.audit.record_call(class, Box::new(event), call).await
 }
 
 fn audit_class(method: &Method, path: &str) -> AuditClass {

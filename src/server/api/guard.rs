@@ -106,7 +106,7 @@ impl Guard {
                 )
             }
         };
-        let event = AuditEvent {
+        let event = Box::new(AuditEvent {
             method: method(path).to_owned(),
             address: address
                 .map(|address| address.to_canonical().to_string())
@@ -116,7 +116,7 @@ impl Guard {
                 .as_ref()
                 .map(|caller| self.history.event_by(&caller.id))
                 .unwrap_or_default()
-        };
+        });
         let revisions = actor.is_some().then_some(RevisionNeeds {
             is_change: class == AuditClass::Change,
             is_behind,

@@ -380,10 +380,10 @@ fn lock_message(lock: NameLock) -> Option<pb::UserLock> {
 }
 
 /// Takes the fields one by one, because the whole request is large.
-fn take_draft(request: &mut pb::CreateUserRequest) -> Result<UserDraft, Violation> {
+fn take_draft(request: &mut pb::CreateUserRequest) -> Result<Box<UserDraft>, Violation> {
     let user = required(request.user.as_mut(), "user")?;
     let expires_at = optional_timestamp(user.expires_at, "expires_at")?;
-    Ok(UserDraft {
+    Ok(Box::new(UserDraft {
         also_in: take(&mut request.also_in),
         user_id: take(&mut user.user_id),
         password: new_password(request.password.take().unwrap_or_default())?,
@@ -394,7 +394,7 @@ fn take_draft(request: &mut pb::CreateUserRequest) -> Result<UserDraft, Violatio
         groups: take(&mut user.groups),
         attributes: take(&mut user.attributes),
         acl: user.acl.drain(..).map(Into::into).collect(),
-    })
+    }))
 }
 
 pub(super) fn patch(user: pb::User, password: Option<pb::NewPassword>, paths: &[String]) -> Result<UserPatch, Status> {

@@ -22,29 +22,29 @@ pub enum AuditClass {
 }
 
 tokio::task_local! {
-    /// Each poll of a call swaps this value twice, so it is a box.
-    static CALL: Box<RefCell<RunningCall>>;
+    static CALL: RefCell<RunningCall>;
 }
 
 /// Records the event when it is dropped, so that a caller cannot avoid that by disconnecting.
 struct RunningCall {
     log: Arc<AuditLog>,
     class: AuditClass,
-    event: AuditEvent,
+    /// Each poll of a call moves this twice, so it is a box.
+    event: Box<AuditEvent>,
     started: Instant,
 }
 
 impl Drop for RunningCall {
     fn drop(&mut self) {
-        let mut event = std::mem::take(&mut self.event);
+        let event = &mut *self.event;
         if event.outcome.is_empty() {
             event.outcome = AuditOutcome::Cancelled.into();
         }
-        let outcome = AuditOutcome::of(&event);
+        let outcome = AuditOutcome::of(event);
         event.routine = self.class == AuditClass::Read && outcome == Some(AuditOutcome::Ok);
         event.duration = Some(self.log.clock.instant().since(self.started).into());
         if self.class != AuditClass::Unrecorded || outcome == Some(AuditOutcome::Denied) {
-            self.log.record(event);
+            self.log.record(std::mem::take(event));
         }
     }
 }
@@ -54,7 +54,7 @@ impl AuditLog {
     pub fn record_call<F: Future>(
         self: &Arc<Self>,
         class: AuditClass,
-        event: AuditEvent,
+        event: Box<AuditEvent>,
         call: F,
     ) -> impl Future<Output = F::Output> + use<F> {
         let running = RunningCall {
@@ -63,7 +63,7 @@ impl AuditLog {
             event,
             started: self.clock.instant(),
         };
-        CALL.scope(Box::new(RefCell::new(running)), call)
+        CALL.scope(RefCell::new(running), call)
     }
 }
 

@@ -385,7 +385,7 @@ mod tests {
     fn a_call_that_is_cancelled_leaves_its_event() {
         let folder = tempfile::tempdir().unwrap();
         let log = log_in(folder.path().into());
-        log.record_call(AuditClass::Change, AuditEvent::default(), std::future::pending::<()>())
+        log.record_call(AuditClass::Change, Box::default(), std::future::pending::<()>())
             .now_or_never();
         assert_eq!(newest(&log).outcome, "cancelled");
     }

@@ -91,12 +91,11 @@ pub struct CommittedEntry {
 }
 
 #[derive(Clone, Debug)]
-#[expect(clippy::large_enum_variant, reason = "almost all entries are commands")]
 pub enum Payload {
     Blank,
     /// A new membership with its log id, encoded by the `raft` module.
     Membership(Bytes),
-    Command(Envelope),
+    Command(Box<Envelope>),
 }
 
 impl CommittedEntry {

@@ -90,7 +90,7 @@ impl ConfigurationService {
                 objects: objects.to_vec(),
             };
             // The cluster has the declared state by now, so a failure here is no failure of the call.
-            if let Err(error) = self.context.cluster.write_once(&call.options, command.into()).await {
+            if let Err(error) = self.context.cluster.write(&call.options, command).await {
                 response.warnings.push(format!(
                     "the unchanged objects do not count as applied yet ({error}): apply the files again"
                 ));

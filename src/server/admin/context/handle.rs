@@ -76,7 +76,7 @@ impl AdminContext {
         command: C,
         plain: &[Option<Secret>],
     ) -> Result<TypedOutcome<C::Reply>, AdminError> {
-        let outcome = self.commit_and_audit(options, command.into(), plain).await?;
+        let outcome = self.commit_and_audit(options, Box::new(command.into()), plain).await?;
         Ok(outcome.typed())
     }
 
@@ -84,7 +84,7 @@ impl AdminContext {
     fn commit_and_audit<'a>(
         &'a self,
         options: &'a WriteOptions,
-        command: Command,
+        command: Box<Command>,
         plain: &'a [Option<Secret>],
     ) -> BoxFuture<'a, Result<Outcome, AdminError>> {
         Box::pin(async move {
@@ -119,11 +119,11 @@ impl AdminContext {
     async fn commit(
         &self,
         options: &WriteOptions,
-        command: Command,
+        command: Box<Command>,
         plain: &[Option<Secret>],
     ) -> Result<Outcome, AdminError> {
         // Only a write with a request id can turn out to be a retry.
-        let retry = (!options.request_id.is_empty()).then(|| Box::new(command.clone()));
+        let retry = (!options.request_id.is_empty()).then(|| command.clone());
         let response = self.cluster.write_once(options, command).await?;
         let mut outcome = response.outcome;
         self.catch_up(outcome.revision, READ_TIMEOUT).await;

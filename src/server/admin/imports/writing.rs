@@ -413,7 +413,12 @@ impl ImportTask {
         // The first attempt can have waited long for a slow member.
         let mut deadline = None;
         let WriteResponse { outcome, first_attempt } = loop {
-            let result = self.service.context.cluster.write_once(options, command.clone()).await;
+            let result = self
+                .service
+                .context
+                .cluster
+                .write_once(options, Box::new(command.clone()))
+                .await;
             let error = match result {
                 Ok(response) => break response,
                 Err(error) => AdminError::from(error),

@@ -148,19 +148,22 @@ impl NodeService {
             interface: "socket".into(),
             ..self.history.event_by(Actor::SYSTEM_NAME)
         };
-        let created = self.context.audit.record_call(AuditClass::Change, event, async {
-            let call = Call::system(WholeCluster);
-            let created = self
-                .operators
-                .create_operator(&call, RECOVERED_KEY_NAME, Role::Admin, KeyScope::default(), None)
-                .await;
-            let outcome = match created {
-                Ok(_) => AuditOutcome::Ok,
-                Err(_) => AuditOutcome::Failed,
-            };
-            audit::annotate(|event| event.outcome = outcome.into());
-            created
-        });
+        let created = self
+            .context
+            .audit
+            .record_call(AuditClass::Change, Box::new(event), async {
+                let call = Call::system(WholeCluster);
+                let created = self
+                    .operators
+                    .create_operator(&call, RECOVERED_KEY_NAME, Role::Admin, KeyScope::default(), None)
+                    .await;
+                let outcome = match created {
+                    Ok(_) => AuditOutcome::Ok,
+                    Err(_) => AuditOutcome::Failed,
+                };
+                audit::annotate(|event| event.outcome = outcome.into());
+                created
+            });
         let api_key = created.await?.api_key;
         Ok(api_key.map(|key| key.reveal().to_owned()).unwrap_or_default())
     }

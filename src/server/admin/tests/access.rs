@@ -265,7 +265,7 @@ async fn every_operation_allows_exactly_these_roles_and_scopes() {
         "--- --- y21 yyy -yy" Change RestoreVersion => admin.versions.restore_version(call, part, 1).await;
 
         "--- yyy yyy yyy yyy" Read GetImportTemplate => admin.imports.get_import_template(call, csv, plain);
-        "--- --- y21 yyy -yy" Change CreateUser => admin.users.create_user(call, user()).await;
+        "--- --- y21 yyy -yy" Change CreateUser => admin.users.create_user(call, Box::new(user())).await;
         "--- y21 y21 yyy yyy" Read ListUsers => admin.directory.list_users(call, UserListRequest::default()).await;
         "--- y21 y21 yyy yyy" Read GetUser => admin.directory.get_user(call, "ada").await;
         "--- --- y21 yyy -yy" Change UpdateUser => admin.users.update_user(call, "ada", disable()).await;
@@ -349,7 +349,7 @@ async fn the_arguments_of_a_call_cannot_widen_it() {
         .unwrap();
     admin
         .users
-        .create_user(&Call::system(other.clone().into()), user())
+        .create_user(&Call::system(other.clone().into()), Box::new(user()))
         .await
         .unwrap();
     create_own(admin).await;
@@ -393,7 +393,7 @@ async fn the_arguments_of_a_call_cannot_widen_it() {
         also_in: vec!["other".into()],
         ..user()
     };
-    assert!(!is_allowed(admin.users.create_user(&create, in_two).await));
+    assert!(!is_allowed(admin.users.create_user(&create, Box::new(in_two)).await));
 
     let restore = admin.context.call(op::RestoreVersion, editor.clone(), own).unwrap();
     assert_eq!(

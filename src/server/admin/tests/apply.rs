@@ -207,7 +207,7 @@ async fn pruning_deletes_users_only_on_request() {
         ..UserDraft::default()
     };
     let creation = Call::system(user_database("", "one"));
-    node.admin.users.create_user(&creation, user).await.unwrap();
+    node.admin.users.create_user(&creation, Box::new(user)).await.unwrap();
     assert!(ada.plan(DeclaredState::default()).await.changes.is_empty());
 
     let mut request = ApplyRequest {

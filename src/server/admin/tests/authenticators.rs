@@ -93,7 +93,7 @@ async fn the_user_of_a_client_is_looked_up_in_its_namespace() {
             ..UserDraft::default()
         };
         let creation = Call::system(UserOwner::new(&key, namespace));
-        node.admin.users.create_user(&creation, user).await.unwrap();
+        node.admin.users.create_user(&creation, Box::new(user)).await.unwrap();
     }
 
     let caller = node.admin.sign_in.session(cookie.reveal()).unwrap().caller();

@@ -48,7 +48,11 @@ pub struct UserDraft {
 
 impl UserService {
     /// Creates a user in the database of the call and in those that the draft names, or in none. Returns the user in the first one.
-    pub async fn create_user(&self, call: &Call<op::CreateUser>, mut draft: UserDraft) -> Result<User, AdminError> {
+    pub async fn create_user(
+        &self,
+        call: &Call<op::CreateUser>,
+        mut draft: Box<UserDraft>,
+    ) -> Result<User, AdminError> {
         let options = &call.options;
         let mut owner = call.target.clone();
         self.directory
@@ -76,7 +80,7 @@ impl UserService {
         AdminError::unless_empty(violations)?;
 
         let plain: Vec<_> = checked.iter().map(|(_, password)| password.plain()).collect();
-        let mut users = Vec::new();
+        let mut users = Vec::with_capacity(checked.len());
         for (key, password) in checked {
             let user = NewUser {
                 is_superuser: draft.is_superuser,

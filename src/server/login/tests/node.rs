@@ -166,13 +166,13 @@ impl TestNode {
         let entry = CommittedEntry {
             index,
             position: index.to_string().into(),
-            payload: Payload::Command(Envelope {
+            payload: Payload::Command(Box::new(Envelope {
                 at: self.clock.now(),
                 options: WriteOptions::system(),
                 command: self.store.encrypt(command.into()).unwrap(),
                 has_doubtful_time: false,
                 required_role: None,
-            }),
+            })),
             has_caller: false,
         };
         self.store.apply(&[entry]).unwrap().remove(0).reply

@@ -131,7 +131,7 @@ pub(super) fn convert(bytes: &[u8]) -> Result<CommittedEntry, StoreError> {
     Ok(CommittedEntry {
         index: id.index + 1,
         position: value::encode(&id)?.into(),
-        payload: envelope.map_or(Payload::Blank, Payload::Command),
+        payload: envelope.map(Box::new).map_or(Payload::Blank, Payload::Command),
         has_caller: true,
     })
 }

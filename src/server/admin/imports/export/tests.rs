@@ -35,7 +35,7 @@ fn apply(store: &Store, command: Command) {
         has_caller: true,
         index,
         position: Bytes::from(index.to_string()),
-        payload: Payload::Command(envelope),
+        payload: Payload::Command(Box::new(envelope)),
     };
     store.apply(&[entry]).unwrap();
 }
