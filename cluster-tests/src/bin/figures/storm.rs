@@ -33,6 +33,7 @@ const DEVICES_OF_ATTACKER: u64 = 50;
 const DEADLINE: Duration = Duration::from_secs(5);
 /// Too short to wait for a hash, so that a node takes many names a second.
 const FLOOD_DEADLINE: Duration = Duration::from_millis(100);
+const KNOWN_CLIENTS: &str = r#"portcullis_remembered{kind="clients"}"#;
 
 /// Connections to some nodes, without the retries of the usual client.
 #[derive(Clone)]
@@ -212,11 +213,13 @@ async fn prepare(cluster: &Cluster, fleet: Fleet, node: u64) -> Result<()> {
     fleet.import(&client, v1::ImportUsersHeader::default(), hash).await?;
     cluster.agree().await?;
     Broker::connect(cluster, &[node]).await?.admit(fleet, 16).await?;
+    // A device has one entry for its ID and one for its network.
+    let entries = metric(cluster, node, KNOWN_CLIENTS).await?;
     for id in cluster.others(node) {
         let is_copied = async || {
-            let clients = metric(cluster, id, r#"portcullis_remembered{kind="clients"}"#).await?;
+            let clients = metric(cluster, id, KNOWN_CLIENTS).await?;
             let passwords = metric(cluster, id, r#"portcullis_remembered{kind="passwords"}"#).await?;
-            Ok((clients >= fleet.size() as f64 && passwords >= hashes.len() as f64).then_some(()))
+            Ok((clients >= entries && passwords >= hashes.len() as f64).then_some(()))
         };
         wait_for("the other nodes know the devices", is_copied).await?;
     }
