@@ -80,7 +80,7 @@ portcullis_ready gauge Whether this node answers logins.
 portcullis_readmissions_total counter Logins of returning devices that Mosquitto has allowed without a request. The other metrics count them too.
 portcullis_refused_keys_total counter Calls of services and brokers that were refused because of their API key.
 portcullis_rehashes_total{result} counter Password hashes replaced by stronger ones (done) and postponed to the next login (dropped).
-portcullis_remembered{kind} gauge Cached passwords, login records (rules), and clients that have logged in before, in the memory of this node.
+portcullis_remembered{kind} gauge Cached passwords, login records (rules), and the IDs and networks of known clients, in the memory of this node.
 portcullis_remembered_logins_dropped_total counter Login records that this node has dropped early, because their table was full.
 portcullis_sealed gauge Whether this node lacks the root key.
 portcullis_site_copy_age_seconds{site} gauge Time since the copy of a site was last up to date, in seconds. A site without a copy reports +Inf.
