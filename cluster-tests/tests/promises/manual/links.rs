@@ -6,6 +6,8 @@ use std::fs;
 use anyhow::{Result, ensure};
 use cluster_tests::manual::{Page, in_repository};
 
+const INDEX: &str = "docs/README.md";
+
 #[test]
 fn every_link_has_a_target_and_every_page_and_picture_is_used() -> Result<()> {
     let (pages, mut used, mut mistakes) = (Page::all()?, BTreeSet::new(), Vec::new());
@@ -20,14 +22,14 @@ fn every_link_has_a_target_and_every_page_and_picture_is_used() -> Result<()> {
             if !in_repository(&path).exists() || !anchor.is_empty() && !pages.iter().any(has_anchor) {
                 mistakes.push(format!("{}: `{link}` leads nowhere", page.path));
             }
-            if page.path == "README.md" || page.pictures.contains(link) {
+            if page.path == INDEX || page.pictures.contains(link) {
                 used.insert(path);
             }
         }
     }
     for page in pages.iter().filter(|page| page.path.starts_with("docs/")) {
-        if !used.contains(&page.path) {
-            mistakes.push(format!("README.md does not list {}", page.path));
+        if page.path != INDEX && !used.contains(&page.path) {
+            mistakes.push(format!("{INDEX} does not list {}", page.path));
         }
     }
     for picture in fs::read_dir(in_repository("docs/pictures"))? {

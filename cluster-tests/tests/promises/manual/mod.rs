@@ -3,6 +3,7 @@
 mod api_reference;
 mod commands;
 mod examples;
+mod fault_table;
 mod jobs;
 mod last_release;
 mod links;
