@@ -34,7 +34,7 @@ pub(crate) struct LoginTable {
 #[derive(Default)]
 struct TableEntries {
     by_key: BTreeMap<LoginEntryKey, Arc<Slot>>,
-    /// The same slots in the order in which they were written, so that a page needs no search for each of them.
+    /// The slots of `by_key`, oldest write first. Other nodes and the disk copy them in this order.
     by_position: BTreeMap<u64, Arc<Slot>>,
     by_end: BTreeSet<SlotEnd>,
     /// The search for expired entries goes on here. It has kept the earlier ones because they have denials.
