@@ -79,7 +79,9 @@ async fn check_result(browser: &Browser, decision: &str, expected: &[(&str, &str
             step.authenticator == *authenticator && step.verdict == *verdict && step.reason.starts_with(reason),
             "{step:?} is not {authenticator} {verdict} {reason}"
         );
-        let has_time = step.time.starts_with(|first: char| first.is_ascii_digit()) && step.time.ends_with('s');
+        // A very quick step shows `< 0.01 ms`.
+        let time = step.time.trim_start_matches("< ");
+        let has_time = time.starts_with(|first: char| first.is_ascii_digit()) && time.ends_with('s');
         // Evaluating a precondition takes time; disabled steps and other methods do not.
         let is_time_valid = match *verdict {
             "Skipped" => has_time || step.time.is_empty(),
