@@ -31,7 +31,12 @@ async fn is_allowed(cluster: &Cluster) -> bool {
     let login = cluster.call(request, async |node, request| {
         LoginClient::new(node).authenticate(request).await
     });
-    login.await.is_ok_and(|login| login.decision() == Decision::Allow)
+    match login.await {
+        Ok(login) if login.decision() == Decision::Allow => return true,
+        Ok(login) => eprintln!("denied: {}", login.reason().as_str_name()),
+        Err(status) => eprintln!("failed: {status}"),
+    }
+    false
 }
 
 #[tokio::main]
