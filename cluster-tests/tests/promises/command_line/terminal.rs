@@ -445,8 +445,9 @@ async fn a_ban_that_may_match_no_client_is_questioned(shell: &Shell<'_>) -> Resu
     let mistyped = shell.terminal("ban add --username Nobody", "", 0).await?;
     assert!(mistyped.contains("spelling"), "{mistyped}");
     shell.script("ban remove --username Nobody", "", 0).await?;
-    let in_script = shell.script("ban add --client-id pump-* --wait", "", 0).await?;
-    has(&in_script, "refuses the client ID `pump-*`");
+    let in_script = shell.script("ban add --client-id pump-* --wait", "", 4).await?;
+    has(&in_script, "Banned the client ID `pump-*`");
+    has(&in_script, "the access is not closed");
     assert_eq!(in_script.matches("no wildcards").count(), 1);
     let usual = shell
         .terminal("ban add --username ada --namespace north", "", 0)
