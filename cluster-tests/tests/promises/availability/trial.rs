@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use cluster_tests::calls::{create_user, set_max_staleness, transfer_leadership};
+use cluster_tests::calls::{create_user, set_max_staleness, status, transfer_leadership};
 use cluster_tests::line::NetworkPath;
 use cluster_tests::slow_disk::SlowDisk;
 use cluster_tests::wait::pause;
@@ -219,7 +219,11 @@ impl<'a> Trial<'a> {
                 .await
                 .map(Some)
         };
-        let (recovery, mut last) = tokio::try_join!(recovered, self.compare(&probes, &running, began))?;
+        let compared = async {
+            self.wait_for_starts(&running).await?;
+            self.compare(&probes, &running, Instant::now()).await
+        };
+        let (recovery, mut last) = tokio::try_join!(recovered, compared)?;
         self.judged_nodes.push(last.judged_nodes);
 
         // The nodes that have recovered or were stale meanwhile get their verdict now.
@@ -238,6 +242,18 @@ impl<'a> Trial<'a> {
             self.lose_each_node(&running).await?;
         }
         Ok(recovery)
+    }
+
+    /// A node needs about ten syncs to open its data, and hears of no other node until then. That time counts for the recovery, but
+    /// not for the verdicts.
+    async fn wait_for_starts(&self, running: &[u64]) -> Result<()> {
+        for id in running {
+            wait_for(&format!("node {id} to answer"), async || {
+                Ok(Some(status(&self.cluster.try_client(*id).await?).await?))
+            })
+            .await?;
+        }
+        Ok(())
     }
 
     /// Asks the interfaces ten seconds after `change`. A test with slack asks again until they are right, because on a busy machine
