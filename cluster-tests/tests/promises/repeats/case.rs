@@ -35,8 +35,12 @@ pub(super) struct FirstAttempt {
 }
 
 pub(super) fn cases() -> Vec<Case> {
+    cases_in(include_str!("cases.txt"))
+}
+
+pub(super) fn cases_in(text: &'static str) -> Vec<Case> {
     let mut cases = Vec::new();
-    for paragraph in include_str!("cases.txt").split("\n\n") {
+    for paragraph in text.split("\n\n") {
         let mut preparations: Vec<_> = paragraph.lines().filter(|line| !line.starts_with('#')).collect();
         let Some(last) = preparations.pop() else { continue };
         let expected = match last.chars().next() {
@@ -69,6 +73,17 @@ impl Case {
 
     /// `name` is new, and nothing listens at `closed_url`.
     pub(super) async fn attempt(&self, node: &AnyMethodClient, name: &str, closed_url: &str) -> Result<FirstAttempt> {
+        self.attempt_at(node, node, name, closed_url).await
+    }
+
+    /// Works like [`Self::attempt`], but another node gets the preparations.
+    pub(super) async fn attempt_at(
+        &self,
+        node: &AnyMethodClient,
+        preparing: &AnyMethodClient,
+        name: &str,
+        closed_url: &str,
+    ) -> Result<FirstAttempt> {
         let fill_in = |line: &str| {
             line.replace("<name>", name)
                 .replace("<digest>", &hex::encode(Sha256::digest(name)))
@@ -76,7 +91,7 @@ impl Case {
         };
         let mut responses = Vec::new();
         for line in &self.preparations {
-            let prepared = send(node, &fill_in(line), "", &responses).await?;
+            let prepared = send(preparing, &fill_in(line), "", &responses).await?;
             responses.push(prepared.response.context(*line)?);
         }
         let first = send(node, &fill_in(self.line), name, &responses).await?;

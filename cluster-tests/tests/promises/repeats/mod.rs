@@ -2,6 +2,7 @@
 
 mod case;
 mod scram;
+mod warnings;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -118,6 +118,7 @@ impl AuthenticatorService {
         self.check_precondition_version(&record.precondition)?;
         let chain = record.key.chain.clone();
         let command = command::CreateAuthenticator(Box::new(record));
+        self.context.catch_up_for_warnings().await;
         let warnings = self.safeguards.warnings_of(command.clone());
         let outcome = self.context.write(options, command).await?;
         self.chains.warn_if_open(options, &chain);

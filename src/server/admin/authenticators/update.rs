@@ -156,6 +156,7 @@ impl AuthenticatorService {
         options: &WriteOptions,
         command: impl TypedCommand<Reply = Vec<AuthenticatorRecord>>,
     ) -> Result<Vec<AuthenticatorView>, AdminError> {
+        self.context.catch_up_for_warnings().await;
         let before = self.context.store.authenticators();
         let outcome = self.context.write(options, command).await?;
         let Some(records) = outcome.reply else {
@@ -182,6 +183,7 @@ impl AuthenticatorService {
         let key = call.target.clone();
         let chain = key.chain.clone();
         let command = command::DeleteAuthenticator { key };
+        self.context.catch_up_for_warnings().await;
         let mut warnings = self.safeguards.warnings_of(command.clone());
         let outcome = self.context.write(options, command).await?;
         warnings.extend(self.chains.warn_if_open(options, &chain));

@@ -165,6 +165,10 @@ impl BanService {
             )));
         }
 
+        // Only the warning of an unknown namespace depends on the state, so other bans do not wait.
+        if !namespace.is_empty() && !self.context.store.namespaces().contains_key(&namespace) {
+            self.context.catch_up_for_warnings().await;
+        }
         let subjects: Vec<_> = bans.iter().map(|ban| ban.subject.clone()).collect();
         let consequences = self.safeguards.preview_bans(call, &namespace, &subjects)?;
         let command = command::AddBans {

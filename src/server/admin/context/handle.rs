@@ -17,6 +17,8 @@ use crate::audit::AuditOutcome;
 
 /// How long a read waits for a quorum, and a write until this node has applied it.
 const READ_TIMEOUT: Duration = Duration::from_secs(6);
+/// The longest delay of a change for the sake of its warnings.
+const WARNINGS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Continues a text that ends with "needs".
 pub(crate) const FINALISED: &str = "a finalised cluster: upgrade all nodes, then run `portcullis cluster finalise`";
@@ -57,6 +59,19 @@ impl AdminContext {
         };
         self.cluster.before_read(requirement, READ_TIMEOUT).await?;
         Ok(())
+    }
+
+    /// Brings this node up to date, so that the warnings of a change describe the state that it meets.
+    ///
+    /// It never fails, because the change can close access, and a node that gets no changes can still pass it to the leader.
+    pub(crate) async fn catch_up_for_warnings(&self) {
+        let requirement = ReadRequirement {
+            linearizable: true,
+            min_revision: 0,
+        };
+        if let Err(error) = self.cluster.before_read(requirement, WARNINGS_TIMEOUT).await {
+            tracing::debug!(%error, "warnings come from data that can be old");
+        }
     }
 
     /// Commits a command. The reply carries the record as it is stored now. Waits until this node has applied it too, so that the

@@ -312,6 +312,7 @@ impl OperatorService {
             return Err(AdminError::invalid("id", "must not be empty"));
         }
         let command = command::DeleteOperator { id: id.into() };
+        self.context.catch_up_for_warnings().await;
         let warnings = self.safeguards.warnings_of(command.clone());
         let revision = self.context.write(&call.options, command).await?.revision;
         Ok(DeleteOperatorResponse { revision, warnings })

@@ -122,6 +122,7 @@ impl RuleService {
         self.context
             .require_finalised("rules of groups, names and namespaces need", ReadFor::Change)
             .await?;
+        self.context.catch_up_for_warnings().await;
         let chain = call.target.name();
         let only_group = match sets.as_slice() {
             [set] if set.kind == RuleSetKind::Group && !set.acl.is_empty() => Some(RuleSetKey {

@@ -109,7 +109,7 @@ impl SafeguardService {
         found
     }
 
-    /// The warnings for the response to a command. Call it before the write.
+    /// The warnings for the response to a command. Call it before the write, when this node has caught up.
     pub(in crate::admin) fn warnings_of(&self, command: impl Into<Command>) -> Vec<String> {
         let mut found = self.consequences_of(&[&command.into()]);
         found.retain(|consequence| !consequence.shows_in_state());
