@@ -26,7 +26,7 @@ impl Cluster {
             ..inner.report_request()
         };
         let mut asked = self.nodes();
-        asked.retain(|node| self.can_answer_soon(node));
+        asked.retain(|node| self.is_worth_asking(node));
         let failures = join_all(asked.iter().map(|node| self.failure_of(node, request.clone()))).await;
 
         let mut nodes = self.nodes();
@@ -47,11 +47,13 @@ impl Cluster {
         nodes
     }
 
-    fn can_answer_soon(&self, node: &NodeStatus) -> bool {
+    fn is_worth_asking(&self, node: &NodeStatus) -> bool {
         let links = &self.inner.links;
         let is_distant = links.recent_round_trips().get(&node.id) > Some(&MAX_ROUND_TRIP);
+        // The first call after a start includes the handshake, so a near node can seem distant before it has reported.
+        let keeps_last_report = is_distant && node.report.is_some();
         let can_only_send = node.answered && links.is_failing(node.id);
-        node.id != self.node_id() && !is_distant && !can_only_send
+        node.id != self.node_id() && !keeps_last_report && !can_only_send
     }
 
     /// Records the report of a node, or says why there is none.

@@ -1,9 +1,11 @@
 //! The status of all nodes and authenticators in one call.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use cluster_tests::calls::{BUILT_IN, authenticator_status, login, status};
 use cluster_tests::proxy::Fault;
-use cluster_tests::{Options, node_binary, wait_for};
+use cluster_tests::{Options, let_pass, node_binary, wait_for};
 use portcullis::wire::Client;
 use portcullis::wire::pb::{millis, v1};
 
@@ -110,5 +112,26 @@ async fn doctor_asks_a_cut_off_node_until_when_it_answers_logins() -> Result<()>
     let verdict = status(&cluster.client(isolated).await?).await?.verdict();
     let time_left = verdict.until.unwrap().seconds - jiff::Timestamp::now().as_second();
     assert!((180..300).contains(&time_left), "{verdict}");
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restarted_node_asks_a_slow_member_that_has_not_reported() -> Result<()> {
+    let mut cluster = Options::new(node_binary!(), 1).with_spare_nodes(1).start().await?;
+    cluster.add_learner(2).await?;
+    cluster.node_mut(1)?.kill().await?;
+    // The learner's own reports do not arrive, and a call to it takes as long as a handshake on a busy machine.
+    cluster.proxy(2, 1)?.set(Fault::Cut);
+    cluster.proxy(1, 2)?.set(Fault::Delay(Duration::from_millis(90)));
+    cluster.node_mut(1)?.start()?;
+    cluster.node_ready(1).await?;
+    // Meanwhile the node measures the round trip.
+    let_pass(Duration::from_secs(3)).await;
+
+    let client = cluster.client(1).await?;
+    wait_for("the report of the learner", async || {
+        Ok(cluster_status(&client).await?.silent_nodes.is_empty().then_some(()))
+    })
+    .await?;
     cluster.passed()
 }
