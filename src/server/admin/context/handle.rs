@@ -63,7 +63,8 @@ impl AdminContext {
 
     /// Brings this node up to date, so that the warnings of a change describe the state that it meets.
     ///
-    /// It never fails, because the change can close access, and a node that gets no changes can still pass it to the leader.
+    /// If the node cannot catch up, the change goes ahead with warnings from old data. It may be an urgent revocation, and
+    /// a node that hears nothing from the leader may still be able to forward it.
     pub(crate) async fn catch_up_for_warnings(&self) {
         let requirement = ReadRequirement {
             linearizable: true,
