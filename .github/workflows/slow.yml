@@ -24,7 +24,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests and the images need a Docker of their own, with its data on a volume.
       options: --privileged --init --volume /var/lib/docker
     env:

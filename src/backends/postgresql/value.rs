@@ -106,8 +106,8 @@ fn numeric(raw: &[u8]) -> Option<Value> {
     const POSITIVE: u16 = 0;
     const NEGATIVE: u16 = 0x4000;
 
-    let pairs = raw.chunks_exact(2).map(|pair| pair.try_into().map(u16::from_be_bytes));
-    let shorts: Vec<u16> = pairs.collect::<Result<_, _>>().ok()?;
+    let (pairs, _) = raw.as_chunks();
+    let shorts: Vec<u16> = pairs.iter().copied().map(u16::from_be_bytes).collect();
     let [count, weight, sign, _shown, groups @ ..] = shorts.as_slice() else {
         return None;
     };

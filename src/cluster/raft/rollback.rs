@@ -200,7 +200,7 @@ impl RollbackGuard {
         let mut saved = BTreeMap::new();
         let mut ticks = tokio::time::interval(FAST_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        for round in 0_u64.. {
+        for round in 0..=u64::MAX {
             ticks.tick().await;
             if self.state.lock().check == LogCheck::Complete && !round.is_multiple_of(SLOW_FACTOR) {
                 continue;

@@ -154,7 +154,7 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
-    use portcullis_model::auth::{Clock as _, TestClock};
+    use portcullis_model::auth::TestClock;
 
     use super::*;
 

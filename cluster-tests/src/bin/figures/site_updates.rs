@@ -67,7 +67,7 @@ impl Centre {
 
     async fn add_users_for_ever(&self) -> Result<()> {
         let mut ticks = tokio::time::interval(BETWEEN_CHANGES);
-        for number in 0_u64.. {
+        for number in 0..=u64::MAX {
             ticks.tick().await;
             create_user(&self.client, &format!("new-{number}"), PASSWORD).await?;
         }

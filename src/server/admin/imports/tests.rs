@@ -413,7 +413,7 @@ fn a_dry_run_counts_what_an_import_would_do() {
         for user in &rows.users {
             predict(
                 user,
-                Some(&stored).filter(|_| user.user_id == "old"),
+                (user.user_id == "old").then_some(&stored),
                 on_conflict,
                 &mut counts,
             );
