@@ -10,11 +10,11 @@ use cluster_tests::slow_disk::SlowDisk;
 use cluster_tests::wait::pause;
 use cluster_tests::{Cluster, Options, TIMEOUT, let_pass, node_binary, wait_for};
 
-use super::behaviour::Probes;
+use super::behaviour::{Behaviour, Probes};
 use super::case::{Case, Direction, Event, FIRST_LEADER};
 use super::interfaces::Interfaces;
 use super::observer::{Demand, Observer};
-use super::verdicts::wrong_verdicts;
+use super::verdicts::{WrongVerdict, wrong_verdicts};
 
 /// A node that serves has a confirmation that is no older than this.
 const MAX_STALENESS: Duration = Duration::from_secs(5);
@@ -51,8 +51,17 @@ pub(super) struct Trial<'a> {
 
 /// The result of one comparison between the interfaces and the nodes.
 struct Comparison {
-    judged_nodes: usize,
+    /// The nodes that were steady enough for it.
+    steady: BTreeMap<u64, Behaviour>,
+    wrong: Vec<WrongVerdict>,
     says_one_may_be_lost: bool,
+}
+
+impl Comparison {
+    fn describe(&self) -> String {
+        let wrong: Vec<_> = self.wrong.iter().map(|verdict| verdict.text.as_str()).collect();
+        format!("the nodes do {:?}\n    {}", self.steady, wrong.join("\n    "))
+    }
 }
 
 impl<'a> Trial<'a> {
@@ -224,14 +233,14 @@ impl<'a> Trial<'a> {
             self.compare(&probes, &running, Instant::now()).await
         };
         let (recovery, mut last) = tokio::try_join!(recovered, compared)?;
-        self.judged_nodes.push(last.judged_nodes);
+        self.judged_nodes.push(last.steady.len());
 
         // The nodes that have recovered or were stale meanwhile get their verdict now.
-        if last.judged_nodes < self.cluster.ids().len() {
+        if last.steady.len() < self.cluster.ids().len() {
             let stale_after = Duration::from_secs(self.case.max_staleness.unwrap_or_default().into());
             let settled = recovery.unwrap_or_default().max(stale_after).max(2 * PROBE_TIME);
             last = self.compare(&probes, &running, began + settled).await?;
-            self.judged_nodes.push(last.judged_nodes);
+            self.judged_nodes.push(last.steady.len());
         }
         if recovery.is_some() {
             self.leader = observer.leader().context("no node serves any more")?;
@@ -262,12 +271,23 @@ impl<'a> Trial<'a> {
         let_pass(VERDICT_TIME.saturating_sub(change.elapsed())).await;
         loop {
             let is_last_try = change.elapsed() >= VERDICT_TIME * self.slack.pow(2);
-            let compared = self.compare_once(probes, running).await;
+            let compared = self.demand_right_verdicts(probes, running).await;
             if compared.is_ok() || is_last_try {
                 return compared;
             }
             pause().await;
         }
+    }
+
+    /// Without a spare voter, a stall of 750 ms really costs the quorum. So a verdict that fits a stall is asked for once more.
+    async fn demand_right_verdicts(&self, probes: &Probes, running: &[u64]) -> Result<Comparison> {
+        let mut comparison = self.compare_once(probes, running).await?;
+        if !comparison.wrong.is_empty() && comparison.wrong.iter().all(|verdict| verdict.fits_a_stall) {
+            eprintln!("ASKED AGAIN {}: {}", self.case, comparison.describe());
+            comparison = self.compare_once(probes, running).await?;
+        }
+        ensure!(comparison.wrong.is_empty(), comparison.describe());
+        Ok(comparison)
     }
 
     async fn compare_once(&self, probes: &Probes, running: &[u64]) -> Result<Comparison> {
@@ -278,14 +298,9 @@ impl<'a> Trial<'a> {
             probes.catch_up().await?;
         }
         let steady = probes.steady_since(since);
-        let wrong = wrong_verdicts(self.case, &steady, &statements);
-        ensure!(
-            wrong.is_empty(),
-            "the nodes do {steady:?}\n    {}",
-            wrong.join("\n    ")
-        );
         Ok(Comparison {
-            judged_nodes: steady.len(),
+            wrong: wrong_verdicts(self.case, &steady, &statements),
+            steady,
             says_one_may_be_lost: statements.iter().any(|one| one.says_one_may_be_lost),
         })
     }

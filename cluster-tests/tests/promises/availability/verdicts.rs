@@ -6,32 +6,47 @@ use super::behaviour::Behaviour;
 use super::case::{Case, Direction};
 use super::interfaces::{Claim, Statement};
 
-/// Describes each wrong verdict. `steady` has only the nodes whose behaviour has not changed lately.
-pub(super) fn wrong_verdicts(case: &Case, steady: &BTreeMap<u64, Behaviour>, statements: &[Statement]) -> Vec<String> {
-    let mut wrong = Vec::new();
-    for statement in statements {
-        let place = statement.at.map(|id| format!(" at node {id}")).unwrap_or_default();
-        for mistake in mistakes(case, steady, statement) {
-            wrong.push(format!(
-                "WRONG {}{place} {mistake}: {:?}",
-                statement.interface, statement.details
-            ));
-        }
-    }
-    wrong
+/// A verdict that differs from what the probes have seen.
+pub(super) struct WrongVerdict {
+    pub text: String,
+    /// A node that stalls for a moment would make it right. The probes do not see that: their calls only take longer.
+    pub fits_a_stall: bool,
 }
 
-fn mistakes(case: &Case, steady: &BTreeMap<u64, Behaviour>, statement: &Statement) -> Vec<String> {
+impl WrongVerdict {
+    fn new(statement: &Statement, mistake: &str, fits_a_stall: bool) -> Self {
+        let place = statement.at.map(|id| format!(" at node {id}")).unwrap_or_default();
+        let text = format!(
+            "WRONG {}{place} {mistake}: {:?}",
+            statement.interface, statement.details
+        );
+        Self { text, fits_a_stall }
+    }
+}
+
+/// Finds each wrong verdict. `steady` has only the nodes whose behaviour has not changed lately.
+pub(super) fn wrong_verdicts(
+    case: &Case,
+    steady: &BTreeMap<u64, Behaviour>,
+    statements: &[Statement],
+) -> Vec<WrongVerdict> {
+    statements
+        .iter()
+        .flat_map(|statement| mistakes(case, steady, statement))
+        .collect()
+}
+
+fn mistakes(case: &Case, steady: &BTreeMap<u64, Behaviour>, statement: &Statement) -> Vec<WrongVerdict> {
     let mut found = Vec::new();
     let working = steady.values().filter(|node| **node == Behaviour::Works).count();
     if statement.is_content == Some(true) && working < steady.len() {
-        found.push("is content while a node fails".to_owned());
+        found.push(WrongVerdict::new(statement, "is content while a node fails", false));
     }
     if statement.is_content == Some(false) && working as u64 == case.voters && case.all_calls_work() {
-        found.push("complains while all nodes work".to_owned());
+        found.push(WrongVerdict::new(statement, "complains while all nodes work", true));
     }
     if statement.says_no_node_takes_writes && working > 0 {
-        found.push("says that no node takes writes".to_owned());
+        found.push(WrongVerdict::new(statement, "says that no node takes writes", true));
     }
     for (node, claim) in &statement.claims {
         let Some(behaviour) = steady.get(node) else { continue };
@@ -47,7 +62,9 @@ fn mistakes(case: &Case, steady: &BTreeMap<u64, Behaviour>, statement: &Statemen
             Claim::Unknown => *behaviour == Behaviour::Refuses || !can_know,
         };
         if !is_right {
-            found.push(format!("says {claim:?} of node {node}, which is {behaviour:?}"));
+            let mistake = format!("says {claim:?} of node {node}, which is {behaviour:?}");
+            let fits_a_stall = *behaviour == Behaviour::Works || *claim == Claim::Unknown;
+            found.push(WrongVerdict::new(statement, &mistake, fits_a_stall));
         }
     }
     found
