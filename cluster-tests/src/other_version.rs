@@ -31,7 +31,8 @@ pub async fn propose_encoded(cluster: &Cluster, command: impl serde::Serialize) 
     );
     // The fields of an `Envelope`.
     let envelope = (Timestamp(1), WriteOptions::by("another version"), command, None::<()>);
-    let write = postcard::to_extend(&envelope, vec![FORMAT])?;
+    let mut write = vec![FORMAT];
+    postcard::to_extend(&envelope, &mut write)?;
     let response = peers
         .forward(&to, leader_request::Request::Write(write.into()), TIMEOUT)
         .await?;

@@ -189,7 +189,12 @@ async fn upgrade_from(release: Release) -> Result<()> {
 async fn an_upgrade_and_a_rollback_under_load_lose_nothing() -> Result<()> {
     let (old, new) = (node_binary!(), &*format!("{ROOT}/target/next-version"));
     // The variant after the last one of this build.
-    let is_unknown = |variant: &u8| postcard::from_bytes::<Command>(&[*variant]) == Err(postcard::Error::SerdeDeCustom);
+    let is_unknown = |variant: &u8| {
+        matches!(
+            postcard::from_bytes::<Command>(&[*variant]),
+            Err(postcard::DeserializerError::Custom(_))
+        )
+    };
     let new_command = u32::from((0..128).find(is_unknown).context("every variant is known")?);
     let mut cluster = Options::new(old, 3).with_small_snapshots().start().await?;
     create_user(&cluster.client(1).await?, "ada", "pw").await?;

@@ -40,7 +40,7 @@ pub(super) fn signed_fields(bytes: &[u8]) -> der::Result<Vec<AnyRef<'_>>> {
 }
 
 /// The field that ASN.1 writes as `[number]`.
-pub(super) fn numbered_field<'a>(fields: &[AnyRef<'a>], number: u8) -> Option<AnyRef<'a>> {
+pub(super) fn numbered_field<'a>(fields: &[AnyRef<'a>], number: u32) -> Option<AnyRef<'a>> {
     let has_number = |field: &AnyRef<'_>| field.tag().is_context_specific() && field.tag().number().value() == number;
     fields.iter().copied().find(has_number)
 }
@@ -99,7 +99,7 @@ impl Extensions {
         Ok(Self(extensions))
     }
 
-    pub(super) fn in_numbered_field(fields: &[AnyRef<'_>], number: u8) -> der::Result<Self> {
+    pub(super) fn in_numbered_field(fields: &[AnyRef<'_>], number: u32) -> der::Result<Self> {
         match numbered_field(fields, number) {
             Some(field) => Self::read(AnyRef::from_der(field.value())?),
             None => Ok(Self::default()),
@@ -110,8 +110,8 @@ impl Extensions {
         self.0.iter().any(|extension| extension.id == id.as_bytes())
     }
 
-    /// The caller names the identifier, because `x509_cert` 0.2 associates a wrong one with `IssuingDistributionPoint`.
-    pub(super) fn get<'a, T: Decode<'a>>(&'a self, id: ObjectIdentifier) -> der::Result<Option<T>> {
+    /// The caller names the identifier, because one type can be the value of several extensions.
+    pub(super) fn get<'a, T: Decode<'a, Error = der::Error>>(&'a self, id: ObjectIdentifier) -> der::Result<Option<T>> {
         let found = self.0.iter().find(|extension| extension.id == id.as_bytes());
         found.map(|extension| T::from_der(&extension.value)).transpose()
     }

@@ -5,7 +5,7 @@ use x509_cert::der::oid::db::rfc5280;
 use x509_cert::ext::pkix::crl::dp::{ReasonFlags, Reasons};
 use x509_cert::ext::pkix::name::{DistributionPointName, GeneralName};
 use x509_cert::ext::pkix::{CrlDistributionPoints, IssuingDistributionPoint};
-use x509_cert::name::Name;
+use x509_cert::name::{Name, RdnSequence};
 
 use super::x509::Certificate;
 
@@ -80,9 +80,9 @@ fn full_names(point: &DistributionPointName, issuer: &Name) -> Vec<GeneralName> 
     match point {
         DistributionPointName::FullName(names) => names.clone(),
         DistributionPointName::NameRelativeToCRLIssuer(last_part) => {
-            let mut name = issuer.clone();
-            name.0.push(last_part.clone());
-            vec![GeneralName::DirectoryName(name)]
+            let mut parts = RdnSequence::from(issuer.clone());
+            parts.push(last_part.clone());
+            vec![GeneralName::DirectoryName(Name::hazmat_from_rdn_sequence(parts))]
         }
     }
 }

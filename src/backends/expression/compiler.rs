@@ -5,6 +5,7 @@ use std::panic::catch_unwind;
 use std::sync::{Arc, LazyLock};
 
 use cel::common::ast::{CallExpr, Expr, IdedExpr, LiteralValue, operators};
+use cel::common::types::CelDouble;
 use cel::common::value::CowVal;
 use cel::parser::{ParseErrors, Parser};
 use cel::{Context, Env, ExecutionError, FunctionContext};
@@ -138,6 +139,11 @@ impl Compiler {
         for argument in &mut call.args {
             self.node(argument, depth + 1)?;
         }
+        if let Some(symbol) = ordering_symbol(&call.func_name) {
+            for operand in &mut call.args {
+                self.refuse_nan(operand, symbol)?;
+            }
+        }
         if is_interpreted(call) {
             return Ok(());
         }
@@ -193,19 +199,39 @@ impl Compiler {
 
     /// Lets a loop charge for its work before it starts.
     fn charge_loop(&mut self, items: &mut IdedExpr, work_per_item: usize) -> Result<(), CompileError> {
-        let id = items.id;
-        let mut call = CallExpr {
-            func_name: "loop".to_owned(),
-            target: None,
-            args: vec![mem::take(items)],
-        };
         let function: Function = Box::new(move |call| {
             let items = call.args.remove(0);
             charge(cost(&*items).saturating_mul(work_per_item)).map_err(|message| call.error(message))?;
             Ok(items)
         });
+        self.pass_through(items, "loop", function)
+    }
+
+    /// For the interpreter, NaN is neither less nor greater than a number, so a client could pass `!(double(username) > 5)`.
+    fn refuse_nan(&mut self, operand: &mut IdedExpr, symbol: &'static str) -> Result<(), CompileError> {
+        if matches!(operand.expr, Expr::Literal(_)) {
+            return Ok(());
+        }
+        let function: Function = Box::new(move |call| {
+            let value = call.args.remove(0);
+            if value.downcast_ref::<CelDouble>().is_some_and(|number| number.is_nan()) {
+                return Err(ExecutionError::function_error(symbol, "cannot compare NaN"));
+            }
+            Ok(value)
+        });
+        self.pass_through(operand, "operand", function)
+    }
+
+    /// Replaces a node by a call of `function` with that node.
+    fn pass_through(&mut self, node: &mut IdedExpr, name: &str, function: Function) -> Result<(), CompileError> {
+        let id = node.id;
+        let mut call = CallExpr {
+            func_name: name.to_owned(),
+            target: None,
+            args: vec![mem::take(node)],
+        };
         self.define(id, &mut call, function)?;
-        *items = IdedExpr {
+        *node = IdedExpr {
             id,
             expr: Expr::Call(call),
         };
@@ -229,6 +255,17 @@ fn network(argument: &IdedExpr) -> Result<IpNet, CompileError> {
     };
     let why = "a network must be a string literal such as '10.20.0.0/16' or 'fd00::/8'";
     network.ok_or_else(|| CompileError::at(argument.id, why.to_owned()))
+}
+
+/// The symbol of an operator that orders two values.
+fn ordering_symbol(function: &str) -> Option<&'static str> {
+    match function {
+        operators::LESS => Some("<"),
+        operators::LESS_EQUALS => Some("<="),
+        operators::GREATER => Some(">"),
+        operators::GREATER_EQUALS => Some(">="),
+        _ => None,
+    }
 }
 
 /// The variable in which the interpreter collects the result of a loop.

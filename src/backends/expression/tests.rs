@@ -125,6 +125,20 @@ fn and_and_or_ignore_the_error_of_a_side_if_the_other_decides() {
 }
 
 #[test]
+fn a_client_cannot_pass_a_comparison_with_nan() {
+    assert_all(
+        true,
+        &["double('1.5') < 2", "2.0 >= double('2')", "!(double('1') > 5.0)"],
+    );
+    assert_fails(&[
+        ("!(double('NaN') > 5.0)", "`>` cannot compare NaN"),
+        ("!(double('NaN') >= 5)", "`>=` cannot compare NaN"),
+        ("!(5.0 < double('nan'))", "`<` cannot compare NaN"),
+        ("[0.0 / 0.0].all(x, !(x <= 5.0))", "`<=` cannot compare NaN"),
+    ]);
+}
+
+#[test]
 fn loops_iterate_over_lists_and_keys() {
     assert_all(
         true,

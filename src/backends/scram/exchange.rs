@@ -116,7 +116,7 @@ impl ScramExchange {
         let key = keys.sealing.first()?;
         let mut sealed = vec![VERSION];
         sealed.extend_from_slice(&key.id.to_be_bytes());
-        let mut state = postcard::to_allocvec(&(self, self.authenticator_revision)).ok()?;
+        let mut state = postcard::to_vec(&(self, self.authenticator_revision)).ok()?;
         let nonce = cipher(key)?
             .seal_in_place_append_tag(Aad::from(&sealed), &mut state)
             .ok()?;

@@ -93,7 +93,10 @@ pub fn encode_frame<T: Serialize>(value: &T) -> Result<Vec<u8>, EncodingError> {
 pub fn encode_frame_into<T: Serialize>(mut bytes: Vec<u8>, value: &T) -> Result<Vec<u8>, EncodingError> {
     bytes.clear();
     bytes.push(POSTCARD);
-    with_version(1, || postcard::to_extend(value, bytes).map_err(invalid))
+    with_version(1, || {
+        postcard::to_extend(value, &mut bytes).map_err(invalid)?;
+        Ok(bytes)
+    })
 }
 
 /// Runs an encoder. Fails if it meets a field that this cluster version does not know.
@@ -294,7 +297,7 @@ mod tests {
     fn a_field_that_is_set_needs_its_version() {
         for (value, since) in [(grown(Some(Some(7)), ""), 2), (grown(None, "x"), 3)] {
             assert_eq!(encode(since - 1, &value), Err(EncodingError::NeedsNewerVersion));
-            assert!(postcard::to_stdvec(&value).is_err());
+            assert!(postcard::to_vec(&value).is_err());
             assert_eq!(decode::<Grown>(&encode(since, &value).unwrap()).unwrap().0, value);
             let json = serde_json::to_string(&value).unwrap();
             assert_eq!(serde_json::from_str::<Grown>(&json).unwrap(), value);

@@ -48,7 +48,7 @@ impl ClusterKeys {
     }
 
     pub fn encrypt(&self, root: &ClusterKey) -> Option<Vec<u8>> {
-        Cipher::new(root)?.encrypt(RING_PLACE, &Zeroizing::new(postcard::to_stdvec(self).ok()?))
+        Cipher::new(root)?.encrypt(RING_PLACE, &Zeroizing::new(postcard::to_vec(self).ok()?))
     }
 }
 

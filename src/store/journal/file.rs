@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use redb::backends::InMemoryBackend;
 use redb::{
-    Database, DatabaseError, Durability, ReadableDatabase, ReadableTable, ReadableTableMetadata as _, StorageBackend,
-    StorageError, TableDefinition,
+    CompactionMode, Database, DatabaseError, Durability, ReadableDatabase, ReadableTable, ReadableTableMetadata as _,
+    StorageBackend, StorageError, TableDefinition,
 };
 use serde::{Deserialize, Serialize};
 
@@ -76,11 +76,12 @@ impl JournalFile {
         let lock = lock.map(|file| try_lock(file, dir)).transpose()?;
         let path = dir.join(FILE_NAME);
         let memory = InMemoryBackend::new();
-        let copy = |bytes: Vec<u8>| {
-            memory.set_len(bytes.len() as u64)?;
-            StorageBackend::write(&memory, 0, &bytes)
-        };
-        std::fs::read(&path).and_then(copy).map_err(disk_error("read"))?;
+        let bytes = std::fs::read(&path).map_err(disk_error("read"))?;
+        memory
+            .set_len(bytes.len() as u64)
+            .and_then(|()| StorageBackend::write(&memory, 0, &bytes))
+            .map_err(|why| JournalError::io("read", why))?;
+        drop(bytes);
         Ok(Self {
             database: builder().create_with_backend(memory).map_err(open_error(&path))?,
             opened: None,
@@ -256,7 +257,7 @@ fn open_compacted(path: &Path) -> Result<Database, JournalError> {
     if !is_mostly_waste(bytes_before, bytes_of_entries(&database)?) {
         return Ok(database);
     }
-    if let Err(error) = database.compact() {
+    if let Err(error) = database.compact(CompactionMode::Balanced) {
         tracing::warn!(%error, "journal not compacted");
         // After an error of the disk, redb refuses all work until it is opened again.
         drop(database);
@@ -370,7 +371,7 @@ fn checksum(key: &[u8], content: &[u8]) -> u32 {
 }
 
 fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, JournalError> {
-    postcard::to_stdvec(value).map_err(|why| JournalError::io("encode a value", why))
+    postcard::to_vec(value).map_err(|why| JournalError::io("encode a value", why))
 }
 
 fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, JournalError> {

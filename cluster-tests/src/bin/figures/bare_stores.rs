@@ -62,7 +62,8 @@ fn record(algorithm: &Algorithm, row: &str) -> Result<(Vec<u8>, Vec<u8>)> {
     let password = algorithm.import(hash, salt).map_err(|invalid| anyhow!("{invalid}"))?;
     let mut user = NewUser::new(PasswordRecord::new(password)).into_record(1000, Timestamp(1_700_000_000_000));
     user.is_superuser = *is_superuser == "true";
-    let value = postcard::to_extend(&user, vec![VERSION])?;
+    let mut value = vec![VERSION];
+    postcard::to_extend(&user, &mut value)?;
     Ok(([KEY, user_id].concat().into_bytes(), value))
 }
 

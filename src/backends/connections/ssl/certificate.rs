@@ -19,18 +19,18 @@ pub(super) fn parse(der: &[u8]) -> Result<Certificate, CertificateError> {
 }
 
 pub(super) fn has_extension<T: AssociatedOid>(certificate: &Certificate) -> bool {
-    let mut extensions = certificate.tbs_certificate.extensions.iter().flatten();
+    let mut extensions = certificate.tbs_certificate().extensions().into_iter().flatten();
     extensions.any(|extension| extension.extn_id == T::OID)
 }
 
 pub(super) fn common_name(name: &Name) -> Option<&str> {
-    let mut attributes = name.0.iter().flat_map(|part| part.0.iter());
+    let mut attributes = name.iter();
     let attribute = attributes.find(|attribute| attribute.oid == rfc4519::CN)?;
     std::str::from_utf8(attribute.value.value()).ok()
 }
 
 pub(super) fn check_dates(certificate: &Certificate, now: UnixTime) -> Result<(), CertificateError> {
-    let validity = certificate.tbs_certificate.validity;
+    let validity = certificate.tbs_certificate().validity();
     if now.as_secs() < validity.not_before.to_unix_duration().as_secs() {
         Err(CertificateError::NotValidYet)
     } else if now.as_secs() > validity.not_after.to_unix_duration().as_secs() {
@@ -68,7 +68,7 @@ pub(super) fn has_signed(
     signature: &[u8],
     algorithms: SignatureAlgorithms<'_>,
 ) -> bool {
-    let key = &certificate.tbs_certificate.subject_public_key_info;
+    let key = certificate.tbs_certificate().subject_public_key_info();
     algorithms.iter().any(|algorithm| {
         is_encoded_as(&key.algorithm, algorithm.public_key_alg_id().as_ref())
             && algorithm
@@ -78,8 +78,8 @@ pub(super) fn has_signed(
 }
 
 fn has_issued(issuer: &Certificate, certificate: &Certificate, algorithms: SignatureAlgorithms<'_>) -> bool {
-    let content = &certificate.tbs_certificate;
-    if content.issuer != issuer.tbs_certificate.subject {
+    let content = certificate.tbs_certificate();
+    if content.issuer() != issuer.tbs_certificate().subject() {
         return false;
     }
     let Ok(signed) = content.to_der() else {
@@ -87,25 +87,25 @@ fn has_issued(issuer: &Certificate, certificate: &Certificate, algorithms: Signa
     };
     // Only the algorithm that the certificate names may verify it.
     let mut algorithms = algorithms.to_vec();
-    algorithms.retain(|algorithm| is_encoded_as(&content.signature, algorithm.signature_alg_id().as_ref()));
-    has_signed(issuer, &signed, certificate.signature.raw_bytes(), &algorithms)
+    algorithms.retain(|algorithm| is_encoded_as(content.signature(), algorithm.signature_alg_id().as_ref()));
+    has_signed(issuer, &signed, certificate.signature().raw_bytes(), &algorithms)
 }
 
 /// Whether a certificate is that of a CA for servers, with `below` other CAs under it (RFC 5280, section 6.1.4).
 fn may_issue(certificate: &Certificate, below: u8) -> bool {
-    let content = &certificate.tbs_certificate;
-    let Ok(Some((_, constraints))) = content.get::<BasicConstraints>() else {
+    let content = certificate.tbs_certificate();
+    let Ok(Some((_, constraints))) = content.get_extension::<BasicConstraints>() else {
         return false;
     };
-    let Ok(usage) = content.get::<KeyUsage>() else {
+    let Ok(usage) = content.get_extension::<KeyUsage>() else {
         return false;
     };
-    let Ok(purposes) = content.get::<ExtendedKeyUsage>() else {
+    let Ok(purposes) = content.get_extension::<ExtendedKeyUsage>() else {
         return false;
     };
 
     let known = [BasicConstraints::OID, KeyUsage::OID, ExtendedKeyUsage::OID];
-    let mut extensions = content.extensions.iter().flatten();
+    let mut extensions = content.extensions().into_iter().flatten();
     constraints.ca
         && constraints.path_len_constraint.is_none_or(|most| below <= most)
         && usage.is_none_or(|(_, usage)| usage.key_cert_sign())

@@ -51,7 +51,7 @@ impl CertificateEnd {
             .unwrap_or_default()
             .into_iter()
             .filter_map(move |der| {
-                let validity = parse(&der).ok()?.tbs_certificate.validity;
+                let validity = *parse(&der).ok()?.tbs_certificate().validity();
                 Some(Self {
                     field: field.clone(),
                     start: validity.not_before.to_unix_duration(),

@@ -84,10 +84,10 @@ impl BackendVerifier {
     fn check_with_own_roots(&self, chain: &ServerChain<'_>, name: &ServerName<'_>, now: UnixTime) -> Result<(), Error> {
         let certificate = &chain.certificate;
         let is_pinned = self.own_roots.contains(certificate);
-        let content = &certificate.tbs_certificate;
+        let content = certificate.tbs_certificate();
         if is_pinned {
             check_dates(certificate, now)?;
-        } else if content.version == Version::V1 && content.extensions.is_none() {
+        } else if content.version() == Version::V1 && content.extensions().is_none() {
             check_chain(certificate, &chain.issuers, &self.own_roots, self.algorithms.all, now)?;
         } else {
             self.check_strictly(chain.der, chain.intermediates, now)?;
@@ -122,14 +122,14 @@ fn is_generated_by_mysql(certificate: &Certificate) -> bool {
     let is_named = |name, end: &str| {
         common_name(name).is_some_and(|name| name.starts_with("MySQL_Server_") && name.ends_with(end))
     };
-    let content = &certificate.tbs_certificate;
-    is_named(&content.subject, "_Auto_Generated_Server_Certificate")
-        && is_named(&content.issuer, "_Auto_Generated_CA_Certificate")
+    let content = certificate.tbs_certificate();
+    is_named(content.subject(), "_Auto_Generated_Server_Certificate")
+        && is_named(content.issuer(), "_Auto_Generated_CA_Certificate")
 }
 
 fn check_common_name(certificate: &Certificate, expected: &ServerName<'_>) -> Result<(), Error> {
     let host = expected.to_str();
-    let name = common_name(&certificate.tbs_certificate.subject);
+    let name = common_name(certificate.tbs_certificate().subject());
     let is_match = name.is_some_and(|name| match (name.strip_prefix("*."), expected) {
         (Some(domain), ServerName::DnsName(_)) => host
             .split_once('.')
@@ -150,7 +150,7 @@ pub(super) fn public_key(der: &CertificateDer<'_>) -> Result<SubjectPublicKeyInf
     if let Ok(parsed) = ParsedCertificate::try_from(der) {
         return Ok(parsed.subject_public_key_info());
     }
-    let key = parse(der)?.tbs_certificate.subject_public_key_info.to_der();
+    let key = parse(der)?.tbs_certificate().subject_public_key_info().to_der();
     Ok(key.map_err(|_| CertificateError::BadEncoding)?.into())
 }
 

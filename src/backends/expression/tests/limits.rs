@@ -25,6 +25,7 @@ fn the_deepest_expressions_need_a_quarter_of_the_stack_of_a_thread() {
         nest("coalesce(", 31, "'true'", ")"),
         nest("(0 + ", 30, "1", ")") + " == 1",
         nest("[1].all(n, ", 15, "n == 1", ")"),
+        nest("(false < ", 30, "true", ")"),
     ] {
         let precondition = compile(&text);
         let thread = std::thread::Builder::new().stack_size(512 << 10);

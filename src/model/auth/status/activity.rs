@@ -185,11 +185,11 @@ mod tests {
         };
         let mut activity = LoginActivity::default();
         activity.add_denial(login, Timestamp(7), Arc::new([step]));
-        let bytes = postcard::to_stdvec(&activity).unwrap();
+        let bytes = postcard::to_vec(&activity).unwrap();
         assert_eq!(bytes, b"\0\x01\x03ann\0\x01\0\0\x03\0\0\x07\x01");
         let mut received: LoginActivity = postcard::from_bytes(&bytes).unwrap();
         assert!(received.denials[0].steps.is_empty());
-        received.add_details(postcard::from_bytes(&postcard::to_stdvec(&activity.details()).unwrap()).unwrap());
+        received.add_details(postcard::from_bytes(&postcard::to_vec(&activity.details()).unwrap()).unwrap());
         assert_eq!(received.denials, activity.denials);
     }
 }

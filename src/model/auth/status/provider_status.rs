@@ -112,8 +112,8 @@ mod tests {
                 last_success: Some(Timestamp(8)),
                 ..Health::new(status, "why".to_owned(), Timestamp(7))
             };
-            let sent = postcard::to_allocvec(&(number, sent_error, 7_u64, Some(8_u64), None::<u64>)).unwrap();
-            assert_eq!(postcard::to_allocvec(&health).unwrap(), sent);
+            let sent = postcard::to_vec(&(number, sent_error, 7_u64, Some(8_u64), None::<u64>)).unwrap();
+            assert_eq!(postcard::to_vec(&health).unwrap(), sent);
             assert_eq!(postcard::from_bytes::<Health>(&sent).unwrap(), health);
         }
     }
