@@ -5,7 +5,6 @@ use std::panic::catch_unwind;
 use std::sync::{Arc, LazyLock};
 
 use cel::common::ast::{CallExpr, Expr, IdedExpr, LiteralValue, operators};
-use cel::common::types::CelDouble;
 use cel::common::value::CowVal;
 use cel::parser::{ParseErrors, Parser};
 use cel::{Context, Env, ExecutionError, FunctionContext};
@@ -15,6 +14,7 @@ use portcullis_model::auth::{parse_address, parse_network};
 use super::call::{Arguments, charge, cost, run_function};
 use super::functions;
 use super::functions::FunctionBody;
+use super::operators::{is_in, ordered_operand, ordering_symbol};
 use super::pattern::Pattern;
 use super::source::{BACKSLASH, located, prepare};
 use super::variables::check_variable;
@@ -144,6 +144,9 @@ impl Compiler {
                 self.refuse_nan(operand, symbol)?;
             }
         }
+        if call.func_name == operators::IN {
+            return self.define(id, call, Box::new(is_in));
+        }
         if is_interpreted(call) {
             return Ok(());
         }
@@ -207,18 +210,12 @@ impl Compiler {
         self.pass_through(items, "loop", function)
     }
 
-    /// For the interpreter, NaN is neither less nor greater than a number, so a client could pass `!(double(username) > 5)`.
+    /// Lets a comparison fail if this operand is NaN, which no literal is.
     fn refuse_nan(&mut self, operand: &mut IdedExpr, symbol: &'static str) -> Result<(), CompileError> {
         if matches!(operand.expr, Expr::Literal(_)) {
             return Ok(());
         }
-        let function: Function = Box::new(move |call| {
-            let value = call.args.remove(0);
-            if value.downcast_ref::<CelDouble>().is_some_and(|number| number.is_nan()) {
-                return Err(ExecutionError::function_error(symbol, "cannot compare NaN"));
-            }
-            Ok(value)
-        });
+        let function: Function = Box::new(move |call| ordered_operand(symbol, call));
         self.pass_through(operand, "operand", function)
     }
 
@@ -257,23 +254,12 @@ fn network(argument: &IdedExpr) -> Result<IpNet, CompileError> {
     network.ok_or_else(|| CompileError::at(argument.id, why.to_owned()))
 }
 
-/// The symbol of an operator that orders two values.
-fn ordering_symbol(function: &str) -> Option<&'static str> {
-    match function {
-        operators::LESS => Some("<"),
-        operators::LESS_EQUALS => Some("<="),
-        operators::GREATER => Some(">"),
-        operators::GREATER_EQUALS => Some(">="),
-        _ => None,
-    }
-}
-
 /// The variable in which the interpreter collects the result of a loop.
 fn is_accumulator(name: &str) -> bool {
     name.starts_with('@')
 }
 
-/// Whether the interpreter does a call by itself. It does so with all operators but `+`, which can create large values.
+/// Whether the interpreter can do a call by itself. It can with all operators but `+`, which can create large values.
 fn is_interpreted(call: &CallExpr) -> bool {
     if call.func_name == operators::ADD {
         return matches!(call.args.first(), Some(IdedExpr { expr: Expr::Ident(name), .. }) if is_accumulator(name));

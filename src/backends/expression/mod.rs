@@ -22,6 +22,7 @@
 mod call;
 mod compiler;
 mod functions;
+mod operators;
 mod pattern;
 mod precondition;
 mod source;

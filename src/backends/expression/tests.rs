@@ -139,6 +139,31 @@ fn a_client_cannot_pass_a_comparison_with_nan() {
 }
 
 #[test]
+fn a_client_cannot_pass_a_search_of_its_attributes_with_a_value_that_is_no_name() {
+    assert_all(
+        true,
+        &[
+            "null in [1, null]",
+            "[1] in [[1]]",
+            "!(1 in client_attrs)",
+            "!(1.5 in client_attrs)",
+        ],
+    );
+    assert_fails(&[
+        (
+            "!(json_value('{}', 'role') in client_attrs)",
+            "`in` needs the name of an attribute",
+        ),
+        ("!([1] in client_attrs)", "`in` needs the name of an attribute"),
+        (
+            "[client_attrs].all(map, !(map in map))",
+            "`in` needs the name of an attribute",
+        ),
+        ("'a' in username", "`in` needs a list or `client_attrs`"),
+    ]);
+}
+
+#[test]
 fn loops_iterate_over_lists_and_keys() {
     assert_all(
         true,
