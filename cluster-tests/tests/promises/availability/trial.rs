@@ -279,7 +279,10 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// Without a spare voter, a stall of 750 ms really costs the quorum. So a verdict that fits a stall is asked for once more.
+    /// Fails if an interface contradicts the probes.
+    ///
+    /// If a voter that the majority needs is paused for 750 ms, the leader rightly reports that it has no quorum, while the probes
+    /// still succeed. So the interfaces are asked a second time if such a pause would explain every difference.
     async fn demand_right_verdicts(&self, probes: &Probes, running: &[u64]) -> Result<Comparison> {
         let mut comparison = self.compare_once(probes, running).await?;
         if !comparison.wrong.is_empty() && comparison.wrong.iter().all(|verdict| verdict.fits_a_stall) {

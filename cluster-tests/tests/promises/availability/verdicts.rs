@@ -24,7 +24,7 @@ impl WrongVerdict {
     }
 }
 
-/// Finds each wrong verdict. `steady` has only the nodes whose behaviour has not changed lately.
+/// Finds each wrong verdict. It judges only the nodes in `steady`, because a verdict may lag behind a node that has just changed.
 pub(super) fn wrong_verdicts(
     case: &Case,
     steady: &BTreeMap<u64, Behaviour>,
