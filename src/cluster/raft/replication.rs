@@ -10,7 +10,7 @@ use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, Fuse};
 use openraft::raft::{AppendEntriesRequest, AppendResult};
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::messages::{AppendRequest, AppendResponse, message_type};
@@ -19,8 +19,10 @@ use super::timeouts::AppendTimeouts;
 use super::types::{TypeConfig, decode, encode};
 use crate::wire::{PeerNode, Transport};
 
-/// A node that has refused a stream is asked again after this time, because it may have been upgraded.
-const OPEN_INTERVAL: Duration = Duration::from_secs(30);
+/// The first attempt to open a stream can fail on a connection from before the restart of the node. So the second follows soon.
+const FIRST_RETRY: Duration = Duration::from_millis(100);
+/// A node that keeps refusing a stream is still asked this often, because it may have been upgraded.
+const MAX_RETRY: Duration = Duration::from_secs(30);
 
 type Requests = BoxStream<'static, AppendEntriesRequest<TypeConfig>>;
 
@@ -75,14 +77,15 @@ impl<T: Transport> Follower<T> {
 
     fn open_stream(self) -> BoxFuture<'static, T::Stream> {
         Box::pin(async move {
-            let mut attempts = interval(OPEN_INTERVAL);
-            attempts.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            let mut backoff = FIRST_RETRY;
             loop {
-                attempts.tick().await;
                 match self.transport.open_stream(&self.node).await {
                     Ok(stream) => return stream,
                     Err(error) => tracing::debug!(%error, "no stream; sending entries in single calls"),
                 }
+                #[expect(clippy::disallowed_methods, reason = "backoff")]
+                sleep(backoff).await;
+                backoff = (backoff * 2).min(MAX_RETRY);
             }
         })
     }

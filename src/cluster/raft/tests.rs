@@ -70,6 +70,25 @@ async fn entries_go_on_a_stream_and_to_an_older_node_in_single_calls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_stream_opens_soon_although_the_first_attempt_meets_a_dead_connection() {
+    let cluster = TestCluster::start(&[1]).await;
+    cluster.streams.lock().has_dead_connection = true;
+    cluster.start_node(2).await;
+    let leader = cluster.leader().await;
+    leader.add_learner(2, cluster.member(2), TIMEOUT).await.unwrap();
+
+    let start = Instant::now();
+    let mut retired = 10;
+    while cluster.streams.lock().used.is_empty() {
+        assert!(start.elapsed() < TIMEOUT / 2, "entries still go in single calls");
+        cluster.write(retired..retired + 1).await;
+        wait_until("the learner has the entry", || cluster.store(2).is_retired(retired)).await;
+        retired += 1;
+    }
+    assert!(!cluster.streams.lock().has_dead_connection);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_follower_names_the_leader() {
     let cluster = TestCluster::start(&[1, 2, 3]).await;
     let leader = cluster.leader_id().await;

@@ -342,6 +342,8 @@ impl TestTransport {
 pub(super) struct Streams {
     /// This node refuses streams, as an earlier release does.
     pub(super) old_node: Option<u64>,
+    /// The next attempt to open a stream fails, as on a connection from before the restart of a node.
+    pub(super) has_dead_connection: bool,
     /// The nodes that have answered on a stream.
     pub(super) used: BTreeSet<u64>,
 }
@@ -387,6 +389,13 @@ impl Transport for TestTransport {
     async fn open_stream(&self, to: &PeerNode) -> Result<TestStream, PeerError> {
         if self.streams.lock().old_node == Some(to.id) {
             return Err(no_stream(to.id));
+        }
+        if std::mem::take(&mut self.streams.lock().has_dead_connection) {
+            return Err(PeerError::Unreachable {
+                id: to.id,
+                address: String::new(),
+                why: "connection reset".to_owned(),
+            });
         }
         let (requests, queue) = mpsc::unbounded_channel();
         let responses = self
