@@ -11,6 +11,7 @@ pub mod command_line; // commands against a cluster
 pub mod conformance; // tests that every backend with password hashes must pass
 pub mod device; // an MQTT device that behaves as client libraries do
 pub mod guesses;
+pub mod http; // the HTTP client that calls a node
 pub mod journal_fault; // disk faults for the journal
 pub mod jwks_server; // a server for JSON Web Key Sets
 pub mod line;

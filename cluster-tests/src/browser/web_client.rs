@@ -51,9 +51,10 @@ pub struct WebClient {
 impl WebClient {
     /// A client without a session. `base` is `http://host:port`.
     pub fn new(base: impl Into<String>) -> Result<Self> {
-        // Reading the CAs of the system would take longer than most requests.
-        let client = Client::builder().tls_certs_only([]);
-        let client = client.redirect(Policy::none()).timeout(TIMEOUT).build()?;
+        let client = crate::http::builder()
+            .redirect(Policy::none())
+            .timeout(TIMEOUT)
+            .build()?;
         Ok(Self {
             client,
             base: base.into(),

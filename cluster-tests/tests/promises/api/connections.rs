@@ -1,11 +1,16 @@
 //! Bursts of requests and floods of connections.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
+use cluster_tests::browser::WebClient;
 use cluster_tests::calls::{
     BUILT_IN, create_user, credentials, login, set_algorithm, take_snapshot, update_authenticator,
 };
-use cluster_tests::{Cluster, Options, TIMEOUT, node_binary, wait_for};
+use cluster_tests::line::NetworkPath;
+use cluster_tests::proxy::Proxy;
+use cluster_tests::{Cluster, Options, TIMEOUT, let_pass, node_binary, wait_for};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use portcullis::wire::pb::v1;
 use portcullis::wire::pb::v1::import_users_header::{Format, PasswordType};
@@ -105,6 +110,23 @@ async fn a_node_serves_clients_and_monitoring_during_a_connection_flood() -> Res
         Ok(Some(()))
     })
     .await?;
+    cluster.passed()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_client_of_the_tests_uses_no_connection_that_the_node_is_closing() -> Result<()> {
+    let cluster = Cluster::start(node_binary!(), 1).await?;
+    let proxy = Proxy::open(cluster.node(1)?.http).await?;
+    let late = NetworkPath {
+        delay: Duration::from_secs(1),
+        lines: Vec::new(),
+    };
+    proxy.set_paths(late, NetworkPath::default());
+    let client = WebClient::new(format!("http://{}", proxy.address()))?;
+    client.get("/healthz").await?;
+    // The node closes an idle connection after ten seconds, while the next request is on its way.
+    let_pass(Duration::from_millis(9500)).await;
+    ensure!(client.get("/healthz").await?.status == 200);
     cluster.passed()
 }
 

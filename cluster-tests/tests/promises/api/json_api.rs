@@ -22,7 +22,7 @@ pub(crate) async fn start() -> Result<(Cluster, Shell, Client, String)> {
     let cluster = Cluster::start(node_binary!(), 1).await?;
     set_algorithm(&cluster.client(1).await?, json!({"name": "sha256"})).await?;
     let (shell, url) = (Shell::new(&cluster, 1)?, format!("http://{}", cluster.node(1)?.http));
-    Ok((cluster, shell, Client::builder().no_proxy().build()?, url))
+    Ok((cluster, shell, cluster_tests::http::client()?, url))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -177,7 +177,7 @@ async fn a_moved_fleet_has_the_same_logins_and_topics_also_after_a_restart() -> 
         replay.cluster.start_all()?;
         replay.cluster.ready().await?;
         // The pool of the old client has connections to the killed process.
-        replay.http = reqwest::Client::builder().no_proxy().build()?;
+        replay.http = cluster_tests::http::client()?;
         broker.compare_topics(&replay, &connections, &mut allowed).await?;
         assert_eq!(allowed.after, allowed.before);
         replay.cluster.passed()?;

@@ -33,7 +33,7 @@ impl Replay {
             shell: Shell::new(&cluster, 1)?,
             cluster,
             folder: tempfile::tempdir()?,
-            http: Client::builder().no_proxy().build()?,
+            http: cluster_tests::http::client()?,
         })
     }
 

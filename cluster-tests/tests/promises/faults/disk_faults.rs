@@ -13,7 +13,7 @@ use crate::command_line::shell::Shell;
 use crate::sites::wait_for_output;
 
 async fn metric(cluster: &Cluster, id: u64, name: &str) -> Result<f64> {
-    let http = reqwest::Client::builder().no_proxy().build()?;
+    let http = cluster_tests::http::client()?;
     let url = format!("http://{}/metrics", cluster.node(id)?.http);
     let text = http.get(url).send().await?.text().await?;
     let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 /// Calls over HTTP, because our own client would repeat a failed call.
 async fn call_once(cluster: &Cluster, node: u64, method: &str, body: Value) -> Result<()> {
     let url = format!("http://{}/portcullis.v1.{method}", cluster.node(node)?.http);
-    let request = reqwest::Client::builder().no_proxy().build()?.post(url);
+    let request = cluster_tests::http::client()?.post(url);
     let response = request.bearer_auth(cluster.api_key()).json(&body).send().await?;
     ensure!(response.status().is_success(), "{method}: {}", response.text().await?);
     Ok(())

@@ -196,7 +196,7 @@ pub(crate) async fn is_serving(cluster: &Cluster, id: u64, name: &str) -> Result
 async fn wait_for_readiness(cluster: &Cluster, id: u64, is_ready: bool) -> Result<()> {
     let (node, client) = (cluster.node(id)?, cluster.client(id).await?);
     let config = node.config_file().display().to_string();
-    let http = reqwest::Client::builder().no_proxy().build()?;
+    let http = cluster_tests::http::client()?;
     wait_for("all signs of readiness to agree", async || {
         let get = |path| http.get(format!("http://{}/{path}", node.http)).send();
         let signs = [

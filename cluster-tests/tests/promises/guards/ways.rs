@@ -172,7 +172,7 @@ impl TestedNode {
             shell: Shell::new(cluster, 1)?,
             connection: cluster.connection(1)?,
             adapters: cluster.node(1)?.adapters,
-            http: reqwest::Client::builder().no_proxy().build()?,
+            http: cluster_tests::http::client()?,
         })
     }
 

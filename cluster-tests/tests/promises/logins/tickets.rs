@@ -43,7 +43,7 @@ impl Emqx {
         Ok(Self {
             url: format!("http://{}/emqx", cluster.node(node)?.adapters),
             key: cluster.api_key().to_owned(),
-            http: reqwest::Client::builder().no_proxy().tls_certs_only([]).build()?,
+            http: cluster_tests::http::client()?,
         })
     }
 

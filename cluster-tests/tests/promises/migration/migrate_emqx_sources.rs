@@ -5,7 +5,6 @@ use std::fs;
 use anyhow::Result;
 use cluster_tests::auth_server::{AuthServer, Reply};
 use cluster_tests::{Options, node_binary};
-use reqwest::Client;
 use serde_json::json;
 
 use crate::api::emqx_paths::run_script;
@@ -142,7 +141,7 @@ POST /api/v5/authentication/password_based:built_in_database/import_users [{"use
 async fn a_script_changes_the_file_and_the_built_in_rules_apart_after_a_move() -> Result<()> {
     let (cluster, _) = Options::new(node_binary!(), 1).start_without_authenticators().await?;
     let shell = Shell::new(&cluster, 1)?;
-    let http = Client::builder().no_proxy().build()?;
+    let http = cluster_tests::http::client()?;
     let url = format!("http://{}", cluster.node(1)?.http);
     let folder = tempfile::tempdir()?;
     fs::write(folder.path().join("acl.conf"), MOVED_FILE)?;

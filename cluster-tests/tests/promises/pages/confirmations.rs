@@ -108,7 +108,7 @@ async fn doubtful_bans_need_a_confirmation_or_return_a_warning(cluster: &Cluster
     assert_eq!(ban("ada ", confirmed).await?.status, 303);
     page_contains(&editor, "/bans", &["&quot;ada &quot;"]).await?;
 
-    let http = reqwest::Client::builder().no_proxy().build()?;
+    let http = cluster_tests::http::client()?;
     let request = http
         .post(format!("http://{}/api/v5/banned", cluster.node(1)?.http))
         .bearer_auth(cluster.api_key())

@@ -60,7 +60,7 @@ impl Broker {
         Ok(Self {
             url: format!("http://{}", cluster.node(node)?.adapters),
             key: shell.key().to_owned(),
-            http: reqwest::Client::builder().no_proxy().tls_certs_only([]).build()?,
+            http: cluster_tests::http::client()?,
         })
     }
 

@@ -58,7 +58,7 @@ impl AgeingCluster {
             cluster,
             clocks: BTreeMap::new(),
             age: SignedDuration::ZERO,
-            http: reqwest::Client::builder().no_proxy().tls_certs_only([]).build()?,
+            http: cluster_tests::http::client()?,
         };
         for id in test.cluster.ids() {
             test.start_new_node(id)?;
