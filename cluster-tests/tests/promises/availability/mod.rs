@@ -17,8 +17,10 @@ use std::env;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use futures_util::{StreamExt as _, stream};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use regex::Regex;
+use tokio::sync::Semaphore;
 
 use self::case::{Case, Direction, Event, FIRST_LEADER};
 pub(crate) use self::observer::{Demand, Observer};
@@ -26,13 +28,19 @@ use self::trial::{Recoveries, Trial};
 
 /// A majority serves again within this time, plus twenty syncs.
 pub(crate) const RECOVERY: Duration = Duration::from_secs(10);
-/// Two cores run this many unoptimised clusters without a missed heartbeat.
-const CLUSTERS: usize = 3;
+/// At most this many unoptimised nodes run at once. With more, their wait for two cores would count as time of the recovery.
+const MAX_NODES: usize = 9;
 /// The cases of CI share their machine, which can also be slower. Without their fixes, they never recover.
 pub(crate) const SLACK_OF_CI: u32 = 3;
 
 async fn run(case: &Case, slack: u32) -> Result<Recoveries> {
     Trial::start(case, slack).await?.run().await
+}
+
+/// Waits until `free_nodes` has a permit for each node of the case.
+async fn run_in_turn(case: &Case, free_nodes: &Semaphore) -> Result<Recoveries> {
+    let _nodes = free_nodes.acquire_many(case.voters.try_into()?).await?;
+    run(case, 1).await
 }
 
 #[test]
@@ -91,8 +99,9 @@ async fn a_connected_majority_serves_under_every_lasting_fault() -> Result<()> {
     cases.retain(|case| chosen.is_match(&case.to_string()));
     ensure!(!cases.is_empty(), "no case matches `AVAILABILITY_CASES`");
 
-    let trials = stream::iter(&cases).map(async |case| (case, run(case, 1).await));
-    let mut results = trials.buffer_unordered(CLUSTERS);
+    let free_nodes = Semaphore::new(MAX_NODES);
+    let trial = async |case| (case, run_in_turn(case, &free_nodes).await);
+    let mut results: FuturesUnordered<_> = cases.iter().map(trial).collect();
     let mut failed = Vec::new();
     let mut slowest = Duration::ZERO;
     while let Some((case, result)) = results.next().await {
