@@ -33,7 +33,7 @@ use super::settings::Settings;
 use super::snapshots::{Snapshots, newest_intact};
 use super::state_machine::StateMachine;
 use super::status::{Status, has_lost_quorum};
-use super::timeouts::AppendTimeouts;
+use super::timeouts::Timeouts;
 use super::types::{Metrics, Proposal, Raft, RaftEntry, decode, revision};
 use super::watchdog::Watchdog;
 use super::{compaction, watchdog};
@@ -63,7 +63,7 @@ pub(super) struct RaftNode {
     pub(super) raft: Raft,
     proposals: Proposals,
     notices: CommitNotices,
-    pub(super) timeouts: AppendTimeouts,
+    pub(super) timeouts: Timeouts,
     pub(super) pre_votes: PreVotes,
     pub(super) journal: Journal,
     pub(super) store: Store,
@@ -102,7 +102,7 @@ impl RaftNode {
 
         let election_min = Duration::from_millis(settings.election_min_ms);
         let pre_votes = PreVotes::new(journal.clone(), election_min);
-        let timeouts = AppendTimeouts::new(election_min);
+        let timeouts = Timeouts::new(election_min);
         let notices = CommitNotices::new();
         let log = LogStore::new(journal.clone(), pre_votes.clone());
         let clients = ClientFactory {
@@ -248,7 +248,7 @@ impl Handle {
         self.node.notices.hurry();
     }
 
-    /// Gives the followers the time that the slowest disk among them needs for entries.
+    /// Gives the other nodes the time that the slowest disk among them needs for entries and votes.
     pub fn set_slowest_sync(&self, millis: u64) {
         self.node.timeouts.set_slowest_sync(millis);
     }

@@ -4,8 +4,8 @@
 //!
 //! - **openraft is pinned.** Its types are part of our stored formats, so tests pin their bytes, and the messages
 //!   between nodes have types of our own (`raft/messages.rs`). Its own storage tests run against our storage.
-//! - **Elections wait for the disks.** A node takes no part in a pre-vote while it saves a vote (`raft/pre_votes.rs`),
-//!   so no timeout has to fit the slowest disk. Entries get the time of three syncs more (`raft/timeouts.rs`).
+//! - **Elections wait for the disks.** A node takes no part in a pre-vote while it or its voters save a vote
+//!   (`raft/pre_votes.rs`), so no setting has to fit the slowest disk. Entries get the time of three syncs more (`raft/timeouts.rs`).
 
 mod commit_notices;
 mod compaction;

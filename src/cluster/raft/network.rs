@@ -28,7 +28,7 @@ use super::pre_votes::{PreVotes, abstention};
 use super::replication::Follower;
 use super::snapshots::Snapshot;
 use super::status::Member;
-use super::timeouts::{AppendTimeouts, VOTE_TIMEOUT};
+use super::timeouts::{Timeouts, VOTE_TIMEOUT};
 use super::types::{TypeConfig, Vote, decode, encode};
 use crate::wire::{PeerError, PeerNode, Transport};
 
@@ -54,7 +54,7 @@ type AppendResults<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError
 #[derive(Clone)]
 pub(super) struct ClientFactory<T> {
     pub(super) transport: T,
-    pub(super) timeouts: AppendTimeouts,
+    pub(super) timeouts: Timeouts,
     pub(super) notices: CommitNotices,
     pub(super) pre_votes: PreVotes,
 }
@@ -173,7 +173,9 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for RaftClient<T> {
         request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_for_vote(message_type::VOTE, request, VOTE_TIMEOUT).await
+        let limit = self.factory.timeouts.campaign();
+        let response = self.ask_for_vote(message_type::VOTE, request, VOTE_TIMEOUT);
+        self.factory.pre_votes.pause_for_voter(limit, response).await
     }
 
     /// openraft's default implementation would grant the vote without sending anything.

@@ -9,7 +9,7 @@ use openraft::raft::{AppendEntriesRequest, AppendResult};
 use tokio::time::{Instant, sleep_until};
 
 use super::messages::{AppendRequest, AppendResponse, AppendedRange};
-use super::timeouts::AppendTimeouts;
+use super::timeouts::Timeouts;
 use super::types::{TypeConfig, decode, encode};
 use crate::wire::{AppendStream, transfer_time};
 
@@ -26,14 +26,14 @@ struct SentRequest {
 pub(super) struct Pipeline<S> {
     stream: S,
     /// The time for one response, without that which its request needs on a slow link.
-    timeouts: AppendTimeouts,
+    timeouts: Timeouts,
     unanswered: VecDeque<SentRequest>,
     /// Since when the first of `unanswered` is the first.
     waits_since: Instant,
 }
 
 impl<S: AppendStream> Pipeline<S> {
-    pub(super) fn new(stream: S, timeouts: AppendTimeouts) -> Self {
+    pub(super) fn new(stream: S, timeouts: Timeouts) -> Self {
         Self {
             stream,
             timeouts,
@@ -138,7 +138,7 @@ mod tests {
                 delay,
                 ..SlowFollower::default()
             },
-            AppendTimeouts::new(TIMEOUT),
+            Timeouts::new(TIMEOUT),
         )
     }
 

@@ -1,11 +1,14 @@
 //! Decides whether this node takes part in a pre-vote, with which each election begins.
 //!
 //! openraft starts its election timer before a vote is on disk. On slow disks, each campaign would so overtake the one before. A node
-//! therefore neither asks for a pre-vote nor grants one while it saves a vote, and for an election timeout afterwards. A majority
-//! that does take part has had the time to elect the last candidate, however slow its disks are.
+//! therefore neither asks for a pre-vote nor grants one while it saves a vote, and for an election timeout afterwards.
+//!
+//! A candidate also abstains while its voters save theirs. A node with a longer log refuses it and so has nothing to save. With the
+//! candidate's pre-vote, that node would begin a term that deposes the winner at once.
 
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use openraft::raft::VoteResponse;
@@ -27,6 +30,7 @@ pub(super) struct PreVotes {
     journal: Journal,
     election_timeout: Duration,
     last_wait: Arc<Mutex<DiskWait>>,
+    awaited_votes: Arc<AtomicUsize>,
     has_better_candidate: Arc<AtomicBool>,
 }
 
@@ -36,6 +40,7 @@ impl PreVotes {
             journal,
             election_timeout,
             last_wait: Arc::new(Mutex::new(DiskWait::None)),
+            awaited_votes: Arc::default(),
             has_better_candidate: Arc::default(),
         }
     }
@@ -46,6 +51,19 @@ impl PreVotes {
         let result = write.await;
         *self.last_wait.lock() = DiskWait::EndedAt(Instant::now());
         result
+    }
+
+    /// Waits for the response of a voter. The pause ends after `limit`, so that a silent voter does not prevent the next election.
+    /// openraft never cancels this wait.
+    pub(super) async fn pause_for_voter<T>(&self, limit: Duration, response: impl Future<Output = T>) -> T {
+        let mut response = pin!(response);
+        self.awaited_votes.fetch_add(1, Ordering::Relaxed);
+        let timely = tokio::time::timeout(limit, &mut response).await;
+        self.awaited_votes.fetch_sub(1, Ordering::Relaxed);
+        match timely {
+            Ok(response) => response,
+            Err(_) => response.await,
+        }
     }
 
     /// The leader for which this node has waited is gone, so no election needs more time.
@@ -66,8 +84,9 @@ impl PreVotes {
             DiskWait::Running => true,
             DiskWait::EndedAt(end) => end.elapsed() < self.election_timeout,
         };
+        let awaits_votes = self.awaited_votes.load(Ordering::Relaxed) > 0;
         let can_save_vote = !self.journal.hangs() && !self.journal.is_displaced();
-        !is_pausing && can_save_vote
+        !is_pausing && !awaits_votes && can_save_vote
     }
 
     pub(super) fn may_ask(&self) -> bool {

@@ -15,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::messages::{AppendRequest, AppendResponse, message_type};
 use super::pipeline::Pipeline;
-use super::timeouts::AppendTimeouts;
+use super::timeouts::Timeouts;
 use super::types::{TypeConfig, decode, encode};
 use crate::wire::{PeerNode, Transport};
 
@@ -30,7 +30,7 @@ type Requests = BoxStream<'static, AppendEntriesRequest<TypeConfig>>;
 pub(super) struct Follower<T> {
     pub(super) transport: T,
     pub(super) node: PeerNode,
-    pub(super) timeouts: AppendTimeouts,
+    pub(super) timeouts: Timeouts,
 }
 
 enum Stage<S> {

@@ -3,6 +3,7 @@
 mod bytes_of_releases;
 mod compaction;
 mod disks;
+mod late_votes;
 mod rollback;
 mod storage_suite;
 mod test_cluster;

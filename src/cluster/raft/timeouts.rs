@@ -8,19 +8,21 @@ use std::time::Duration;
 pub(super) const VOTE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Entries wait for the running commit, which can have two syncs, and then for their own.
 const SYNCS_OF_ENTRIES: u32 = 3;
+/// A vote waits for the running commit, which can be the vote for another candidate, and then for its own. Each has two syncs.
+const SYNCS_OF_VOTE: u32 = 4;
 /// A member reports its own figure, so the effect of a wrong one must be limited.
 const MAX_SYNC_MS: u64 = 5000;
 
 /// Cheap to clone.
 #[derive(Clone)]
-pub(super) struct AppendTimeouts {
+pub(super) struct Timeouts {
     /// The time for a heartbeat, which does not wait for the disk.
     pub(super) heartbeat: Duration,
     slowest_sync_ms: Arc<AtomicU64>,
     round_trip_ms: Arc<AtomicU64>,
 }
 
-impl AppendTimeouts {
+impl Timeouts {
     pub(super) fn new(heartbeat: Duration) -> Self {
         Self {
             heartbeat,
@@ -44,8 +46,16 @@ impl AppendTimeouts {
     }
 
     pub(super) fn entries(&self) -> Duration {
-        let sync = Duration::from_millis(self.slowest_sync_ms.load(Ordering::Relaxed));
-        self.heartbeat + sync * SYNCS_OF_ENTRIES
+        self.heartbeat + self.slowest_sync() * SYNCS_OF_ENTRIES
+    }
+
+    /// A working voter answers a candidate within this time.
+    pub(super) fn campaign(&self) -> Duration {
+        self.heartbeat + self.slowest_sync() * SYNCS_OF_VOTE
+    }
+
+    fn slowest_sync(&self) -> Duration {
+        Duration::from_millis(self.slowest_sync_ms.load(Ordering::Relaxed))
     }
 }
 
@@ -55,7 +65,7 @@ mod tests {
 
     #[test]
     fn entries_get_the_time_of_three_syncs_up_to_a_limit() {
-        let timeouts = AppendTimeouts::new(Duration::from_millis(750));
+        let timeouts = Timeouts::new(Duration::from_millis(750));
         for (sync_ms, expected_ms) in [(0, 750), (400, 1950), (u64::MAX, 15_750)] {
             timeouts.set_slowest_sync(sync_ms);
             assert_eq!(timeouts.entries().as_millis(), expected_ms);

@@ -20,7 +20,7 @@ use tempfile::TempDir;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
-use crate::raft::messages::{InstallSnapshotRequest, Trailer};
+use crate::raft::messages::{InstallSnapshotRequest, Trailer, message_type};
 use crate::raft::types::{Vote, encode};
 use crate::raft::{Handle, Member, ProposeError, Settings, snapshots};
 use crate::wire::{AppendStream, PeerError, PeerNode, Transport};
@@ -71,6 +71,8 @@ pub(super) struct TestCluster {
     dir: Arc<TempDir>,
     disconnected: Arc<Mutex<BTreeSet<u64>>>,
     pub(super) streams: Arc<Mutex<Streams>>,
+    /// Each request for a vote waits this long, as it does for a slow disk. Pre-votes need no disk.
+    pub(super) vote_delay: Arc<Mutex<Duration>>,
     /// Of nodes that are started from now on.
     pub(super) settings: Settings,
     /// Free bytes that nodes need on their disk, if they are started from now on.
@@ -88,6 +90,7 @@ struct TestNode {
 struct TestTransport {
     from: u64,
     streams: Arc<Mutex<Streams>>,
+    vote_delay: Arc<Mutex<Duration>>,
     /// Each node owns its transport, so a strong reference would keep the nodes running after their test.
     nodes: Weak<Mutex<BTreeMap<u64, TestNode>>>,
     disconnected: Arc<Mutex<BTreeSet<u64>>>,
@@ -100,6 +103,7 @@ impl TestCluster {
             dir: Arc::new(TempDir::new().unwrap()),
             nodes: Arc::default(),
             streams: Arc::default(),
+            vote_delay: Arc::default(),
             disconnected: Arc::default(),
             settings: Settings {
                 heartbeat_ms: 100,
@@ -141,6 +145,7 @@ impl TestCluster {
         let transport = TestTransport {
             from: id,
             streams: self.streams.clone(),
+            vote_delay: self.vote_delay.clone(),
             nodes: Arc::downgrade(&self.nodes),
             disconnected: self.disconnected.clone(),
         };
@@ -417,6 +422,11 @@ impl Transport for TestTransport {
         timeout: Duration,
     ) -> Result<Bytes, PeerError> {
         let id = to.id;
+        let vote_delay = *self.vote_delay.lock();
+        if message_type == message_type::VOTE && !vote_delay.is_zero() {
+            #[expect(clippy::disallowed_methods, reason = "the delay is the simulated fault")]
+            tokio::time::sleep(vote_delay).await;
+        }
         let handle = self.connect(id)?;
         let response = tokio::time::timeout(timeout, handle.receive(message_type, payload)).await;
         // A response is lost if the node was disconnected in the meantime.
