@@ -28,6 +28,7 @@ pub(super) struct Outcome {
 pub(super) struct Load {
     pub(super) caller: Caller,
     pub(super) outcome: RefCell<Outcome>,
+    pub(super) has_fault_begun: Cell<bool>,
     victim: u64,
 }
 
@@ -36,6 +37,7 @@ impl Load {
         Self {
             caller,
             outcome: RefCell::default(),
+            has_fault_begun: Cell::new(false),
             victim,
         }
     }
@@ -63,8 +65,7 @@ impl Load {
         };
         let queries = async {
             for _ in rounds() {
-                self.call(Operation::Status, "", |status| self.blames_no_other_node(status))
-                    .await;
+                self.ask_for_status().await;
                 self.pause().await;
             }
         };
@@ -86,6 +87,19 @@ impl Load {
         {
             self.outcome.borrow_mut().users.push(user);
         }
+    }
+
+    /// If the fault begins between the answers of the other nodes, the victim has heard one of them and so does not know that it is
+    /// cut off. It then rightly calls the other one unknown.
+    async fn ask_for_status(&self) {
+        let victim = self.victim.to_string();
+        let began_before_fault = !self.has_fault_begun.get();
+        let is_right = |status: &Value| {
+            let spans_start_of_fault = began_before_fault && self.has_fault_begun.get();
+            let is_from_victim = status["respondingNode"] == victim;
+            self.blames_no_other_node(status) || (spans_start_of_fault && is_from_victim)
+        };
+        self.call(Operation::Status, "", is_right).await;
     }
 
     fn blames_no_other_node(&self, status: &Value) -> bool {

@@ -140,6 +140,9 @@ async fn cause(trouble: Trouble, victim: u64, cluster: &mut Cluster, database: &
         Trouble::Drained => cluster.node(victim)?.terminate()?,
         Trouble::LosesDatabase(fault) => database.set(fault),
     }
+    for load in loads {
+        load.has_fault_begun.set(true);
+    }
     let_pass(FAULT_TIME).await;
     match trouble {
         Trouble::Killed => cluster.start_all()?,
