@@ -1,8 +1,7 @@
 //! While a fault lasts, a majority of voters that can call each other takes writes and answers logins. Within ten seconds,
 //! each interface says what the nodes really do.
 //!
-//! The nodes have the shipped timing. `AVAILABILITY_SEED` draws other samples, and `AVAILABILITY_CASES` chooses the cases whose
-//! description matches that regular expression.
+//! The nodes have the shipped timing. `cluster-tests/availability` runs all cases.
 
 mod behaviour;
 mod case;
@@ -28,7 +27,7 @@ use self::trial::{Recoveries, Trial};
 
 /// A majority serves again within this time, plus twenty syncs.
 pub(crate) const RECOVERY: Duration = Duration::from_secs(10);
-/// At most this many unoptimised nodes run at once. With more, their wait for two cores would count as time of the recovery.
+/// At most this many nodes run at once, because their wait for the cores would count as time of the recovery.
 const MAX_NODES: usize = 9;
 /// The cases of CI share their machine, which can also be slower. Without their fixes, they never recover.
 pub(crate) const SLACK_OF_CI: u32 = 3;
@@ -92,6 +91,7 @@ async fn slow_disks_elect_a_leader() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "`cluster-tests/availability` builds the program for it"]
 async fn a_connected_majority_serves_under_every_lasting_fault() -> Result<()> {
     let seed = env::var("AVAILABILITY_SEED").map_or(Ok(1), |seed| seed.parse())?;
     let chosen = Regex::new(&env::var("AVAILABILITY_CASES").unwrap_or_default())?;
