@@ -13,7 +13,7 @@ const TEST_FOLDERS: [&str; 2] = ["tests", "cluster-tests/tests"];
 #[test]
 fn each_fault_names_a_test_and_only_alerts_that_exist() -> Result<()> {
     let mut tests = Vec::new();
-    let test_function = Regex::new(r"#\[(?:tokio::)?test\b.*\n(?:async )?fn (\w+)")?;
+    let test_function = Regex::new(r"#\[(?:tokio::)?test\b.*\n(?:#\[.*\n)*(?:async )?fn (\w+)")?;
     for folder in TEST_FOLDERS {
         add_tests(&in_repository(folder), &test_function, &mut tests)?;
     }
