@@ -15,11 +15,12 @@ mod verdicts;
 use std::env;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use regex::Regex;
 use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
 use self::case::{Case, Direction, Event, FIRST_LEADER};
 pub(crate) use self::observer::{Demand, Observer};
@@ -29,6 +30,8 @@ use self::trial::{Recoveries, Trial};
 pub(crate) const RECOVERY: Duration = Duration::from_secs(10);
 /// At most this many nodes run at once, because their wait for the cores would count as time of the recovery.
 const MAX_NODES: usize = 9;
+/// A case takes a few minutes at most. This limit ends one that hangs, so that the others still report.
+const CASE_TIMEOUT: Duration = Duration::from_mins(20);
 /// The cases of CI share their machine, which can also be slower. Without their fixes, they never recover.
 pub(crate) const SLACK_OF_CI: u32 = 3;
 
@@ -39,7 +42,7 @@ async fn run(case: &Case, slack: u32) -> Result<Recoveries> {
 /// Waits until `free_nodes` has a permit for each node of the case.
 async fn run_in_turn(case: &Case, free_nodes: &Semaphore) -> Result<Recoveries> {
     let _nodes = free_nodes.acquire_many(case.voters.try_into()?).await?;
-    run(case, 1).await
+    timeout(CASE_TIMEOUT, run(case, 1)).await.context("the case hangs")?
 }
 
 #[test]
