@@ -1,6 +1,8 @@
 //! Changes users together with their twins: the users of the same names in other databases of the chain.
 
-use serde::{Deserialize, Serialize};
+use std::cell::Cell;
+
+use serde::{Deserialize, Deserializer, Serialize, de};
 
 use super::{ApplyResult, Command, Definition, Secrets};
 use crate::apply::history;
@@ -14,9 +16,36 @@ use crate::writes::typed_reply::TypedCommand;
 /// Applies all commands or none. The reply, the expected revision and the request id belong to `own`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeWithTwins {
+    #[serde(deserialize_with = "without_nesting")]
     pub own: Box<Command>,
     /// A twin that was deleted in the meantime stays deleted, and causes no refusal.
+    #[serde(deserialize_with = "without_nesting")]
     pub twins: Vec<Command>,
+}
+
+// serde passes no context to the fields of a value.
+thread_local! {
+    /// A field of a [`ChangeWithTwins`] is being decoded.
+    static IS_WITHIN_CHANGE: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Clears [`IS_WITHIN_CHANGE`] when it is dropped.
+struct NestingGuard;
+
+impl Drop for NestingGuard {
+    fn drop(&mut self) {
+        IS_WITHIN_CHANGE.set(false);
+    }
+}
+
+/// Refuses a [`ChangeWithTwins`] within another before it reads further. No node writes one, and postcard would follow
+/// the levels until the stack overflows.
+fn without_nesting<'de, T: Deserialize<'de>, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
+    if IS_WITHIN_CHANGE.replace(true) {
+        return Err(de::Error::custom("a change with twins contains another"));
+    }
+    let _guard = NestingGuard;
+    T::deserialize(deserializer)
 }
 
 /// A [`ChangeWithTwins`] that keeps the type of its reply. Without twins it is only `own`, which older clusters know too.

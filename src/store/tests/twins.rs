@@ -1,5 +1,7 @@
 //! One command changes a user and its twins. The store does not compare their names.
 
+use portcullis_model::auth::encoding;
+
 use super::*;
 
 fn with_twins(own: Command, twins: impl Into<Vec<Command>>) -> Command {
@@ -56,4 +58,28 @@ fn a_twin_that_was_deleted_meanwhile_stays_deleted() {
         [revision; 2]
     );
     assert_eq!(store.changes().filter(|change| change.revision == revision).count(), 2);
+}
+
+#[test]
+fn a_change_with_twins_within_another_is_not_decoded() {
+    let change = || with_twins(disable("ann"), [disable("twin")]);
+    for version in [1, NEWEST_VERSION] {
+        let read_back = |command: &Command| {
+            let bytes = encoding::encode(version, command).unwrap();
+            encoding::decode::<Command>(&bytes).map(|(command, _)| command)
+        };
+        assert!(read_back(&with_twins(change(), [disable("twin")])).is_err());
+        assert!(read_back(&with_twins(disable("ann"), [change()])).is_err());
+        assert_eq!(read_back(&change()), Ok(change()));
+    }
+}
+
+/// Postcard has no limit on depth, and spends one byte on a level.
+#[test]
+fn endless_nesting_does_not_overflow_the_stack() {
+    let mut bytes = encoding::encode_frame(&with_twins(disable("ann"), [disable("twin")])).unwrap();
+    let variant = bytes[1];
+    bytes.truncate(1);
+    bytes.resize(1_000_000, variant);
+    assert!(encoding::decode::<Command>(&bytes).is_err());
 }
