@@ -85,12 +85,18 @@ impl Renewables {
             test.cluster.node(id)?.reload()?;
             wait_for_certificate(&test.cluster, id, self.end).await?;
         }
+        // The nodes still withdraw their old keys, and connect again for that. On busy cores, a write can time out meanwhile.
+        wait_for("the renewals", async || self.renew_stored(test).await.map(Some)).await?;
+        expect_announcements(test, false).await
+    }
+
+    /// Renews what the cluster stores. This can be repeated.
+    async fn renew_stored(&self, test: &AgeingCluster) -> Result<()> {
         let client = test.cluster.client(OLDEST_NODE).await?;
         for authenticator in self.authenticators()? {
             update_authenticator(&client, authenticator, &["settings"]).await?;
         }
-        self.rotate_key(test).await?;
-        expect_announcements(test, false).await
+        self.rotate_key(test).await
     }
 
     fn authenticators(&self) -> Result<[Value; 2]> {
