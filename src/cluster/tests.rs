@@ -346,10 +346,13 @@ async fn a_node_can_be_added_promoted_and_removed_for_good() {
     let leader = until_ok(async || cluster.transfer_leadership(Some(4)).await).await;
     assert_eq!(leader, 4);
     write(cluster).await;
+    let peers = &cluster.inner.peers;
+    wait_until("node 4 has no channel", || peers.has_channel(4)).await;
 
     until_ok(async || cluster.remove_node(4, "root").await).await;
     wait_until("node 4 is a member", || !cluster.membership().members.contains_key(&4)).await;
     write(cluster).await;
+    wait_until("node 4 still has a channel", || !peers.has_channel(4)).await;
     let error = cluster
         .add_node(four.cluster.inner.own_member().message(4))
         .await

@@ -276,7 +276,9 @@ pub(crate) async fn keep_reporting(inner: Weak<Inner>) {
             .raft
             .set_slowest_sync(inner.reports.slowest_sync_ms(inner.clock.instant()));
         let others = inner.other_members();
-        inner.links.retain(|id| others.iter().any(|node| node.id == id));
+        let is_member = |id| others.iter().any(|node| node.id == id);
+        inner.links.retain(is_member);
+        inner.peers.retain_channels(is_member);
         deliveries.retain(|_, delivery| !delivery.is_finished());
         let request = inner.report_request();
         for node in others {

@@ -91,6 +91,16 @@ impl Channels {
         open.remove(&(id, traffic));
     }
 
+    /// Drops the channels to nodes that are no members. Calls that are on their way go on.
+    pub(super) fn retain(&self, is_member: impl Fn(u64) -> bool) {
+        self.open.lock().retain(|(id, _), _| is_member(*id));
+    }
+
+    #[cfg(test)]
+    pub(super) fn contains(&self, node: u64) -> bool {
+        self.open.lock().keys().any(|(id, _)| *id == node)
+    }
+
     pub(super) fn target(&self, to: PeerNode) -> ChannelTarget {
         ChannelTarget {
             address: self.route(to.id).map_or(to.address, str::to_owned),

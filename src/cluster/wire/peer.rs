@@ -138,6 +138,15 @@ impl Peers {
         let _ = self.directory.set(Box::new(find));
     }
 
+    pub(crate) fn retain_channels(&self, is_member: impl Fn(u64) -> bool) {
+        self.channels.retain(is_member);
+    }
+
+    #[cfg(test)]
+    pub(crate) fn has_channel(&self, node: u64) -> bool {
+        self.channels.contains(node)
+    }
+
     /// Calls a node that is known only by its address. `request` gets the key of that node, which is returned too.
     pub async fn join(
         &self,
