@@ -246,9 +246,11 @@ fn name_user_file(chain_file: &Path) -> Result<()> {
 }
 
 fn prepare_node(cluster: &mut Cluster, id: u64, renewables: &Renewables, full_tables: &TempDir) -> Result<()> {
-    cluster
-        .node_mut(id)?
-        .set_environment("FULL_TABLES_FOLDER", full_tables.path());
+    let node = cluster.node_mut(id)?;
+    node.set_environment("FULL_TABLES_FOLDER", full_tables.path());
+    // mimalloc reuses freed pages before it returns them to the system. That adds some 20 MiB to a node, at a pace that
+    // depends on the load of the machine, and would look like a leak.
+    node.set_environment("MIMALLOC_PURGE_DELAY", "0".as_ref());
     renewables.issue_certificate(cluster, id)
 }
 
