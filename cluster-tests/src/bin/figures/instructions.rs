@@ -23,6 +23,8 @@ const MAX_USERS: u64 = 2000;
 /// A count has this many operations for each user, so that the node's timers add little to the total.
 const REPEATS: u64 = 5;
 const ALLOWED_GROWTH: f64 = 1.1;
+/// Under callgrind, a batch of creations can take longer than the shipped limit of a write. A count does not depend on its time.
+const WRITE_TIMEOUT_MS: i64 = 300_000;
 
 #[derive(Clone, Copy)]
 enum Work {
@@ -164,7 +166,9 @@ impl Load {
 pub(crate) async fn measure(table: &mut Table, users: u64, checks_growth: bool) -> Result<()> {
     let callgrind = Callgrind::new(&node_program::path()?)?;
     // The node records no last logins during a count, because it does so only once a day for each user.
-    let options = Options::as_shipped(callgrind.launcher(), 1).set("admin", "last_login_interval_s", 3600);
+    let options = Options::as_shipped(callgrind.launcher(), 1)
+        .set("admin", "last_login_interval_s", 3600)
+        .set("cluster", "write_timeout_ms", WRITE_TIMEOUT_MS);
     let cluster = options.start().await?;
     let client = patient_client(&cluster).await?;
     let fleet = Fleet::of_at_most(users.min(MAX_USERS));
